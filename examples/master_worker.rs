@@ -38,9 +38,9 @@ const DEMO_TIMEOUT: Duration = Duration::from_mins(2);
 
 /// The task of squaring a number. Each kind of task is a Rust type, whose fields are the input.
 #[derive(Serialize, Deserialize)]
-struct Square(u64);
+struct SquareTask(u64);
 
-impl TaskKind for Square {
+impl TaskKind for SquareTask {
     const NAME: &str = "square";
     type Output = u64;
 }
@@ -52,7 +52,7 @@ fn worker(client: &Client, name: &str, report: Arc<DemoEventReporter>) -> Worker
         .on(client)
         .name(name)
         .concurrency(CONCURRENCY)
-        .handle(async move |Square(number), ctx| {
+        .handle(async move |SquareTask(number), ctx| {
             if number == FLAKY_NUMBER && ctx.attempt() == 1 {
                 report.print(format!("FAIL {}, which will be retried", ctx.task()));
                 return Err("the disk is busy".into());
@@ -76,7 +76,7 @@ fn master(client: &Client, name: &str, report: Arc<DemoEventReporter>) -> Master
 /// server.
 async fn square_numbers(tasks: &TaskClient, cluster: &mut DemoCluster, bar: &ProgressBar) -> Result {
     // On an overloaded machine, live workers can lose their short sessions too, and that can use up attempts.
-    let mut results = tasks.submit_all((1..=TASKS).map(Square)).max_attempts(10).await?;
+    let mut results = tasks.submit_all((1..=TASKS).map(SquareTask)).max_attempts(10).await?;
     cluster.report.print(format!("{TASKS} tasks submitted"));
     let mut squares = BTreeMap::new();
     while let Some((index, square)) = results.next().await {
@@ -154,11 +154,11 @@ async fn demo() -> Result {
 struct DemoEventReporter {
     /// The live display. It is hidden unless standard error is a terminal.
     bars: MultiProgress,
-    events: Mutex<RecordedEvents>,
+    events: Mutex<RecordedDemoEvents>,
 }
 
 #[derive(Default)]
-struct RecordedEvents {
+struct RecordedDemoEvents {
     active_master: String,
     /// The tasks whose outcome a worker has stored.
     committed: Vec<String>,
@@ -170,7 +170,7 @@ impl DemoEventReporter {
         self.bars.suspend(|| println!("{line}"));
     }
 
-    fn events(&self) -> MutexGuard<'_, RecordedEvents> {
+    fn events(&self) -> MutexGuard<'_, RecordedDemoEvents> {
         self.events.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -206,7 +206,7 @@ impl DemoEventReporter {
 /// The servers, masters and workers of the demo.
 struct DemoCluster {
     ensemble: Ensemble,
-    processes: BTreeMap<&'static str, SimulatedProcess>,
+    processes: BTreeMap<&'static str, DemoMasterOrWorker>,
     report: Arc<DemoEventReporter>,
 }
 
@@ -219,11 +219,13 @@ impl DemoCluster {
         let mut processes = BTreeMap::new();
         for name in ["master1", "master2"] {
             let report = Arc::clone(&report);
-            processes.insert(name, SimulatedProcess::start(&hosts, move |client| master(client, name, report).run())?);
+            processes
+                .insert(name, DemoMasterOrWorker::start(&hosts, move |client| master(client, name, report).run())?);
         }
         for name in WORKERS {
             let report = Arc::clone(&report);
-            processes.insert(name, SimulatedProcess::start(&hosts, move |client| worker(client, name, report).run())?);
+            processes
+                .insert(name, DemoMasterOrWorker::start(&hosts, move |client| worker(client, name, report).run())?);
         }
         Ok(DemoCluster { ensemble, processes, report })
     }
@@ -248,9 +250,9 @@ impl DemoCluster {
 }
 
 /// A master or worker on its own runtime. Dropping it breaks the connection without closing the session, like a crash.
-struct SimulatedProcess(Option<Runtime>);
+struct DemoMasterOrWorker(Option<Runtime>);
 
-impl SimulatedProcess {
+impl DemoMasterOrWorker {
     /// Connects a new client and runs `role` with it.
     fn start<F>(hosts: &str, role: impl FnOnce(&Client) -> F + Send + 'static) -> Result<Self>
     where
@@ -270,11 +272,11 @@ impl SimulatedProcess {
             let Err(error) = role(&client).await;
             eprintln!("a master or worker has stopped: {error}");
         });
-        Ok(SimulatedProcess(Some(runtime)))
+        Ok(DemoMasterOrWorker(Some(runtime)))
     }
 }
 
-impl Drop for SimulatedProcess {
+impl Drop for DemoMasterOrWorker {
     fn drop(&mut self) {
         if let Some(runtime) = self.0.take() {
             runtime.shutdown_background();
@@ -292,11 +294,11 @@ struct Cli {
     #[arg(long, global = true, value_name = "MS", default_value_t = 6000)]
     session_timeout_ms: u64,
     #[command(subcommand)]
-    role: Option<RoleCommand>,
+    role: Option<MasterWorkerSubcommand>,
 }
 
 #[derive(Subcommand)]
-enum RoleCommand {
+enum MasterWorkerSubcommand {
     /// Run a master until Ctrl-C. It is on standby until it is elected
     Master {
         /// Name of the master (default: `master-<pid>`)
@@ -330,16 +332,16 @@ async fn run(cli: Cli) -> Result {
     let or_default =
         |name: Option<String>, role: &str| name.unwrap_or_else(|| format!("{role}-{}", std::process::id()));
     match role {
-        RoleCommand::Master { name } => {
+        MasterWorkerSubcommand::Master { name } => {
             master(&client, &or_default(name, "master"), report).run_until(ctrl_c()).await?;
         }
-        RoleCommand::Worker { name } => {
+        MasterWorkerSubcommand::Worker { name } => {
             worker(&client, &or_default(name, "worker"), report).run_until(ctrl_c()).await?;
         }
-        RoleCommand::Submit { numbers } => {
+        MasterWorkerSubcommand::Submit { numbers } => {
             let mut handles = Vec::new();
             for number in numbers {
-                handles.push((number, tasks.submit(Square(number)).await?));
+                handles.push((number, tasks.submit(SquareTask(number)).await?));
             }
             println!("{} tasks submitted", handles.len());
             for (number, handle) in handles {
@@ -347,7 +349,7 @@ async fn run(cli: Cli) -> Result {
                 println!("{number}² = {} ({} by {})", done.output, done.task, done.worker);
             }
         }
-        RoleCommand::Status => {
+        MasterWorkerSubcommand::Status => {
             for (task, status) in tasks.list().await? {
                 println!("{task}: {status}");
             }

@@ -11,10 +11,10 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::client::Client;
 use menagerie_core::replica::read::{self, ReadContext};
 use menagerie_core::replica::{
-    ClientEventSink, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, RequestRoute,
-    SharedReplicaState, Timestamp, route,
+    ClientEventSink, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest,
+    RequestRoute, SharedReplicaState, route,
 };
-use menagerie_core::security::sasl::{DigestLogin, DigestMd5Challenge, JaasConfig, SaslService, SaslUsers};
+use menagerie_core::security::sasl::{DigestLogin, DigestMd5Challenge, JaasConfig, SaslServiceKind, SaslUsers};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::FourLetterWhitelist;
 use menagerie_core::server::config::sasl::PrincipalMapping;
@@ -25,10 +25,10 @@ use menagerie_core::storage::{Disk, LogReader, MemDisk, RecoverOptions, Snapshot
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    ActionResponse, AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, Create2Response, CreateRequest,
-    CreateTtlRequest, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
-    GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse,
-    OperatorAction, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, ReplyHeader, RequestHeader,
+    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, Create2Response, CreateRequest, CreateTtlRequest,
+    ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
+    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse, OperatorAction,
+    OperatorActionResponse, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, ReplyHeader, RequestHeader,
     SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2, StatResponse, WatcherEvent, WatchesRequest,
     WhoAmIResponse,
 };
@@ -145,7 +145,7 @@ struct ReplicaHarness {
     auth: AuthConfig,
     ids: Arc<[Id]>,
     session: i64,
-    now: Timestamp,
+    now: MonotonicAndWallTime,
 }
 
 impl ReplicaHarness {
@@ -160,7 +160,7 @@ impl ReplicaHarness {
             ..ReplicaConfig::new(1)
         };
         let shared = Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
-        let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
+        let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let ids = vec![Id::new("ip", "127.0.0.1"), Id::new("digest", "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=")].into();
         let replica = Replica::new(config, Arc::clone(&shared), now);
         let mut member = ReplicaHarness { replica, shared, auth, ids, session: 0, now };
@@ -356,13 +356,13 @@ pub(crate) fn quorum(bytes: &[u8]) {
 pub(crate) fn operator_action(bytes: &[u8]) {
     let bytes = Bytes::copy_from_slice(bytes);
     round_trip::<OperatorAction>(&bytes);
-    round_trip::<ActionResponse>(&bytes);
+    round_trip::<OperatorActionResponse>(&bytes);
 }
 
 /// Parses SASL messages of clients and members, JAAS files and Kerberos `auth_to_local` rules.
 pub(crate) fn logins(bytes: &[u8]) {
     let users: SaslUsers = [("bob", "bobsecret")].into_iter().collect();
-    for service in [SaslService::Clients, SaslService::Members] {
+    for service in [SaslServiceKind::Clients, SaslServiceKind::Members] {
         if let Ok(proved) = DigestMd5Challenge::new(service, "nonce").verify(bytes, &users) {
             assert_eq!(proved.user, "bob");
         }

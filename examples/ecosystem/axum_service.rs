@@ -14,7 +14,7 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{oneshot, watch};
 
 #[derive(Clone)]
-struct App {
+struct AxumAppState {
     client: Client,
     greeting: watch::Receiver<Arc<VersionedValue<String>>>,
     registration: watch::Receiver<PersistentNodeStatus>,
@@ -39,7 +39,7 @@ async fn serve() -> Result<(), BoxError> {
     let greeting = SharedValue::open("/web/greeting", "hello".to_owned()).await?.watch().await?;
     let instance = ServiceInstance::new("web").address(address.ip().to_string()).port(address.port());
     let registration = ServiceRegistry::<()>::at("/services").register(instance).await?;
-    let app = App { client: client.clone(), greeting, registration: registration.status() };
+    let app = AxumAppState { client: client.clone(), greeting, registration: registration.status() };
     let router = Router::new().route("/", get(greet)).route("/ready", get(ready)).with_state(app);
 
     let (stop_job, job_stopped) = oneshot::channel();
@@ -67,12 +67,12 @@ async fn serve() -> Result<(), BoxError> {
 }
 
 /// Returns the current greeting from memory.
-async fn greet(State(app): State<App>) -> String {
+async fn greet(State(app): State<AxumAppState>) -> String {
     app.greeting.borrow().value.clone()
 }
 
 /// Reports whether the client is connected and the instance is registered in the current session.
-async fn ready(State(app): State<App>) -> StatusCode {
+async fn ready(State(app): State<AxumAppState>) -> StatusCode {
     // `has_changed` fails once the instance has unregistered, because that closes the channel.
     let is_ready = app.client.state().is_connected()
         && app.registration.has_changed().is_ok()

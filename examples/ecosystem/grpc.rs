@@ -1,7 +1,7 @@
 //! A load-balanced gRPC client, and server instances for it to call. `tonic_client.rs` runs them together.
 //!
 //! The service is gRPC's standard health check, which needs no code generation. Any generated tonic client accepts a
-//! [`Balancer`] in the same way.
+//! [`BalancedGrpcChannel`] in the same way.
 
 use std::net::Ipv4Addr;
 use std::sync::Arc;
@@ -35,7 +35,7 @@ const MAX_ATTEMPTS: u32 = 40;
 const RETRY_DELAY: Duration = Duration::from_millis(10);
 
 /// A transport for tonic clients that spreads calls over all instances. Clones share the connections.
-pub type Balancer = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
+pub type BalancedGrpcChannel = BoxCloneSyncService<Request<Body>, Response<Body>, Status>;
 
 /// Creates the channel to one instance. The channel connects on first use, and reconnects after a failure.
 pub fn connect(instance: &ServiceInstance<()>) -> Result<Channel, BoxError> {
@@ -45,7 +45,7 @@ pub fn connect(instance: &ServiceInstance<()>) -> Result<Channel, BoxError> {
 }
 
 /// Creates a balancer that compares two random instances, and calls the one with fewer calls in progress.
-pub fn balance<D>(discover: D) -> Balancer
+pub fn balance<D>(discover: D) -> BalancedGrpcChannel
 where
     D: Discover<Key = Arc<str>, Service = Channel, Error = Error> + Send + Unpin + 'static,
 {
@@ -57,7 +57,7 @@ where
 }
 
 /// Makes one call, and returns the ID of the instance that answered.
-pub async fn call(balancer: &Balancer) -> Result<String, Status> {
+pub async fn call(balancer: &BalancedGrpcChannel) -> Result<String, Status> {
     let response = HealthClient::new(balancer.clone()).check(HealthCheckRequest::default()).await?;
     let id = response.metadata().get(INSTANCE_HEADER).and_then(|id| id.to_str().ok());
     Ok(id.unwrap_or_default().to_owned())
@@ -67,7 +67,7 @@ pub async fn call(balancer: &Balancer) -> Result<String, Status> {
 /// registered until its session expires.
 ///
 /// A failed call may have been executed, so retry only idempotent calls like this.
-pub async fn call_with_retries(balancer: &Balancer) -> Result<String, Status> {
+pub async fn call_with_retries(balancer: &BalancedGrpcChannel) -> Result<String, Status> {
     for _ in 1..MAX_ATTEMPTS {
         if let Ok(id) = call(balancer).await {
             return Ok(id);
@@ -79,14 +79,14 @@ pub async fn call_with_retries(balancer: &Balancer) -> Result<String, Status> {
 
 /// A gRPC server that is registered under `/services/health`.
 #[derive(Debug)]
-pub struct Instance {
+pub struct RegisteredGrpcServer {
     registration: RegistrationGuard<()>,
     /// Dropping the sender starts the server's graceful shutdown.
     stop: oneshot::Sender<()>,
     server: JoinHandle<Result<(), tonic::transport::Error>>,
 }
 
-impl Instance {
+impl RegisteredGrpcServer {
     /// Listens on a free port, and then registers. In the opposite order, the first calls could be refused.
     pub async fn start(client: &Client, id: &str) -> Result<Self, BoxError> {
         let incoming = TcpIncoming::bind((Ipv4Addr::LOCALHOST, 0).into())?.with_nodelay(Some(true));
@@ -94,7 +94,7 @@ impl Instance {
         let (stop, server) = spawn_server(incoming, HeaderValue::from_str(id)?);
         let instance = ServiceInstance::new("health").id(id).address(address.ip().to_string()).port(address.port());
         let registration = ServiceRegistry::<()>::at("/services").on(client).register(instance).await?;
-        Ok(Instance { registration, stop, server })
+        Ok(RegisteredGrpcServer { registration, stop, server })
     }
 
     /// Unregisters, keeps serving until `grace_period` resolves, and then finishes the calls in progress.

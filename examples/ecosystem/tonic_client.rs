@@ -9,7 +9,7 @@ mod service;
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
-use menagerie_ecosystem::{Instance, balance, call_with_retries, connect};
+use menagerie_ecosystem::{RegisteredGrpcServer, balance, call_with_retries, connect};
 use menagerie_recipes::Client;
 use menagerie_recipes::discovery::ServiceResolver;
 use service::{ExampleResult, with_service};
@@ -28,7 +28,7 @@ async fn run(hosts: &str) -> ExampleResult {
     let client = Client::connect(hosts).await?;
     let mut instances = VecDeque::new();
     for id in ["old-1", "old-2"] {
-        instances.push_back(Instance::start(&client, id).await?);
+        instances.push_back(RegisteredGrpcServer::start(&client, id).await?);
     }
 
     let resolver = ServiceResolver::<()>::at("/services", "health").on(&client).await?;
@@ -55,9 +55,9 @@ async fn run(hosts: &str) -> ExampleResult {
     Ok(client.close().await?)
 }
 
-async fn replace_all(client: &Client, instances: &mut VecDeque<Instance>) -> ExampleResult {
+async fn replace_all(client: &Client, instances: &mut VecDeque<RegisteredGrpcServer>) -> ExampleResult {
     for number in 1..=instances.len() {
-        instances.push_back(Instance::start(client, &format!("new-{number}")).await?);
+        instances.push_back(RegisteredGrpcServer::start(client, &format!("new-{number}")).await?);
         println!("new-{number} has joined");
         if let Some(oldest) = instances.pop_front() {
             oldest.shut_down(async { sleep(GRACE_PERIOD).await }).await?;

@@ -1,9 +1,9 @@
 //! The service simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
-use menagerie_core::replica::pipeline::PipelineBug;
+use menagerie_core::replica::pipeline::InjectedPipelineBug;
 use menagerie_integration::TestResult;
 use menagerie_integration::sim::command::reproduce_hint;
-use menagerie_integration::sim::service::{self, ServiceBug, ServiceOptions};
+use menagerie_integration::sim::service::{self, ServerSimBug, ServerSimOptions};
 
 /// Number of seeds to run. For a longer search, use `cargo run -p menagerie-integration --bin simulate -- --service`.
 const SEEDS: u64 = 20;
@@ -15,7 +15,7 @@ fn all_invariants_hold() -> TestResult {
     let (mut writes, mut reads, mut events, mut epochs, mut expired, mut rebuilds, mut reconfigurations) =
         (0, 0, 0, 0, 0, 0, 0);
     for seed in 1..=SEEDS {
-        let report = service::run(&ServiceOptions::for_seed(seed))
+        let report = service::run(&ServerSimOptions::for_seed(seed))
             .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --service --seed {seed}"))))?;
         writes += report.clients.writes;
         reads += report.clients.reads;
@@ -35,7 +35,7 @@ fn all_invariants_hold() -> TestResult {
 #[test]
 fn invariants_hold_while_the_leader_is_moved() -> TestResult {
     for seed in 1..=SEEDS / 4 {
-        service::run(&ServiceOptions { moves_leader: true, ..ServiceOptions::for_seed(seed) })
+        service::run(&ServerSimOptions { moves_leader: true, ..ServerSimOptions::for_seed(seed) })
             .map_err(|violation| format!("seed {seed}: {violation}"))?;
     }
     Ok(())
@@ -46,7 +46,7 @@ fn members_repair_storage_faults() -> TestResult {
     let (mut damages, mut without_quorum) = (0, 0);
     for seed in (1..=SEEDS).step_by(2) {
         let hint = || reproduce_hint(&format!(" --service --storage-faults --seed {seed}"));
-        let report = service::run(&ServiceOptions::for_seed(seed).with_storage_faults())
+        let report = service::run(&ServerSimOptions::for_seed(seed).with_storage_faults())
             .map_err(|violation| format!("{violation}; {}", hint()))?;
         damages += report.damages;
         without_quorum += report.without_quorum;
@@ -58,9 +58,9 @@ fn members_repair_storage_faults() -> TestResult {
 #[test]
 #[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn planted_bugs_are_found() {
-    for (bug, name) in ServiceBug::ALL {
+    for (bug, name) in ServerSimBug::ALL {
         let found = (1..=SEEDS_PER_BUG)
-            .find(|seed| service::run(&ServiceOptions::for_seed(*seed).with_bug(Some(bug))).is_err());
+            .find(|seed| service::run(&ServerSimOptions::for_seed(*seed).with_bug(Some(bug))).is_err());
         assert!(found.is_some(), "{name} was not found within {SEEDS_PER_BUG} seeds");
     }
 }
@@ -70,20 +70,24 @@ fn planted_bugs_are_found() {
 #[test]
 fn past_pipeline_ordering_bugs_are_found() -> TestResult {
     for (bug, check) in [
-        (PipelineBug::ReadSeesLaterWrite, "a read sees no later write"),
-        (PipelineBug::ReadOvertakesEvent, "watch events precede newer data"),
-        (PipelineBug::UnknownOpcodeOvertakes, "replies are in request order"),
+        (InjectedPipelineBug::ReadSeesLaterWrite, "a read sees no later write"),
+        (InjectedPipelineBug::ReadOvertakesEvent, "watch events precede newer data"),
+        (InjectedPipelineBug::UnknownOpcodeOvertakes, "replies are in request order"),
     ] {
-        let seed = first_seed_that_violates(check, ServiceBug::Pipeline(bug), ServiceOptions::for_seed)?;
-        service::run(&ServiceOptions::for_seed(seed))?;
+        let seed = first_seed_that_violates(check, ServerSimBug::Pipeline(bug), ServerSimOptions::for_seed)?;
+        service::run(&ServerSimOptions::for_seed(seed))?;
     }
     Ok(())
 }
 
 /// Returns the first seed on which `bug` violates the invariant whose name starts with `check`.
-fn first_seed_that_violates(check: &str, bug: ServiceBug, options: impl Fn(u64) -> ServiceOptions) -> TestResult<u64> {
+fn first_seed_that_violates(
+    check: &str,
+    bug: ServerSimBug,
+    options: impl Fn(u64) -> ServerSimOptions,
+) -> TestResult<u64> {
     let is_found = |seed: &u64| {
-        let result = service::run(&ServiceOptions { planted_bug: Some(bug), ..options(*seed) });
+        let result = service::run(&ServerSimOptions { planted_bug: Some(bug), ..options(*seed) });
         result.is_err_and(|violation| violation.invariant.starts_with(check))
     };
     let seed = (1..=SEEDS_PER_BUG).find(is_found).ok_or_else(|| format!("{bug:?} was not found"))?;
@@ -95,19 +99,19 @@ fn first_seed_that_violates(check: &str, bug: ServiceBug, options: impl Fn(u64) 
 #[test]
 #[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn corrupt_trees_are_outvoted_and_digest_bugs_are_found() -> TestResult {
-    let options = |seed| ServiceOptions {
+    let options = |seed| ServerSimOptions {
         corrupts_tree: true,
         uses_real_storage: false,
         voters: 3,
         clients: 3,
-        ..ServiceOptions::for_seed(seed)
+        ..ServerSimOptions::for_seed(seed)
     };
     let mut outvoted = 0;
     for (bug, invariant) in [
-        (ServiceBug::FuzzyTreeServed, "equal trees"),
-        (ServiceBug::FollowerAlwaysWrong, "correct trees are kept"),
-        (ServiceBug::CopyCounted, "correct trees are kept"),
-        (ServiceBug::VerdictIgnored, "corrupt trees are replaced"),
+        (ServerSimBug::FuzzyTreeServed, "equal trees"),
+        (ServerSimBug::FollowerAlwaysWrong, "correct trees are kept"),
+        (ServerSimBug::CopyCounted, "correct trees are kept"),
+        (ServerSimBug::VerdictIgnored, "corrupt trees are replaced"),
     ] {
         let seed = first_seed_that_violates(invariant, bug, options)?;
         outvoted += service::run(&options(seed)).map_err(|violation| format!("seed {seed}: {violation}"))?.outvoted;
@@ -120,7 +124,7 @@ fn corrupt_trees_are_outvoted_and_digest_bugs_are_found() -> TestResult {
 fn runs_are_deterministic() -> TestResult {
     // Even seeds use the real storage code, and odd seeds do not.
     for seed in [7, 8] {
-        let options = ServiceOptions::for_seed(seed);
+        let options = ServerSimOptions::for_seed(seed);
         assert_eq!(service::run(&options)?, service::run(&options)?);
     }
     Ok(())

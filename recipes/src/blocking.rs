@@ -17,7 +17,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ClientBuilder, StateWatch};
+use menagerie_core::client::{Client, ClientBuilder, SessionStateWatch};
 use tokio::runtime::{Builder, Handle};
 
 use crate::common::error::Error;
@@ -63,7 +63,7 @@ pub struct BlockingRuntime {
 struct BackgroundRuntime {
     /// The tokio runtime. It is `None` only during `drop`, which takes it to shut it down.
     tokio: Option<tokio::runtime::Runtime>,
-    states: StateWatch,
+    states: SessionStateWatch,
 }
 
 impl BlockingRuntime {

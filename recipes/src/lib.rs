@@ -163,7 +163,7 @@ pub use menagerie_core::wire::path::PathError;
 pub use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, Perms, Stat, Zxid};
 pub use menagerie_core::{security, wire};
 pub use migration::Migration;
-pub use node_keeper::spec::{OnConflict, PersistentNodeStatus};
+pub use node_keeper::spec::{NodeConflictPolicy, PersistentNodeStatus};
 pub use partition::Partition;
 pub use persistent_node::PersistentNode;
 pub use queue::Queue;
@@ -183,7 +183,7 @@ pub use topic::Topic;
 pub use two_phase::TwoPhaseTxn;
 pub use txn::TxnRunner;
 pub use wait_queue::contenders::{ContenderInfo, ContenderStream};
-pub use wait_queue::ticket::Ticket;
+pub use wait_queue::ticket::WaitQueueTicket;
 
 #[cfg(doctest)]
 #[doc = include_str!("../README.md")]

@@ -38,7 +38,7 @@ use tracing::debug;
 use crate::common::error::Error;
 use crate::common::retry::Backoff;
 use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
-use crate::node_keeper::spec::{NodeSpec, OnConflict, PersistentNodeStatus};
+use crate::node_keeper::spec::{NodeConflictPolicy, NodeSpec, PersistentNodeStatus};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
@@ -81,7 +81,7 @@ pub enum PersistentNodeKind {
 }
 
 /// A sender that is dropped once the attempt to delete the `touch` child has ended, whether or not it succeeded.
-type RemovedSignal = oneshot::Sender<()>;
+type TouchNodeDeletedSignal = oneshot::Sender<()>;
 
 /// A handle that keeps a znode in place. See [the module](self) for its guarantees.
 ///
@@ -105,7 +105,7 @@ pub struct PersistentNode {
     node: NodeKeeper,
     /// The stop signal for the task that refreshes a TTL znode, or `None` for other kinds of znode. Using or dropping
     /// it stops the periodic writes and deletes the `touch` child.
-    touching: Option<oneshot::Sender<RemovedSignal>>,
+    touching: Option<oneshot::Sender<TouchNodeDeletedSignal>>,
 }
 
 impl PersistentNode {
@@ -180,23 +180,23 @@ pub struct PersistentNodeBuilder {
     kind: PersistentNodeKind,
     data: Bytes,
     parents: ParentPolicy,
-    on_conflict: OnConflict,
+    on_conflict: NodeConflictPolicy,
     timeout: Option<Duration>,
 }
 
 impl PersistentNodeBuilder {
     fn new(path: String, kind: PersistentNodeKind, data: Bytes) -> Self {
-        let (parents, on_conflict) = (ParentPolicy::default(), OnConflict::default());
+        let (parents, on_conflict) = (ParentPolicy::default(), NodeConflictPolicy::default());
         PersistentNodeBuilder { client: None, path, kind, data, parents, on_conflict, timeout: None }
     }
 
     on_client!(client);
 
-    /// Sets how to handle an existing znode at the path. Defaults to [`OnConflict::Wait`].
+    /// Sets how to handle an existing znode at the path. Defaults to [`NodeConflictPolicy::Wait`].
     ///
     /// If neither the existing znode nor the requested kind is ephemeral, there is no conflict: the existing znode is
     /// adopted.
-    pub fn on_conflict(mut self, on_conflict: OnConflict) -> Self {
+    pub fn on_conflict(mut self, on_conflict: NodeConflictPolicy) -> Self {
         self.on_conflict = on_conflict;
         self
     }
@@ -254,7 +254,7 @@ async fn start_touching(
     child: String,
     ttl: Duration,
     keep_parent: NodeKeepAliveGuard,
-) -> Result<oneshot::Sender<RemovedSignal>, Error> {
+) -> Result<oneshot::Sender<TouchNodeDeletedSignal>, Error> {
     let target = CleanupTarget::Unique(child.clone());
     let cleanup = CleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
     touch(client, &child, ttl).await?;
@@ -268,7 +268,7 @@ async fn keep_touching(
     child: String,
     ttl: Duration,
     cleanup: CleanupGuard,
-    stop_rx: oneshot::Receiver<RemovedSignal>,
+    stop_rx: oneshot::Receiver<TouchNodeDeletedSignal>,
     keep_parent: NodeKeepAliveGuard,
 ) {
     let touches = async {

@@ -13,7 +13,7 @@ use menagerie_recipes::discovery::{
     DownInstancePolicy, RandomPicker, ServiceInstance, ServiceRegistry, ServiceResolver, ServiceType, StickyPicker,
     WeightedPicker,
 };
-use menagerie_recipes::{Error, OnConflict, PersistentNodeStatus, with_client};
+use menagerie_recipes::{Error, NodeConflictPolicy, PersistentNodeStatus, with_client};
 
 fn web(id: &str) -> ServiceInstance<u32> {
     ServiceInstance::new("web").id(id).address("10.0.0.7").port(80)
@@ -202,7 +202,7 @@ async fn conflicting_id_is_replaced_or_waited_for() -> TestResult {
     soon("the old registration is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)))
         .await??;
     drop(former);
-    let waiting_registry = ServiceRegistry::at(&base).on(&old).on_conflict(OnConflict::Wait);
+    let waiting_registry = ServiceRegistry::at(&base).on(&old).on_conflict(NodeConflictPolicy::Wait);
     let waiting = waiting_registry.register(web("1").payload(3));
     let (waited, left) = tokio::join!(soon("the waiting registration gets the id", waiting), current.unregister());
     left?;

@@ -12,7 +12,7 @@ use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::codec::Json;
 use menagerie_recipes::group::{GroupMemberGuard, GroupWatcher};
-use menagerie_recipes::{Error, Group, OnConflict, PersistentNodeStatus};
+use menagerie_recipes::{Error, Group, NodeConflictPolicy, PersistentNodeStatus};
 
 /// Returns the id and payload of each member.
 fn payloads(members: &GroupWatcher) -> Vec<(String, String)> {
@@ -141,8 +141,10 @@ async fn replaced_member_does_not_take_its_name_back_until_it_is_free() -> TestR
     let service = TestService::start().await?;
     let path = service.path("group");
     let (first, second) = (service.client().await?, service.client().await?);
-    let replaced = Group::join(&path, "host-7").on(&first).payload("first").on_conflict(OnConflict::Replace).await?;
-    let replacing = Group::join(&path, "host-7").on(&second).payload("second").on_conflict(OnConflict::Replace).await?;
+    let replaced =
+        Group::join(&path, "host-7").on(&first).payload("first").on_conflict(NodeConflictPolicy::Replace).await?;
+    let replacing =
+        Group::join(&path, "host-7").on(&second).payload("second").on_conflict(NodeConflictPolicy::Replace).await?;
     let mut status = replaced.status();
     soon("the first member is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)))
         .await??;

@@ -8,7 +8,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
-use menagerie_recipes::{OnConflict, PersistentNode, PersistentNodeStatus};
+use menagerie_recipes::{NodeConflictPolicy, PersistentNode, PersistentNodeStatus};
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, start_with_client,
@@ -63,16 +63,17 @@ async fn znode_is_restored_after_deletion_or_overwrite() -> TestResult {
 async fn persistent_znode_waits_for_or_replaces_a_foreign_ephemeral() -> TestResult {
     let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
-    for (kind, on_conflict) in
-        [(PersistentNodeKind::Persistent, OnConflict::Wait), (PersistentNodeKind::Container, OnConflict::Replace)]
-    {
+    for (kind, on_conflict) in [
+        (PersistentNodeKind::Persistent, NodeConflictPolicy::Wait),
+        (PersistentNodeKind::Container, NodeConflictPolicy::Replace),
+    ] {
         let path = service.path(&format!("{on_conflict:?}"));
         service.create_znode(&path).await?;
         let path = format!("{path}/name");
         other.create(&path, "theirs", CreateMode::Ephemeral).await?;
         let keeping =
             tokio::spawn(PersistentNode::start(&path, kind, "ours").on(&client).on_conflict(on_conflict).into_future());
-        if on_conflict == OnConflict::Wait {
+        if on_conflict == NodeConflictPolicy::Wait {
             eventually("the waiter has set its watch", || service.watches(), |count| *count == 1).await?;
             assert_eq!(data(&other, &path).await?.as_deref(), Some("theirs"));
             other.delete(&path, Version::Any).await?;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::master_worker::TaskClient;
-use menagerie_recipes::schedule::{Overlap, ScheduleStatus, Tick, TickOutcome, TimeZone, Timestamp};
+use menagerie_recipes::schedule::{ScheduleOverlapPolicy, ScheduleStatus, Tick, TickOutcome, TimeZone, Timestamp};
 use menagerie_recipes::{Error, HandlerError, Schedule};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -132,7 +132,8 @@ async fn forbid_delays_the_latest_tick_and_reports_the_others() -> TestResult {
 async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
     use TickOutcome::{Running, Succeeded};
     let (service, client) = start_with_client().await?;
-    let mut hourly = Hourly::start(&service, &client, |schedule| schedule.overlap(Overlap::Allow).history(1)).await?;
+    let mut hourly =
+        Hourly::start(&service, &client, |schedule| schedule.overlap(ScheduleOverlapPolicy::Allow).history(1)).await?;
     let _first = hourly.run_at(HOUR).await?;
     for hour in [2, 3] {
         drop(hourly.run_at(hour * HOUR).await?);
@@ -144,7 +145,8 @@ async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
 #[tokio::test]
 async fn replace_waits_for_the_stopped_run() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let options = |schedule: Schedule| schedule.overlap(Overlap::Replace).stop_grace(Duration::from_hours(1));
+    let options =
+        |schedule: Schedule| schedule.overlap(ScheduleOverlapPolicy::Replace).stop_grace(Duration::from_hours(1));
     let mut hourly = Hourly::start(&service, &client, options).await?;
     let (first, finish) = hourly.run_at(HOUR).await?;
     hourly.clock.send_replace(at(2 * HOUR));

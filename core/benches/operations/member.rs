@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::replica::{
-    ClientEventSink, ConnId, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState,
-    Timestamp,
+    ClientEventSink, ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest,
+    SharedReplicaState,
 };
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, SetDataRequest};
@@ -16,7 +16,7 @@ use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType};
 use super::{BenchFn, state};
 use crate::zab_network::TestNetwork;
 
-const NOW: Timestamp = Timestamp { monotonic_ms: 0, wall_ms: 1 };
+const NOW: MonotonicAndWallTime = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1 };
 
 /// A `ClientEventSink` that discards all replies and watch events.
 struct NullSink;

@@ -8,7 +8,7 @@ use menagerie_core::client::ClientBuilder;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::members::{self, EnsembleOptions, MemberStatus, SrvrSummary, TargetServerOptions};
+use crate::members::{self, EnsembleConnectOptions, MemberStatus, SrvrSummary, TargetServerOptions};
 use crate::text::escape;
 
 /// Delay between attempts with `--wait`.
@@ -25,7 +25,7 @@ connect string is invalid; 2 other bad arguments.";
 #[command(after_long_help = AFTER_HELP)]
 pub(crate) struct StatusOptions {
     #[command(flatten)]
-    pub(crate) ensemble: EnsembleOptions,
+    pub(crate) ensemble: EnsembleConnectOptions,
 
     #[command(flatten)]
     limits: StatusTimeoutOptions,

@@ -18,8 +18,8 @@ use menagerie_core::client::{Client, State, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
-    ActionResponse, AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest,
-    GetDataResponse, MultiOp, MultiRequest, MultiResponse, MultiResult, OperatorAction, PathRecord, PathRequest,
+    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, GetDataResponse,
+    MultiOp, MultiRequest, MultiResponse, MultiResult, OperatorAction, OperatorActionResponse, PathRecord, PathRequest,
     PathVersionRequest, RateLimit, ReconfigRequest, ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest,
     SetWatches2, WatcherEvent, WatchesRequest,
 };
@@ -339,7 +339,7 @@ fn operator_actions() -> Vec<Vec<u8>> {
         OperatorAction::ListRateLimits,
     ];
     let limits = vec![RateLimit { identity: identity(), per_second: 100 }];
-    let response = ActionResponse { err: 0, message: "ok".into(), limits };
+    let response = OperatorActionResponse { err: 0, message: "ok".into(), limits };
     actions.iter().map(|action| action.to_bytes().to_vec()).chain([response.to_bytes().to_vec()]).collect()
 }
 

@@ -14,7 +14,7 @@ use super::chroot::Chroot;
 use super::error::ErrorCause;
 use super::session::request::RawResult;
 use super::task::chroot_state::{self, ChrootStatus};
-use super::watch::WatchRegistration;
+use super::watch::WatchEventReceiver;
 use super::{CreatedNode, Error};
 use crate::wire::jute::{Decode, DecodeError};
 use crate::wire::{ErrorCode, OpCode};
@@ -50,7 +50,7 @@ pub(super) struct CallMeta {
     pub(super) follows_renewal: bool,
     pub(super) chroot: Chroot,
     /// The watch that the call sets, if any.
-    pub(super) registration: Option<Box<WatchRegistration>>,
+    pub(super) registration: Option<Box<WatchEventReceiver>>,
     /// Whether the chroot of the connect string exists, for explaining NONODE errors. `None` if there is no chroot.
     pub(super) chroot_status: Option<Arc<ChrootStatus>>,
     /// The operations that were sent, if the call is a multi.
@@ -95,7 +95,7 @@ impl CallMeta {
     }
 
     /// Takes the watch that the call has set. Fails with `Closed` if the call has none.
-    pub(super) fn take_registration(&mut self) -> Result<WatchRegistration, Error> {
+    pub(super) fn take_registration(&mut self) -> Result<WatchEventReceiver, Error> {
         self.registration.take().map(|registration| *registration).ok_or_else(|| self.error(ErrorCause::Closed))
     }
 

@@ -22,8 +22,8 @@ use super::task::executor::SessionExecutor;
 use super::task::extensions::ClientExtensionMap;
 use super::task::shared::SharedSessionState;
 use super::task::trace::RequestTrace;
-use super::watch::WatchRegistration;
-use super::{Error, SessionCredentials, State, StateWatch};
+use super::watch::WatchEventReceiver;
+use super::{Error, SessionCredentials, SessionStateWatch, State};
 use crate::wire::jute::Encode;
 use crate::wire::{Acl, OpCode, Zxid, path};
 
@@ -190,7 +190,7 @@ impl Client {
     }
 
     /// Subscribes to changes of the state, including every expiry from now on.
-    pub fn states(&self) -> StateWatch {
+    pub fn states(&self) -> SessionStateWatch {
         self.bound.as_ref().map_or(&self.inner.chain.state, |session| &session.state).subscribe()
     }
 
@@ -488,10 +488,10 @@ impl Client {
         }
     }
 
-    fn register(&self, session: &SharedSessionState, kind: WatchKind, path: &str) -> WatchRegistration {
+    fn register(&self, session: &SharedSessionState, kind: WatchKind, path: &str) -> WatchEventReceiver {
         let one_shot = !matches!(kind, WatchKind::Persistent | WatchKind::PersistentRecursive);
         let serial = self.inner.watch_serial.fetch_add(1, Ordering::Relaxed);
-        WatchRegistration {
+        WatchEventReceiver {
             queue: Arc::new(WatchEventQueue::new(one_shot)),
             id: WatchId { path: self.chroot.to_server_path(path).into(), kind, serial },
             chroot: self.chroot.clone(),

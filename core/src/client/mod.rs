@@ -71,7 +71,7 @@ pub use ops::multi::{MultiBuilder, MultiOutcome, MultiReadBuilder, MultiReadOutc
 pub use ops::options::{CreateOptions, Version};
 pub use ops::subtree::ChildStream;
 pub use ops::walk::{TreeWalk, VisitedNode};
-pub use state::{SessionCredentials, State, StateWatch};
+pub use state::{SessionCredentials, SessionStateWatch, State};
 pub use status::SessionStatus;
 pub use task::close_delay::ClientCloseDelayGuard;
 pub use watch::{OneshotWatch, PersistentWatch};

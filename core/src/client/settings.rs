@@ -8,7 +8,7 @@ use crate::wire::{HostPort, Secret, Zxid};
 
 /// The builder's settings, updated by `Client::set_hosts` and `Client::add_auth`.
 #[derive(Debug)]
-pub(super) struct SessionSettings {
+pub(super) struct SessionConfigTemplate {
     pub(super) hosts: Vec<HostPort>,
     pub(super) auths: Vec<(String, Secret)>,
     pub(super) session_timeout: Duration,
@@ -17,7 +17,7 @@ pub(super) struct SessionSettings {
     pub(super) seed: u64,
 }
 
-impl SessionSettings {
+impl SessionConfigTemplate {
     /// Returns the parameters for the next session.
     pub(super) fn next_config(&mut self) -> SessionConfig {
         let seed = self.seed;

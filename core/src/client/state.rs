@@ -68,7 +68,7 @@ impl State {
 /// # }
 /// ```
 #[derive(Debug, Clone)]
-pub struct StateWatch {
+pub struct SessionStateWatch {
     receiver: watch::Receiver<PublishedSessionState>,
     /// The sender's count of state changes, as of the last state that this subscription has returned or skipped.
     changes: u64,
@@ -77,7 +77,7 @@ pub struct StateWatch {
     renewals: u64,
 }
 
-impl StateWatch {
+impl SessionStateWatch {
     /// Returns the current state.
     pub fn current(&self) -> State {
         self.receiver.borrow().state
@@ -140,7 +140,7 @@ impl StateWatch {
     }
 }
 
-/// Publishes states to any number of [`StateWatch`] subscriptions.
+/// Publishes states to any number of [`SessionStateWatch`] subscriptions.
 #[derive(Debug)]
 pub(crate) struct SessionStateSender(watch::Sender<PublishedSessionState>);
 
@@ -178,10 +178,10 @@ impl SessionStateSender {
         });
     }
 
-    pub(crate) fn subscribe(&self) -> StateWatch {
+    pub(crate) fn subscribe(&self) -> SessionStateWatch {
         let receiver = self.0.subscribe();
         let PublishedSessionState { changes, renewals, .. } = *receiver.borrow();
-        StateWatch { receiver, changes, renewals }
+        SessionStateWatch { receiver, changes, renewals }
     }
 }
 

@@ -9,18 +9,18 @@ use super::chroot::Chroot;
 use super::event::{EventKind, WatchedEvent};
 use super::session::request::{SessionCommand, WatchId};
 use super::task::event_queue::WatchEventQueue;
-use super::task::shared::CommandSender;
+use super::task::shared::DriverCommandSender;
 
 /// The application's side of a watch, created when the call is made. Dropping it removes the watch.
 #[derive(Debug)]
-pub(super) struct WatchRegistration {
+pub(super) struct WatchEventReceiver {
     pub(super) queue: Arc<WatchEventQueue>,
     pub(super) id: WatchId,
     pub(super) chroot: Chroot,
-    pub(super) commands: CommandSender,
+    pub(super) commands: DriverCommandSender,
 }
 
-impl WatchRegistration {
+impl WatchEventReceiver {
     fn poll_next(&self, context: &mut Context<'_>) -> Poll<Option<WatchedEvent>> {
         self.queue.poll_next(context).map(|event| {
             event.map(|event| match event.kind {
@@ -42,7 +42,7 @@ impl WatchRegistration {
     }
 }
 
-impl Drop for WatchRegistration {
+impl Drop for WatchEventReceiver {
     fn drop(&mut self) {
         if self.queue.abandon() {
             // Sending fails only if the session has ended, which also ends the watch.
@@ -59,11 +59,11 @@ impl Drop for WatchRegistration {
 #[derive(Debug)]
 #[must_use = "a watch that is dropped is removed"]
 pub struct OneshotWatch {
-    registration: WatchRegistration,
+    registration: WatchEventReceiver,
 }
 
 impl OneshotWatch {
-    pub(super) fn new(registration: WatchRegistration) -> Self {
+    pub(super) fn new(registration: WatchEventReceiver) -> Self {
         OneshotWatch { registration }
     }
 
@@ -93,11 +93,11 @@ impl OneshotWatch {
 #[derive(Debug)]
 #[must_use = "a watch that is dropped is removed"]
 pub struct PersistentWatch {
-    registration: WatchRegistration,
+    registration: WatchEventReceiver,
 }
 
 impl PersistentWatch {
-    pub(super) fn new(registration: WatchRegistration) -> Self {
+    pub(super) fn new(registration: WatchEventReceiver) -> Self {
         PersistentWatch { registration }
     }
 

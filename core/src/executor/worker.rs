@@ -33,7 +33,7 @@ const SPAWN_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The threads of an executor, and the state that they share.
 pub(super) struct WorkerPool {
-    state: Mutex<PoolState>,
+    state: Mutex<WorkerPoolState>,
     /// Wakes a sleeping thread.
     sleeper_wanted: Condvar,
     /// Wakes the watchdog.
@@ -42,7 +42,7 @@ pub(super) struct WorkerPool {
     max_threads: usize,
 }
 
-struct PoolState {
+struct WorkerPoolState {
     queue: RunQueue<Runnable>,
     /// The runtime whose I/O driver is polled. The thread that polls takes it, so it is `None` meanwhile.
     driver: Option<Runtime>,
@@ -81,13 +81,13 @@ enum PoolThreadRole {
     Watchdog,
 }
 
-type PoolGuard<'a> = MutexGuard<'a, PoolState>;
+type WorkerPoolMutexGuard<'a> = MutexGuard<'a, WorkerPoolState>;
 
 impl WorkerPool {
     pub(super) fn start(max_client_threads: usize) -> io::Result<Arc<Self>> {
         let driver = Builder::new_current_thread().enable_io().enable_time().thread_name("menagerie-block").build()?;
         let (runtime, now) = (driver.handle().clone(), Instant::now());
-        let state = PoolState {
+        let state = WorkerPoolState {
             queue: RunQueue::new(max_client_threads, now),
             driver: Some(driver),
             poller: None,
@@ -167,7 +167,7 @@ impl WorkerPool {
         }
     }
 
-    fn add_thread(self: &Arc<Self>, state: &mut PoolState, role: PoolThreadRole) -> io::Result<()> {
+    fn add_thread(self: &Arc<Self>, state: &mut WorkerPoolState, role: PoolThreadRole) -> io::Result<()> {
         let pool = Arc::clone(self);
         state.threads.push(std::thread::Builder::new().name("menagerie-io".to_owned()).spawn(move || pool.work(role))?);
         state.awake += 1;
@@ -176,7 +176,7 @@ impl WorkerPool {
 
     /// Starts a thread, unless `max_threads` is reached or a recent attempt failed. A failure is only logged, because
     /// the executor can continue with its existing threads.
-    fn try_add_thread(self: &Arc<Self>, state: &mut PoolState, role: PoolThreadRole) {
+    fn try_add_thread(self: &Arc<Self>, state: &mut WorkerPoolState, role: PoolThreadRole) {
         if state.threads.len() < self.max_threads
             && Instant::now() >= state.next_spawn
             && let Err(error) = self.add_thread(state, role)
@@ -242,7 +242,7 @@ impl WorkerPool {
     }
 
     /// Prepares for running a task: resumes the watchdog, and wakes another thread if the load needs one.
-    fn wake_helpers(self: &Arc<Self>, state: &mut PoolState, class: ExecutorTaskClass) {
+    fn wake_helpers(self: &Arc<Self>, state: &mut WorkerPoolState, class: ExecutorTaskClass) {
         if state.watchdog == WatchdogState::Suspended {
             state.watchdog = WatchdogState::Checking;
             self.watchdog_wanted.notify_all();
@@ -260,7 +260,7 @@ impl WorkerPool {
     }
 
     /// Sleeps until this thread is needed, as the watchdog if there is none.
-    fn sleep<'a>(self: &'a Arc<Self>, mut state: PoolGuard<'a>) -> PoolGuard<'a> {
+    fn sleep<'a>(self: &'a Arc<Self>, mut state: WorkerPoolMutexGuard<'a>) -> WorkerPoolMutexGuard<'a> {
         state.awake -= 1;
         while !state.is_stopped {
             if state.wakeups > 0 {
@@ -279,7 +279,7 @@ impl WorkerPool {
 
     /// Acts as the watchdog until the awake threads have stalled for `STALL_TIMEOUT` or the pool stops. After a stall,
     /// wakes or starts another thread as the next watchdog, so that this one can run tasks.
-    fn watch_for_stall<'a>(self: &'a Arc<Self>, mut state: PoolGuard<'a>) -> PoolGuard<'a> {
+    fn watch_for_stall<'a>(self: &'a Arc<Self>, mut state: WorkerPoolMutexGuard<'a>) -> WorkerPoolMutexGuard<'a> {
         state.watchdog = WatchdogState::Checking;
         while !state.is_stopped {
             let (is_polling, waited) = (state.driver.is_none(), state.last_dispatch.elapsed());
@@ -304,7 +304,7 @@ impl WorkerPool {
         state
     }
 
-    fn lock(&self) -> PoolGuard<'_> {
+    fn lock(&self) -> WorkerPoolMutexGuard<'_> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

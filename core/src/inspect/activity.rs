@@ -56,9 +56,9 @@ pub struct MemberReport {
     /// The value of `tracking.enabled`. If false, `learners`, the rankings, `slow_requests` and `locks` are empty.
     pub is_tracking: bool,
     /// The heaviest clients, identities and paths of the last five seconds. Updated once per second.
-    pub short: HeavyHitters,
+    pub short: TrafficRankings,
     /// The heaviest clients, identities and paths of the last five minutes.
-    pub long: HeavyHitters,
+    pub long: TrafficRankings,
     /// The latency from which a request is slow, in milliseconds. 0 if the slow-request log is off.
     pub slow_threshold_ms: u64,
     /// The 20 most recent slow requests, newest first. Only the slowest request of each second is kept, and entries do
@@ -223,7 +223,7 @@ pub struct MemberLoad {
 /// plus watch events, heaviest first.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct HeavyHitters {
+pub struct TrafficRankings {
     /// The length of the window, in milliseconds. It is shorter just after startup.
     pub window_ms: u64,
     /// The traffic of all clients, including the ones that are not listed.

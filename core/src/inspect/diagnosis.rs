@@ -41,7 +41,7 @@ const MAX_PER_RULE: usize = 3;
 
 /// The result of querying one member.
 #[derive(Debug, Clone, Copy)]
-pub struct MemberObservation<'a> {
+pub struct MemberDiagnosisInput<'a> {
     /// The member's server id. `None` if it is standalone or its id is unknown.
     pub id: Option<i64>,
     /// The member's answer.
@@ -141,7 +141,7 @@ impl DiagnosticFinding {
 }
 
 /// Returns the problems of the ensemble, most urgent first. The list is empty for a healthy ensemble.
-pub fn diagnose(members: &[MemberObservation<'_>]) -> Vec<DiagnosticFinding> {
+pub fn diagnose(members: &[MemberDiagnosisInput<'_>]) -> Vec<DiagnosticFinding> {
     let reports = members.iter().filter_map(|member| match member.state {
         MemberQueryOutcome::Reported(report) => Some(report),
         _ => None,
@@ -186,8 +186,8 @@ pub fn merge_locks(reports: &[&MemberReport]) -> Vec<ContendedLock> {
     locks
 }
 
-fn availability(members: &[MemberObservation<'_>], reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
-    let is_serving = |member: &MemberObservation<'_>| match member.state {
+fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
+    let is_serving = |member: &MemberDiagnosisInput<'_>| match member.state {
         MemberQueryOutcome::Reported(report) => !matches!(report.role.as_str(), "looking" | "read-only"),
         MemberQueryOutcome::Serving => true,
         MemberQueryOutcome::NotServing | MemberQueryOutcome::Unreachable(_) => false,
@@ -510,8 +510,8 @@ mod tests {
         report.short.clients.push(ClientActivity { client: client(number), rates, op, path: Some(path) });
     }
 
-    fn observation(id: Option<i64>, state: MemberQueryOutcome<'_>) -> MemberObservation<'_> {
-        MemberObservation { id, state, reports_damage: false }
+    fn observation(id: Option<i64>, state: MemberQueryOutcome<'_>) -> MemberDiagnosisInput<'_> {
+        MemberDiagnosisInput { id, state, reports_damage: false }
     }
 
     fn findings(reports: &[MemberReport]) -> Vec<DiagnosticFinding> {

@@ -13,7 +13,7 @@ const MAX_BYTES: usize = 16 << 20;
 
 /// Zab outputs waiting to be processed, oldest first.
 #[derive(Debug, Default)]
-pub(super) struct OutputBacklog {
+pub(super) struct ZabOutputBacklog {
     entries: VecDeque<zab::ZabOutput>,
     bytes: usize,
     /// Number of queued entries per link. A link is listed from the time a snapshot for it is queued until all its
@@ -25,7 +25,7 @@ pub(super) struct OutputBacklog {
     barrier: Option<zab::ZabOutput>,
 }
 
-impl OutputBacklog {
+impl ZabOutputBacklog {
     /// Returns whether `output` must be queued instead of executed immediately.
     pub(super) fn must_queue(&self, output: &zab::ZabOutput) -> bool {
         match output {
@@ -137,7 +137,7 @@ mod tests {
 
     #[test]
     fn packets_are_queued_only_behind_a_snapshot_on_the_same_link() {
-        let mut backlog = OutputBacklog::default();
+        let mut backlog = ZabOutputBacklog::default();
         assert!(!backlog.must_queue(&send(1)));
         backlog.push(zab::ZabOutput::SendSnapshot { link: 1, zxid: Zxid(7) });
         assert!(backlog.must_queue(&send(1)) && !backlog.must_queue(&send(2)));
@@ -150,7 +150,7 @@ mod tests {
 
     #[test]
     fn barrier_is_released_when_the_queue_is_empty() {
-        let mut backlog = OutputBacklog::default();
+        let mut backlog = ZabOutputBacklog::default();
         backlog.push(zab::ZabOutput::Synced);
         backlog.set_barrier(zab::ZabOutput::Resigned);
         assert!(backlog.has_barrier() && backlog.take_barrier().is_none());

@@ -13,7 +13,7 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 
 use super::extension_writes;
-use super::io::FatalError;
+use super::io::FatalTxnApplyError;
 use super::read::{self, ReadContext};
 use super::reply::{DeferredReply, ReplyBatch, accept_response, event_frame, put_reply, sync_reply};
 use super::{PendingTxn, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, SharedReplicaState, TxnOrigin, work};
@@ -371,23 +371,24 @@ impl Replica {
     /// Returns the proposal for a committed zxid: the one kept by this leader, or else one decoded from `payload`.
     /// Returns `None` if the transaction is already applied, and an error if `payload` cannot be decoded or has another
     /// zxid.
-    fn committed_proposal(&mut self, zxid: Zxid, payload: &Bytes) -> Result<Option<PendingTxn>, FatalError> {
+    fn committed_proposal(&mut self, zxid: Zxid, payload: &Bytes) -> Result<Option<PendingTxn>, FatalTxnApplyError> {
         if let Some(own) = self.leading.proposals.pop_front_if(|proposal| proposal.record.header.zxid == zxid) {
             return Ok(Some(own));
         }
         if zxid <= self.applied {
             return Ok(None);
         }
-        let mut record = TxnRecord::from_bytes(payload).map_err(|reason| FatalError::Undecodable { zxid, reason })?;
+        let mut record =
+            TxnRecord::from_bytes(payload).map_err(|reason| FatalTxnApplyError::Undecodable { zxid, reason })?;
         let header_zxid = record.header.zxid;
         if header_zxid != zxid {
-            return Err(FatalError::ZxidMismatch { zxid, header_zxid });
+            return Err(FatalTxnApplyError::ZxidMismatch { zxid, header_zxid });
         }
         let (origin, deferred) = self.forwarded_origin(&mut record);
         Ok(Some(PendingTxn { record, origin, deferred }))
     }
 
-    fn fail(&mut self, batch: Vec<PendingTxn>, error: FatalError) {
+    fn fail(&mut self, batch: Vec<PendingTxn>, error: FatalTxnApplyError) {
         self.commit(batch);
         self.failed = true;
         self.outputs.push_back(ReplicaOutput::FatalError(error));

@@ -4,7 +4,7 @@
 //! open sessions, delete znodes and shrink their data. The record of a session's identity is exempt too.
 
 use super::validate::failed_multi;
-use super::{Replica, Timestamp};
+use super::{MonotonicAndWallTime, Replica};
 use crate::wire::ErrorCode;
 use crate::wire::txn::Txn;
 
@@ -22,7 +22,7 @@ impl Replica {
     /// `op_sizes` holds the data size after each of its operations.
     pub(super) fn enforce_data_limit(
         &mut self,
-        now: Timestamp,
+        now: MonotonicAndWallTime,
         size_before: Option<u64>,
         txn: Txn,
         op_sizes: &[u64],

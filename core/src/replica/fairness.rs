@@ -1,7 +1,7 @@
 //! Cost-based admission, which protects clients that write little from clients that write or read a lot.
 //!
 //! One unit of *cost* is a small write, one operation of a multi, or 256 bytes of a write. Every member sees every
-//! committed transaction, so [`ClientLoad`] also knows the sessions of other members. A heavy client is therefore
+//! committed transaction, so [`SessionFairnessTracker`] also knows the sessions of other members. A heavy client is therefore
 //! slowed down on its own member, before its requests reach any queue that they would share with other clients.
 //!
 //! The following limits apply to a session only while another session with a lighter load has written within
@@ -89,7 +89,13 @@ impl WriteWindow {
     }
 
     /// Decides when `session` may dispatch a write of the estimated `cost`. Takes no lock within the window.
-    pub fn admit(&mut self, load: &ClientLoad, session: i64, cost: u64, now_ms: u64) -> WriteWindowAdmission {
+    pub fn admit(
+        &mut self,
+        load: &SessionFairnessTracker,
+        session: i64,
+        cost: u64,
+        now_ms: u64,
+    ) -> WriteWindowAdmission {
         if self.in_flight + cost <= WINDOW_COST {
             return WriteWindowAdmission::Now;
         }
@@ -141,10 +147,10 @@ fn has_recursive_delete(body: &Bytes) -> bool {
 
 /// The recent load from the ensemble's sessions. All times are monotonic, in milliseconds.
 #[derive(Debug, Default)]
-pub struct ClientLoad(Mutex<ClientLoadState>);
+pub struct SessionFairnessTracker(Mutex<SessionFairnessState>);
 
 #[derive(Debug, Default)]
-struct ClientLoadState {
+struct SessionFairnessState {
     /// The two light sessions that wrote last, latest first, each with the end of its activity. Two are enough to find
     /// one that differs from any given session.
     light: [(i64, u64); 2],
@@ -161,7 +167,7 @@ struct HeavySession {
     repaid_ms: u64,
 }
 
-impl ClientLoad {
+impl SessionFairnessTracker {
     /// Returns the earliest time at which `session` may start a read of the estimated `read_cost`.
     pub fn read_start_ms(&self, session: i64, read_cost: usize, now_ms: u64) -> u64 {
         let is_huge = (read_cost / READ_COST_PER_COST) as u64 >= HUGE_COST;
@@ -201,12 +207,12 @@ impl ClientLoad {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, ClientLoadState> {
+    fn lock(&self) -> MutexGuard<'_, SessionFairnessState> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl ClientLoadState {
+impl SessionFairnessState {
     /// Records consecutive requests that cost `total`, of which the most expensive one cost `max`.
     fn record_heavy(&mut self, session: i64, total: u64, max: u64, now_ms: u64) {
         if now_ms >= self.next_prune_ms {
@@ -260,7 +266,7 @@ mod tests {
     const SECOND_COST: u64 = HUGE_COST + 1_000 * COST_PER_PAUSE_MS;
 
     /// Dispatches up to 1,000 small writes, and returns how many were admitted.
-    fn fill(window: &mut WriteWindow, load: &ClientLoad, now_ms: u64) -> u64 {
+    fn fill(window: &mut WriteWindow, load: &SessionFairnessTracker, now_ms: u64) -> u64 {
         let mut admitted = 0;
         while admitted < 1_000 && window.admit(load, GREEDY, 1, now_ms) == Now {
             window.add(1, now_ms);
@@ -283,7 +289,7 @@ mod tests {
 
     #[test]
     fn flood_is_unrestricted_alone_and_among_equals() {
-        let load = ClientLoad::default();
+        let load = SessionFairnessTracker::default();
         load.record_writes([(GREEDY, 1)], 0);
         assert_eq!(fill(&mut WriteWindow::default(), &load, 0), 1_000);
         load.record_writes([(3, 1)], 0);
@@ -294,7 +300,7 @@ mod tests {
 
     #[test]
     fn flood_gets_one_burst_and_then_a_small_window_while_a_light_session_writes() {
-        let (load, mut window) = (ClientLoad::default(), WriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), WriteWindow::default());
         load.record_writes([(POLITE, 1), (GREEDY, 1)], 0);
         assert_eq!(fill(&mut window, &load, 0), WINDOW_COST + MAX_BURST_COST);
         window.remove(WINDOW_COST + MAX_BURST_COST, 500);
@@ -306,7 +312,7 @@ mod tests {
 
     #[test]
     fn huge_writes_go_one_at_a_time_and_pause_once_the_allowance_is_used() {
-        let (load, mut window) = (ClientLoad::default(), WriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), WriteWindow::default());
         for _ in 0..3 {
             assert_eq!(window.admit(&load, GREEDY, HUGE_COST, 0), Now);
             load.record_writes([(GREEDY, SECOND_COST), (POLITE, 1)], 0);
@@ -321,7 +327,7 @@ mod tests {
 
     #[test]
     fn pause_is_limited_and_applies_only_beside_a_lighter_session() {
-        let (load, mut window) = (ClientLoad::default(), WriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), WriteWindow::default());
         load.record_writes([(GREEDY, 100 * SECOND_COST), (3, 50 * SECOND_COST)], 0);
         assert_eq!(window.admit(&load, GREEDY, HUGE_COST, 0), Now);
         load.record_writes([(4, 10 * MAX_LIGHT_COST)], 0);
@@ -330,7 +336,7 @@ mod tests {
 
     #[test]
     fn huge_reads_pause_like_huge_writes() {
-        let (load, read_cost) = (ClientLoad::default(), SECOND_COST as usize * READ_COST_PER_COST);
+        let (load, read_cost) = (SessionFairnessTracker::default(), SECOND_COST as usize * READ_COST_PER_COST);
         (0..3).for_each(|_| load.record_read(GREEDY, read_cost, 0));
         assert_eq!(load.read_start_ms(GREEDY, read_cost, 0), 0);
         load.record_writes([(POLITE, 1)], 0);
@@ -339,7 +345,7 @@ mod tests {
 
     #[test]
     fn sessions_that_are_no_longer_heavy_are_removed() {
-        let load = ClientLoad::default();
+        let load = SessionFairnessTracker::default();
         load.record_writes((1..=100).map(|session| (session, HUGE_COST)), 0);
         load.record_writes([(GREEDY, HUGE_COST)], HEAVY_MS);
         assert_eq!(load.lock().heavy.len(), 1);

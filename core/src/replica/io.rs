@@ -108,14 +108,14 @@ pub enum ReplicaOutput {
     /// The replica has failed and ignores all further inputs. Stop the server and report the error to the operator.
     FatalError(
         /// The cause of the failure.
-        FatalError,
+        FatalTxnApplyError,
     ),
 }
 
 /// A committed transaction that this member cannot apply. The member must stop.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum FatalError {
+pub enum FatalTxnApplyError {
     /// The transaction cannot be decoded by this version of Menagerie.
     #[error(
         "cannot decode committed transaction {zxid}: {reason}; check whether this member runs an older version \

@@ -12,10 +12,11 @@ use super::extension_writes::{DELETE_OVERHEAD_BYTES, OpResultMapping, reply_step
 use super::reply::DeferredReply;
 use super::request::{RequestRoute, WriteRequest, decode_body, route};
 use super::session_identity::creates_identity_record;
-use super::sessions::DeferredRequest;
+use super::sessions::RequestAwaitingSessionClose;
 use super::validate::WriteValidator;
 use super::{
-    PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, Timestamp, TxnOrigin, work,
+    MonotonicAndWallTime, PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin,
+    work,
 };
 use crate::state::tree::{DataTree, NodeKind, ReaperCursor};
 use crate::wire::ensemble::EnsembleConfig;
@@ -47,7 +48,7 @@ impl Replica {
             return self.peer.handle(self.now.monotonic_ms, zab::ZabInput::AnswerSync { link: Some(link) });
         }
         if let Some(deferred) = self.leading.close_queue.deferred(forwarded.session) {
-            deferred.push(DeferredRequest::Forwarded(link, forwarded));
+            deferred.push(RequestAwaitingSessionClose::Forwarded(link, forwarded));
             return;
         }
         let ForwardedRequest { session, cxid, op, body, ids } = forwarded;
@@ -114,7 +115,7 @@ impl Replica {
         let wanted_ms = u64::try_from(timeout_ms).unwrap_or(0);
         let valid = self.clients.sessions.touch_with_timeout(session, wanted_ms, self.now.monotonic_ms).is_ok();
         if !valid && let Some(deferred) = self.expedite_close(session) {
-            deferred.push(DeferredRequest::Revalidate(link, timeout_ms));
+            deferred.push(RequestAwaitingSessionClose::Revalidate(link, timeout_ms));
             return;
         }
         if valid
@@ -148,7 +149,7 @@ fn decode_new_session(body: &Bytes) -> Result<(i32, Option<SessionPassword>), De
 const ENTRY_OVERHEAD: usize = 32 + 12;
 
 impl Replica {
-    pub(super) fn on_request(&mut self, now: Timestamp, request: ReplicaRequest) {
+    pub(super) fn on_request(&mut self, now: MonotonicAndWallTime, request: ReplicaRequest) {
         let ReplicaRequest { conn, session, xid, op, .. } = request;
         if self.local_owner(session) != Some(conn) {
             // The session has ended or moved to another connection, so close this one without a reply.
@@ -169,7 +170,7 @@ impl Replica {
             return self.forward(&request);
         }
         if let Some(deferred) = self.leading.close_queue.deferred(session) {
-            deferred.push(DeferredRequest::Local(request));
+            deferred.push(RequestAwaitingSessionClose::Local(request));
             return;
         }
         // If the session is closing, its writes fail with `SESSIONEXPIRED` below.
@@ -199,7 +200,7 @@ impl Replica {
 
     /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`]. If an operation in
     /// a multi fails, the result is a multi with an error code for each operation.
-    pub(super) fn prepare(&mut self, now: Timestamp, request: &ReplicaRequest) -> Txn {
+    pub(super) fn prepare(&mut self, now: MonotonicAndWallTime, request: &ReplicaRequest) -> Txn {
         self.prepare_with_steps(now, request).0
     }
 
@@ -207,7 +208,7 @@ impl Replica {
     /// returns how to derive each operation's result from that transaction.
     fn prepare_with_steps(
         &mut self,
-        now: Timestamp,
+        now: MonotonicAndWallTime,
         request: &ReplicaRequest,
     ) -> (Txn, Option<Box<[OpResultMapping]>>) {
         let (mut steps, mut op_sizes) = (None, Vec::new());
@@ -227,7 +228,7 @@ impl Replica {
 
     fn try_prepare(
         &mut self,
-        now: Timestamp,
+        now: MonotonicAndWallTime,
         request: &ReplicaRequest,
         steps: &mut Option<Box<[OpResultMapping]>>,
         op_sizes: &mut Vec<u64>,
@@ -276,7 +277,7 @@ impl Replica {
     }
 
     /// Proposes the transaction that closes `session` and deletes its ephemeral znodes.
-    pub(super) fn propose_close(&mut self, now: Timestamp, session: i64, cxid: i32, origin: TxnOrigin) {
+    pub(super) fn propose_close(&mut self, now: MonotonicAndWallTime, session: i64, cxid: i32, origin: TxnOrigin) {
         let zxid = self.peer.next_zxid();
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();
@@ -304,7 +305,7 @@ impl Replica {
         !self.leading.proposal_rejected && !self.backlog.has_role_change()
     }
 
-    pub(super) fn propose(&mut self, now: Timestamp, session: i64, cxid: i32, txn: Txn, origin: TxnOrigin) {
+    pub(super) fn propose(&mut self, now: MonotonicAndWallTime, session: i64, cxid: i32, txn: Txn, origin: TxnOrigin) {
         if !self.may_propose() {
             return;
         }
@@ -326,7 +327,7 @@ impl Replica {
     }
 
     /// Builds the record for the next zxid, and returns it with its encoded log entry.
-    fn encode_txn(&mut self, now: Timestamp, session: i64, cxid: i32, txn: Txn) -> (TxnRecord, Bytes) {
+    fn encode_txn(&mut self, now: MonotonicAndWallTime, session: i64, cxid: i32, txn: Txn) -> (TxnRecord, Bytes) {
         let zxid = self.peer.next_zxid();
         let header = TxnHeader { client_id: session, cxid, zxid, time_ms: now.wall_ms, kind: txn.kind().code() };
         let digest = (self.config.digest_enabled && !matches!(txn, Txn::Error { .. }))
@@ -374,7 +375,7 @@ enum ReaperScanProgress {
 }
 
 impl ZnodeReaper {
-    pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
+    pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig) -> Self {
         ZnodeReaper {
             found: VecDeque::new(),
             scan: ReaperScanProgress::Idle,
@@ -400,14 +401,14 @@ impl ZnodeReaper {
 
     /// Returns the next path to delete, if the rate limit allows. The caller must increment `deleted` if it deletes the
     /// znode.
-    fn take_due(&mut self, now: Timestamp) -> Option<String> {
+    fn take_due(&mut self, now: MonotonicAndWallTime) -> Option<String> {
         if self.next_deletion_ms() > now.monotonic_ms { None } else { self.found.pop_front() }
     }
 }
 
 impl Replica {
     /// Scans for expired znodes and proposes the deletions that are due, within one iteration's work budget.
-    pub(super) fn reap(&mut self, now: Timestamp) {
+    pub(super) fn reap(&mut self, now: MonotonicAndWallTime) {
         if self.leading.reaper.scan == ReaperScanProgress::Idle
             && self.leading.reaper.found.is_empty()
             && now.monotonic_ms >= self.leading.reaper.next_scan_ms
@@ -444,7 +445,7 @@ impl Replica {
 
     /// Continues the scan. Deletions begin once it has visited every candidate or found `MAX_REAP_BATCH` expired
     /// znodes.
-    fn scan(&mut self, now: Timestamp, after: Option<ReaperCursor>) {
+    fn scan(&mut self, now: MonotonicAndWallTime, after: Option<ReaperCursor>) {
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();
         let (mut left, mut last) = (self.config.work_per_iteration, after);
@@ -475,7 +476,7 @@ impl Replica {
     }
 
     /// Returns whether the znode at `path` will exist and be expired once all pending proposals are applied.
-    fn is_expired(&self, tree: &DataTree, path: &str, now: Timestamp) -> bool {
+    fn is_expired(&self, tree: &DataTree, path: &str, now: MonotonicAndWallTime) -> bool {
         let node = self.leading.pending.node(tree, path);
         node.is_some_and(|node| is_expired(&self.config, &node.stat, node.children, now))
     }
@@ -483,7 +484,7 @@ impl Replica {
 
 /// Returns whether a znode has expired. It must have no children, and be a container that once had a child, a
 /// never-used container past its time limit, or a TTL znode past its TTL.
-fn is_expired(config: &ReplicaConfig, stat: &StatPersisted, children: u32, now: Timestamp) -> bool {
+fn is_expired(config: &ReplicaConfig, stat: &StatPersisted, children: u32, now: MonotonicAndWallTime) -> bool {
     let idle_ms = now.wall_ms.saturating_sub(stat.mtime);
     let never_used_ms = config.container_max_never_used_ms;
     let expired = match NodeKind::of_owner(stat.ephemeral_owner) {

@@ -8,7 +8,9 @@ use bytes::{Bytes, BytesMut};
 use super::extension_writes::reply_steps;
 use super::reply::{DeferredReply, accept_response};
 use super::request::{WriteRequest, decode_body};
-use super::{ConnId, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, Timestamp, TxnOrigin};
+use super::{
+    ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin,
+};
 use crate::wire::jute::Encode;
 use crate::wire::proto::{MultiOp, MultiRequest, PathRecord};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch};
@@ -60,7 +62,7 @@ impl PendingRevalidations {
 
 /// A client request that a learner has received and not yet answered.
 #[derive(Debug)]
-pub(super) enum LearnerRequest {
+pub(super) enum PendingLearnerRequest {
     /// A forwarded write, waiting for its transaction to commit.
     Write {
         cxid: i32,
@@ -82,7 +84,7 @@ pub(super) enum LearnerRequest {
 pub(super) struct SessionTouchTimer(pub(super) u64);
 
 impl SessionTouchTimer {
-    pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
+    pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig) -> Self {
         SessionTouchTimer(now.monotonic_ms + (config.tick_ms / 2).max(1))
     }
 }
@@ -113,7 +115,7 @@ impl Replica {
         };
         let ReplicaRequest { conn, session, xid, op, .. } = *request;
         let origin = TxnOrigin::Request { conn, xid, op, steps };
-        let forwarded = LearnerRequest::Write { cxid: xid, origin, create2 };
+        let forwarded = PendingLearnerRequest::Write { cxid: xid, origin, create2 };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, xid, op, body, Some(request.ids.to_vec()));
     }
@@ -122,7 +124,7 @@ impl Replica {
     /// path, so an empty one is sent.
     fn forward_sync(&mut self, request: &ReplicaRequest, answer: Result<Option<String>, ErrorCode>) {
         let ReplicaRequest { conn, session, xid, .. } = *request;
-        let sync = LearnerRequest::Sync(DeferredReply::Ready { conn, xid, answer });
+        let sync = PendingLearnerRequest::Sync(DeferredReply::Ready { conn, xid, answer });
         self.learning.syncs.push_back(session);
         self.learning.forwarded.entry(session).or_default().push_back(sync);
         let path = PathRecord::default().to_bytes();
@@ -136,7 +138,7 @@ impl Replica {
         password: Option<SessionPassword>,
         origin: TxnOrigin,
     ) {
-        let forwarded = LearnerRequest::Write { cxid: 0, origin, create2: Vec::new() };
+        let forwarded = PendingLearnerRequest::Write { cxid: 0, origin, create2: Vec::new() };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         let mut body = BytesMut::new();
         timeout_ms.encode(&mut body);
@@ -163,10 +165,11 @@ impl Replica {
     /// `create2` operations of a multi in `record`.
     pub(super) fn forwarded_origin(&mut self, record: &mut TxnRecord) -> (TxnOrigin, Vec<DeferredReply>) {
         let TxnHeader { client_id, cxid, .. } = record.header;
-        let is_match = |it: &mut LearnerRequest| matches!(it, LearnerRequest::Write { cxid: of, .. } if *of == cxid);
+        let is_match =
+            |it: &mut PendingLearnerRequest| matches!(it, PendingLearnerRequest::Write { cxid: of, .. } if *of == cxid);
         let waiting = self.learning.forwarded.get_mut(&client_id);
         let found = waiting.and_then(|waiting| waiting.pop_front_if(is_match));
-        let Some(LearnerRequest::Write { origin, create2, .. }) = found else {
+        let Some(PendingLearnerRequest::Write { origin, create2, .. }) = found else {
             return (TxnOrigin::Internal, Vec::new());
         };
         if let Txn::Multi(txns) = &mut record.txn {
@@ -183,11 +186,11 @@ impl Replica {
     pub(super) fn on_synced(&mut self) {
         let Some(session) = self.learning.syncs.pop_front() else { return };
         let Some(waiting) = self.learning.forwarded.get_mut(&session) else { return };
-        let at = waiting.iter().position(|it| matches!(it, LearnerRequest::Sync(_)));
+        let at = waiting.iter().position(|it| matches!(it, PendingLearnerRequest::Sync(_)));
         if let Some(at) = at
-            && let Some(LearnerRequest::Sync(sync)) = waiting.remove(at)
+            && let Some(PendingLearnerRequest::Sync(sync)) = waiting.remove(at)
         {
-            waiting.insert(at, LearnerRequest::Ready(sync));
+            waiting.insert(at, PendingLearnerRequest::Ready(sync));
             let replies = self.learning.take_ready_replies(session);
             self.reply_now(replies);
         }
@@ -196,7 +199,7 @@ impl Replica {
     /// Queues `reply` behind the session's forwarded requests, or sends it now if there are none.
     pub(super) fn reply_after_forwarded(&mut self, session: i64, reply: DeferredReply) {
         match self.learning.forwarded.get_mut(&session) {
-            Some(waiting) => waiting.push_back(LearnerRequest::Ready(reply)),
+            Some(waiting) => waiting.push_back(PendingLearnerRequest::Ready(reply)),
             None => self.reply_now([reply]),
         }
     }

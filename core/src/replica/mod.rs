@@ -56,16 +56,16 @@ use crate::state::tree::PendingTree;
 use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Secret, Zxid};
 use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq, ZabPeer, ZabRole};
-use backlog::OutputBacklog;
+use backlog::ZabOutputBacklog;
 use digests::DigestCheck;
 use extension_writes::OpResultMapping;
 use freshness::StalenessTracker;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
-use role::{ClientSessions, LeaderState, LearnerState, ReadOnlyState};
+use role::{LeaderState, LearnerState, ReadOnlyState, ReplicaSessionTable};
 use work::ReplicaWorkCounter;
 
-pub use io::{FatalError, ReplicaInput, ReplicaOutput};
+pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
 #[cfg(feature = "server")]
 pub(crate) use reply::accept_response;
@@ -77,7 +77,7 @@ pub type ConnId = u64;
 
 /// The time of an input, on both the monotonic clock and the wall clock.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct Timestamp {
+pub struct MonotonicAndWallTime {
     /// Monotonic time in milliseconds. Used for session expiry and timers.
     pub monotonic_ms: u64,
     /// Milliseconds since the Unix epoch. Used to timestamp transactions.
@@ -229,14 +229,14 @@ pub struct Replica {
     peer: ZabPeer,
     role: ZabRole,
     /// Sessions and client connections, in any role.
-    clients: ClientSessions,
+    clients: ReplicaSessionTable,
     /// State that is used only as leader. It is reset between epochs.
     leading: LeaderState,
     learning: LearnerState,
     read_only: ReadOnlyState,
     freshness: StalenessTracker,
     /// The time of the most recent input.
-    now: Timestamp,
+    now: MonotonicAndWallTime,
     /// The zxid of the last transaction applied to the tree.
     applied: Zxid,
     digests: DigestCheck,
@@ -246,7 +246,7 @@ pub struct Replica {
     /// While the state is being reloaded, the sequence number of the disk write that the reload must reflect.
     pending_reload: Option<WriteSeq>,
     /// Zab outputs that have not been processed yet.
-    backlog: OutputBacklog,
+    backlog: ZabOutputBacklog,
     /// Whether the backlog is paused so that the caller can take a snapshot of the current state for a learner.
     snapshot_pending: bool,
     replies: ReplyBatch,
@@ -258,7 +258,7 @@ pub struct Replica {
 impl Replica {
     /// Creates a standalone replica from the state recovered into `shared`. Each recovered session gets its full
     /// timeout, starting at `now`.
-    pub fn new(config: ReplicaConfig, shared: std::sync::Arc<SharedReplicaState>, now: Timestamp) -> Self {
+    pub fn new(config: ReplicaConfig, shared: std::sync::Arc<SharedReplicaState>, now: MonotonicAndWallTime) -> Self {
         let last = shared.tree().last_zxid();
         let peer = ZabPeer::standalone(ServerId::from(config.server_id), last, now.monotonic_ms);
         let mut replica = Self::with_peer(peer, ZabRole::Leading { epoch: last.epoch() }, config, shared, now);
@@ -279,7 +279,7 @@ impl Replica {
         ensemble: zab::ZabConfig,
         recovered: RecoveredZabState,
         shared: std::sync::Arc<SharedReplicaState>,
-        now: Timestamp,
+        now: MonotonicAndWallTime,
     ) -> Result<Self, EpochError> {
         let digests = DigestCheck::after_recovery(&shared.tree(), &recovered.log);
         let protects_sessions = config.session_secret.is_some();
@@ -298,7 +298,7 @@ impl Replica {
         role: ZabRole,
         config: ReplicaConfig,
         shared: std::sync::Arc<SharedReplicaState>,
-        now: Timestamp,
+        now: MonotonicAndWallTime,
     ) -> Self {
         let (applied, pending) = {
             let tree = shared.tree();
@@ -310,7 +310,7 @@ impl Replica {
             session_ids: SessionIdGenerator::new(config.server_id, now.wall_ms),
             peer,
             role,
-            clients: ClientSessions::new(&config),
+            clients: ReplicaSessionTable::new(&config),
             leading: LeaderState::new(now, &config, pending),
             learning: LearnerState::new(now, &config),
             read_only: ReadOnlyState::default(),
@@ -323,7 +323,7 @@ impl Replica {
             failed: false,
             work: ReplicaWorkCounter::default(),
             pending_reload: None,
-            backlog: OutputBacklog::default(),
+            backlog: ZabOutputBacklog::default(),
             snapshot_pending: false,
             replies: ReplyBatch::default(),
             watch_sweep_ms: u64::MAX,
@@ -332,19 +332,19 @@ impl Replica {
     }
 
     /// Handles one input and does one iteration's work. Drain [`Replica::poll_output`] afterwards.
-    pub fn handle(&mut self, now: Timestamp, input: ReplicaInput) {
+    pub fn handle(&mut self, now: MonotonicAndWallTime, input: ReplicaInput) {
         self.handle_all(now, [input]);
     }
 
     /// Handles a batch of inputs like [`Replica::handle`]. Transactions that they commit are applied together.
-    pub fn handle_all(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = ReplicaInput>) {
+    pub fn handle_all(&mut self, now: MonotonicAndWallTime, inputs: impl IntoIterator<Item = ReplicaInput>) {
         self.enqueue(now, inputs);
         self.run_pending();
     }
 
     /// Handles inputs without processing the backlog: requests are proposed and Zab responds to other members, but
     /// commits wait for [`Replica::run_pending`]. Use this when there are more inputs than fit in one iteration.
-    pub fn enqueue(&mut self, now: Timestamp, inputs: impl IntoIterator<Item = ReplicaInput>) {
+    pub fn enqueue(&mut self, now: MonotonicAndWallTime, inputs: impl IntoIterator<Item = ReplicaInput>) {
         if self.failed {
             return;
         }
@@ -380,7 +380,7 @@ impl Replica {
     /// Updates the current time. If more than a tick has passed, the server was stalled and could not receive pings. A
     /// leader, or a member in read-only mode, then extends all session deadlines by the length of the stall. Every
     /// member does so for its local sessions.
-    fn update_time(&mut self, now: Timestamp) {
+    fn update_time(&mut self, now: MonotonicAndWallTime) {
         let stalled_ms = now.monotonic_ms.saturating_sub(self.now.monotonic_ms);
         self.now = now;
         if stalled_ms > self.config.tick_ms
@@ -395,7 +395,7 @@ impl Replica {
         }
     }
 
-    fn handle_input(&mut self, now: Timestamp, input: ReplicaInput) {
+    fn handle_input(&mut self, now: MonotonicAndWallTime, input: ReplicaInput) {
         match input {
             ReplicaInput::Connect { conn, request } => self.connect(now, conn, &request),
             ReplicaInput::Request(request) if request.op == OpCode::Auth => self.record_identity(now, &request),
@@ -491,7 +491,7 @@ impl Replica {
         self.clients.sessions.buckets().map(|(due_ms, sessions)| (due_ms, sessions.collect())).collect()
     }
 
-    fn tick(&mut self, now: Timestamp) {
+    fn tick(&mut self, now: MonotonicAndWallTime) {
         self.peer.handle(now.monotonic_ms, zab::ZabInput::Tick);
         self.check_freshness();
         self.replies.release_shared();

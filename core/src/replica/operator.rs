@@ -14,7 +14,7 @@
 
 use bytes::Bytes;
 
-use super::learner::LearnerRequest;
+use super::learner::PendingLearnerRequest;
 use super::reply::error_reply;
 use super::request::decode_body;
 use super::{ConnId, Replica, ReplicaOutput, ReplicaRequest, TxnOrigin, rate_limits};
@@ -53,7 +53,7 @@ impl Replica {
             Some(_) => return self.answer_action(conn, ErrorCode::UnknownSession),
             None => return self.answer_action(conn, ErrorCode::Unimplemented),
         };
-        let forwarded = LearnerRequest::Write { cxid: ACTION_CXID, origin, create2: Vec::new() };
+        let forwarded = PendingLearnerRequest::Write { cxid: ACTION_CXID, origin, create2: Vec::new() };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, ACTION_CXID, op, body, Some(request.ids.to_vec()));
     }

@@ -8,7 +8,7 @@ use std::net::IpAddr;
 use bytes::Bytes;
 
 use super::validate::WriteValidator;
-use super::{Replica, Timestamp};
+use super::{MonotonicAndWallTime, Replica};
 use crate::state::tree::CONFIG_PATH;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
 use crate::wire::jute::Decode;
@@ -59,7 +59,7 @@ impl Replica {
     /// error code.
     pub(super) fn next_members(
         &mut self,
-        now: Timestamp,
+        now: MonotonicAndWallTime,
         request: &ReconfigRequest,
     ) -> Result<EnsembleConfig, ErrorCode> {
         self.validate_reconfig(request).map_err(|ReconfigRejection { code, reason }| {

@@ -8,15 +8,15 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::leader::{RevalidationReply, ZnodeReaper};
-use super::learner::{LearnerRequest, PendingRevalidations, SessionTouchTimer};
+use super::learner::{PendingLearnerRequest, PendingRevalidations, SessionTouchTimer};
 use super::local_sessions::ClosedSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
 use super::session_protection::SessionPasswordProtection;
 use super::sessions::SessionCloseQueue;
 use super::validate::QuotaWarningLimiter;
 use super::{
-    ConnId, PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, RequestRoute, SessionOwner, Timestamp,
-    TxnOrigin, route,
+    ConnId, MonotonicAndWallTime, PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, RequestRoute,
+    SessionOwner, TxnOrigin, route,
 };
 use crate::state::session::{IdMap, SessionPasswords, SessionTracker};
 use crate::state::tree::PendingTree;
@@ -53,7 +53,7 @@ impl Replica {
     /// Closes all client connections and resets the per-role state. The outcome of pending requests is unknown; clients
     /// must find it out after they reconnect.
     fn stop_serving(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, ClientSessions::new(&self.config));
+        let clients = std::mem::replace(&mut self.clients, ReplicaSessionTable::new(&self.config));
         self.shared.set_local_session_count(0);
         self.shared.local_identities().clear();
         *self.shared.local_passwords() = SessionPasswords::default();
@@ -110,7 +110,7 @@ const PROPOSAL_BUFFER_BYTES: usize = 64 << 10;
 
 /// The sessions and client connections that a member tracks.
 #[derive(Debug)]
-pub(super) struct ClientSessions {
+pub(super) struct ReplicaSessionTable {
     /// Session expiry deadlines. Used only on the leader and in read-only mode.
     pub(super) sessions: SessionTracker,
     /// The expiry deadlines of this member's local sessions (`localSessionsEnabled`).
@@ -120,10 +120,10 @@ pub(super) struct ClientSessions {
     pub(super) connections: IdMap<ConnId, i64>,
 }
 
-impl ClientSessions {
+impl ReplicaSessionTable {
     pub(super) fn new(config: &ReplicaConfig) -> Self {
         let (sessions, local) = (SessionTracker::new(config.tick_ms), SessionTracker::new(config.tick_ms));
-        ClientSessions { sessions, local, owners: IdMap::default(), connections: IdMap::default() }
+        ReplicaSessionTable { sessions, local, owners: IdMap::default(), connections: IdMap::default() }
     }
 }
 
@@ -160,7 +160,7 @@ pub(super) struct LeaderState {
 
 impl LeaderState {
     /// Creates the state for a new epoch, with `pending` based on the current tree.
-    pub(super) fn new(now: Timestamp, config: &ReplicaConfig, pending: PendingTree) -> Self {
+    pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig, pending: PendingTree) -> Self {
         LeaderState {
             proposals: VecDeque::new(),
             syncs: VecDeque::new(),
@@ -183,7 +183,7 @@ impl LeaderState {
 #[derive(Debug)]
 pub(super) struct LearnerState {
     /// Each session's requests that are waiting for the leader, in request order.
-    pub(super) forwarded: BTreeMap<i64, VecDeque<LearnerRequest>>,
+    pub(super) forwarded: BTreeMap<i64, VecDeque<PendingLearnerRequest>>,
     /// The session id of each forwarded sync, in the order in which the leader will answer them.
     pub(super) syncs: VecDeque<i64>,
     pub(super) revalidating: PendingRevalidations,
@@ -193,7 +193,7 @@ pub(super) struct LearnerState {
 }
 
 impl LearnerState {
-    pub(super) fn new(now: Timestamp, config: &ReplicaConfig) -> Self {
+    pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig) -> Self {
         LearnerState {
             forwarded: BTreeMap::new(),
             syncs: VecDeque::new(),
@@ -207,7 +207,8 @@ impl LearnerState {
     pub(super) fn take_ready_replies(&mut self, session: i64) -> Vec<DeferredReply> {
         let Some(waiting) = self.forwarded.get_mut(&session) else { return Vec::new() };
         let mut replies = Vec::new();
-        while let Some(LearnerRequest::Ready(reply)) = waiting.pop_front_if(|it| matches!(it, LearnerRequest::Ready(_)))
+        while let Some(PendingLearnerRequest::Ready(reply)) =
+            waiting.pop_front_if(|it| matches!(it, PendingLearnerRequest::Ready(_)))
         {
             replies.push(reply);
         }
@@ -273,7 +274,7 @@ impl Replica {
     }
 
     fn end_read_only(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, ClientSessions::new(&self.config));
+        let clients = std::mem::replace(&mut self.clients, ReplicaSessionTable::new(&self.config));
         self.outputs.extend(clients.connections.sorted().map(|(conn, _)| ReplicaOutput::Close { conn }));
         self.outputs.push_back(ReplicaOutput::ReadOnly(false));
     }

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::{Replica, ReplicaRequest, SharedReplicaState, Timestamp, TxnOrigin};
+use super::{MonotonicAndWallTime, Replica, ReplicaRequest, SharedReplicaState, TxnOrigin};
 use crate::state::session::SessionTouchError;
 use crate::wire::jute::Encode;
 use crate::wire::proto::CreateRequest;
@@ -24,25 +24,25 @@ const RECORD_CXID: i32 = i32::MIN + 1;
 
 /// The identity of a session in its stored form: the scheme, a colon, and the SHA-256 hash of the id.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct SessionIdentity(Bytes);
+pub struct HashedSessionIdentity(Bytes);
 
-impl SessionIdentity {
+impl HashedSessionIdentity {
     /// Returns the stored form of `id`.
     pub fn of(id: &Id) -> Self {
         let mut bytes = format!("{}:", id.scheme).into_bytes();
         bytes.extend_from_slice(&Sha256::digest(id.id.as_bytes()));
-        SessionIdentity(bytes.into())
+        HashedSessionIdentity(bytes.into())
     }
 
     /// Returns the identity that is recorded for `session`, if any. Takes the tree's read lock.
     pub fn recorded(shared: &SharedReplicaState, session: i64) -> Option<Self> {
         let in_memory = shared.local_identities().get(&session).cloned().flatten();
         if let Some(identity) = in_memory {
-            return Some(SessionIdentity(identity));
+            return Some(HashedSessionIdentity(identity));
         }
         let tree = shared.tree();
         let node = tree.node(&record_path(session)).filter(|node| node.persisted().ephemeral_owner == session)?;
-        Some(SessionIdentity(Bytes::copy_from_slice(node.data()?)))
+        Some(HashedSessionIdentity(Bytes::copy_from_slice(node.data()?)))
     }
 
     /// Returns whether one of `ids` is this identity.
@@ -83,9 +83,9 @@ fn record_path(session: i64) -> String {
 }
 
 impl Replica {
-    /// Records the identity of the session of `request`, whose body is a [`SessionIdentity`]. The first identity of a
+    /// Records the identity of the session of `request`, whose body is a [`HashedSessionIdentity`]. The first identity of a
     /// session is never replaced.
-    pub(super) fn record_identity(&mut self, now: Timestamp, request: &ReplicaRequest) {
+    pub(super) fn record_identity(&mut self, now: MonotonicAndWallTime, request: &ReplicaRequest) {
         let session = request.session;
         // A session in read-only mode is unknown to the ensemble.
         if self.role == crate::zab::ZabRole::Looking || self.local_owner(session) != Some(request.conn) {
@@ -102,7 +102,7 @@ impl Replica {
     }
 
     /// Creates the znode with the stored form of a global session's identity, unless it exists.
-    pub(super) fn create_identity_record(&mut self, now: Timestamp, session: i64, identity: Bytes) {
+    pub(super) fn create_identity_record(&mut self, now: MonotonicAndWallTime, session: i64, identity: Bytes) {
         let path = record_path(session);
         let [has_parent, has_record] =
             [RECORDS_PATH, path.as_str()].map(|path| self.shared.tree().node(path).is_some());
@@ -115,7 +115,14 @@ impl Replica {
         self.create_as_super(now, session, path, identity, CreateMode::Ephemeral);
     }
 
-    fn create_as_super(&mut self, now: Timestamp, session: i64, path: String, data: Bytes, mode: CreateMode) {
+    fn create_as_super(
+        &mut self,
+        now: MonotonicAndWallTime,
+        session: i64,
+        path: String,
+        data: Bytes,
+        mode: CreateMode,
+    ) {
         let acl = vec![Acl::world(Perms::default())];
         let body = CreateRequest { path, data: Some(data), acl, flags: mode.flags() }.to_bytes();
         let (op, ids) = (OpCode::Create, vec![Id::new("super", "")]);

@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::learner::PendingRevalidation;
 use super::reply::accept_response;
-use super::{ConnId, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, Timestamp, TxnOrigin};
+use super::{ConnId, MonotonicAndWallTime, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin};
 use crate::wire::Zxid;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
 use crate::wire::quorum::ForwardedRequest;
@@ -17,13 +17,19 @@ use crate::wire::txn::{SessionPassword, Txn, TxnHeader};
 use crate::zab::{LinkId, ZabRole};
 
 impl Replica {
-    pub(super) fn connect(&mut self, now: Timestamp, conn: ConnId, request: &ConnectRequest) {
+    pub(super) fn connect(&mut self, now: MonotonicAndWallTime, conn: ConnId, request: &ConnectRequest) {
         self.try_connect(now, conn, request, false);
     }
 
     /// Handles a connect request. `has_caught_up` means that this member has applied everything that was committed
     /// when the request arrived.
-    pub(super) fn try_connect(&mut self, now: Timestamp, conn: ConnId, request: &ConnectRequest, has_caught_up: bool) {
+    pub(super) fn try_connect(
+        &mut self,
+        now: MonotonicAndWallTime,
+        conn: ConnId,
+        request: &ConnectRequest,
+        has_caught_up: bool,
+    ) {
         let last_processed = self.applied;
         if request.last_zxid_seen > last_processed {
             tracing::info!(
@@ -98,7 +104,7 @@ impl Replica {
         false
     }
 
-    fn resume(&mut self, now: Timestamp, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
+    fn resume(&mut self, now: MonotonicAndWallTime, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
         let (session, read_only) = (request.session_id, request.read_only);
         if let Some(old) = self.local_owner(session).filter(|old| *old != conn) {
             self.clients.owners.remove(session);
@@ -115,7 +121,7 @@ impl Replica {
             let password = self.shared.password_to_issue(&self.shared.tree(), session);
             self.accept_resume(conn, accept_response(password, session, timeout_ms, read_only));
         } else if let Some(deferred) = self.expedite_close(session) {
-            deferred.push(DeferredRequest::Connect(conn, request.clone()));
+            deferred.push(RequestAwaitingSessionClose::Connect(conn, request.clone()));
         } else {
             self.reject_resume(conn, session, read_only);
         }
@@ -179,7 +185,7 @@ struct PendingSessionClose {
     is_marked: bool,
     /// Requests for the session that arrived after the close was queued. They are rejected, in order, once the close is
     /// proposed.
-    deferred: Vec<DeferredRequest>,
+    deferred: Vec<RequestAwaitingSessionClose>,
 }
 
 impl PendingSessionClose {
@@ -190,7 +196,7 @@ impl PendingSessionClose {
 
 /// A request that is deferred until its session's close has been proposed.
 #[derive(Debug)]
-pub(super) enum DeferredRequest {
+pub(super) enum RequestAwaitingSessionClose {
     /// A request from a client of this member.
     Local(ReplicaRequest),
     /// A request forwarded by a learner.
@@ -203,7 +209,7 @@ pub(super) enum DeferredRequest {
 
 impl SessionCloseQueue {
     /// Returns the deferred requests of `session`, or `None` if the session is not queued for closing.
-    pub(super) fn deferred(&mut self, session: i64) -> Option<&mut Vec<DeferredRequest>> {
+    pub(super) fn deferred(&mut self, session: i64) -> Option<&mut Vec<RequestAwaitingSessionClose>> {
         self.waiting.get_mut(&session).map(|closing| &mut closing.deferred)
     }
 
@@ -285,10 +291,12 @@ impl Replica {
         self.propose_close(self.now, session, cxid, origin);
         for request in deferred {
             match request {
-                DeferredRequest::Local(request) => self.on_request(self.now, request),
-                DeferredRequest::Forwarded(link, request) => self.on_forwarded_request(link, request),
-                DeferredRequest::Connect(conn, request) => self.connect(self.now, conn, &request),
-                DeferredRequest::Revalidate(link, timeout_ms) => self.revalidate_session(link, session, timeout_ms),
+                RequestAwaitingSessionClose::Local(request) => self.on_request(self.now, request),
+                RequestAwaitingSessionClose::Forwarded(link, request) => self.on_forwarded_request(link, request),
+                RequestAwaitingSessionClose::Connect(conn, request) => self.connect(self.now, conn, &request),
+                RequestAwaitingSessionClose::Revalidate(link, timeout_ms) => {
+                    self.revalidate_session(link, session, timeout_ms)
+                }
             }
         }
     }
@@ -297,7 +305,7 @@ impl Replica {
     /// not see its ephemeral znodes afterwards.
     ///
     /// If the close needs more iterations, returns the list of deferred requests, to which the caller adds its own.
-    pub(super) fn expedite_close(&mut self, session: i64) -> Option<&mut Vec<DeferredRequest>> {
+    pub(super) fn expedite_close(&mut self, session: i64) -> Option<&mut Vec<RequestAwaitingSessionClose>> {
         self.close_now(session);
         self.leading.close_queue.deferred(session)
     }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::ConnId;
 use super::extension_state::ProtocolExtensionState;
-use super::fairness::ClientLoad;
+use super::fairness::SessionFairnessTracker;
 use crate::state::session::SessionPasswords;
 use crate::state::tree::{DataTree, SnapshotLineage, TreeChange};
 use crate::state::watch::WatchTable;
@@ -61,7 +61,7 @@ pub struct SharedReplicaState {
     sink: Box<dyn ClientEventSink>,
     counters: ReplicaCounters,
     extensions: ProtocolExtensionState,
-    load: ClientLoad,
+    load: SessionFairnessTracker,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
     /// The monotonic time, in milliseconds, at which the latest answered staleness probe was sent. The tree contains
@@ -159,7 +159,7 @@ impl SharedReplicaState {
             sink,
             counters: ReplicaCounters::default(),
             extensions: ProtocolExtensionState::default(),
-            load: ClientLoad::default(),
+            load: SessionFairnessTracker::default(),
             committed: AtomicI64::new(0),
             tree_status: Mutex::new(TreeIntegrityStatus::Exact),
             fresh_until_ms: AtomicU64::new(u64::MAX),
@@ -254,7 +254,7 @@ impl SharedReplicaState {
     }
 
     /// Returns the recent load from the ensemble's sessions.
-    pub fn load(&self) -> &ClientLoad {
+    pub fn load(&self) -> &SessionFairnessTracker {
         &self.load
     }
 

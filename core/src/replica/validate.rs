@@ -7,9 +7,9 @@ use bytes::Bytes;
 use super::rate_limits::LIMITS_PATH;
 use super::request::create_mode;
 use super::session_identity::RECORDS_PATH;
-use super::{ReplicaConfig, Timestamp};
+use super::{MonotonicAndWallTime, ReplicaConfig};
 use crate::state::auth;
-use crate::state::tree::{DataTree, PendingNode, PendingTree, QuotaStatus};
+use crate::state::tree::{DataTree, PendingNode, PendingTree, QuotaLimitsAndUsage};
 use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode, Perms, Zxid, path, quota};
@@ -31,7 +31,7 @@ pub(super) struct WriteValidator<'a> {
     /// the time to collect the znodes.
     pub(super) walk_budget: usize,
     pub(super) zxid: Zxid,
-    pub(super) now: Timestamp,
+    pub(super) now: MonotonicAndWallTime,
 }
 
 impl WriteValidator<'_> {
@@ -355,8 +355,8 @@ pub(super) struct QuotaWarningLimiter {
 impl QuotaWarningLimiter {
     pub(super) fn exceeded(
         &mut self,
-        now: Timestamp,
-        quota: &QuotaStatus,
+        now: MonotonicAndWallTime,
+        quota: &QuotaLimitsAndUsage,
         resource: &str,
         usage: i64,
         limit: i64,

@@ -32,11 +32,11 @@ use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::GroupCommit;
 use super::driver::held_proposals::HeldProposals;
 use super::driver::loop_task;
-use super::driver::peers::{PeerDriver, ReceivedSnapshots, ReconfigResources};
+use super::driver::peers::{LocalReconfigTargets, ReceivedSnapshots, ZabNetworkOutputExecutor};
 use super::frontend::client_port::ClientPorts;
 use super::frontend::listener;
 use super::mailbox::{self, LoopEvent, LoopEventReceiver, LoopEventSender};
-use super::quorum::{MemberSettings, PeerInputSink, PeerReportExchange, QuorumTransport};
+use super::quorum::{MemberSettings, PeerDiagnosticsExchange, PeerInputSink, QuorumTransport};
 use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{ActivityTracker, EnsembleMetricsRecorder, ServerMetrics};
@@ -44,7 +44,7 @@ use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError
 use crate::executor::{Executor, ExecutorTaskClass, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
-use crate::storage::{self, SnapshotAction, SnapshotPolicy, SnapshotTrigger};
+use crate::storage::{self, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
 use crate::wire::HostPort;
 use crate::zab;
 
@@ -86,7 +86,8 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
         }
         None => None,
     };
-    let resources = StartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
+    let resources =
+        PreRecoveryServerResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
     let mut server = blocking(move || assemble(config, member, resources, recovered, peers)).await?;
     // Without a plaintext port, `address` returns the TLS port.
@@ -114,7 +115,8 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
 #[cfg(feature = "admin")]
 fn open_http(
     config: &ServerConfig,
-) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerReportExchange>) -> Option<SocketAddr> + use<>, ServerError> {
+) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerDiagnosticsExchange>) -> Option<SocketAddr> + use<>, ServerError>
+{
     super::admin::HttpPorts::open(config).map(|ports| |context: &Arc<ServerContext>, peers| ports.serve(context, peers))
 }
 
@@ -123,7 +125,8 @@ fn open_http(
 #[expect(clippy::unnecessary_wraps, reason = "fallible with the `admin` feature")]
 fn open_http(
     config: &ServerConfig,
-) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerReportExchange>) -> Option<SocketAddr> + use<>, ServerError> {
+) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerDiagnosticsExchange>) -> Option<SocketAddr> + use<>, ServerError>
+{
     if config.admin.address.or(config.admin.metrics_address).is_some() {
         tracing::warn!("running without the HTTP port: build this program with the feature `admin` to have it");
     }
@@ -139,7 +142,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// The resources that startup creates independently of the recovered state.
-struct StartupResources {
+struct PreRecoveryServerResources {
     executor: Executor,
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
@@ -157,7 +160,7 @@ async fn open_quorum(
     events: LoopEventSender,
     client_port: watch::Sender<Option<HostPort>>,
     executor: &TaskSpawner,
-) -> Result<PeerDriver, ServerError> {
+) -> Result<ZabNetworkOutputExecutor, ServerError> {
     let snapshots = ReceivedSnapshots::new(version_dir(&config.data_dir), recover_options(config), events.clone());
     let snapshots = Arc::new(snapshots);
     // Send errors are ignored, because they only occur while the server is stopping.
@@ -175,18 +178,19 @@ async fn open_quorum(
     };
     let readers = LogHistoryReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
-    let own = ReconfigResources { id: config.server_id, files, client_port };
-    Ok(PeerDriver::new(quorum, snapshots, history, own))
+    let own = LocalReconfigTargets { id: config.server_id, files, client_port };
+    Ok(ZabNetworkOutputExecutor::new(quorum, snapshots, history, own))
 }
 
 fn assemble(
     config: ServerConfig,
     member: Option<MemberSettings>,
-    resources: StartupResources,
+    resources: PreRecoveryServerResources,
     recovered: RecoveredState,
-    peers: Option<PeerDriver>,
+    peers: Option<ZabNetworkOutputExecutor>,
 ) -> Result<Server, ServerError> {
-    let StartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } = resources;
+    let PreRecoveryServerResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
+        resources;
     let (reporter, damage) = DataLossReporter::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
     let (audit, audit_thread) = open_audit(&config)?;
@@ -195,7 +199,7 @@ fn assemble(
     let snapshotter = Arc::clone(&writer.snapshotter);
     let restart_requested = writer.restart_requested.clone().unwrap_or_default();
     let ((role, roles), read_only) = (watch::channel(replica.role()), Arc::default());
-    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(PeerDriver::quorum);
+    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(ZabNetworkOutputExecutor::quorum);
     let (scrubbing, stop_scrubbing) = mpsc::channel();
     let event_loop = EventLoop {
         replica,
@@ -279,7 +283,7 @@ fn open_replica(
         queue: Arc::default(),
         events: events.clone(),
         is_concurrent: false,
-        due: SnapshotAction::No,
+        due: RollOrSnapshotDecision::No,
         next_maintenance: Instant::now(),
         inline_exit: None,
         store,
@@ -362,7 +366,7 @@ fn make_replica(
     config: &ServerConfig,
     member: Option<(MemberSettings, zab::RecoveredZabState)>,
     shared: &Arc<SharedReplicaState>,
-    now: replica::Timestamp,
+    now: replica::MonotonicAndWallTime,
 ) -> Result<Replica, ServerError> {
     let mut secret = vec![0; 32];
     getrandom::fill(&mut secret).map_err(|error| ServerError::Random(std::io::Error::other(error.to_string())))?;
@@ -394,7 +398,7 @@ fn snapshot_trigger(
     snapshotter: &Arc<Snapshotter>,
 ) -> SnapshotTrigger {
     let mut trigger = SnapshotTrigger::new(snapshot_policy(config), fastrand::u64(..));
-    if !is_written && trigger.record_sync(replayed, 0, 0) == SnapshotAction::RollAndSnapshot {
+    if !is_written && trigger.record_sync(replayed, 0, 0) == RollOrSnapshotDecision::RollAndSnapshot {
         snapshotter.start();
     }
     trigger

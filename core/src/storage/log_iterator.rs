@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::log_files;
-use super::log_reader::{LogEnd, LogFileTxn, LogReader};
+use super::log_reader::{LogFileEndState, LogFileTxn, LogReader};
 use super::{Disk, Error};
 use crate::wire::Zxid;
 
@@ -33,7 +33,7 @@ pub struct LogIterator {
     from: Zxid,
     max_entry: usize,
     last: Zxid,
-    ends: Vec<(PathBuf, LogEnd)>,
+    ends: Vec<(PathBuf, LogFileEndState)>,
     gaps: Vec<LogGap>,
     /// Zxids that the log is known to have contained.
     expected: Vec<Zxid>,
@@ -130,7 +130,7 @@ impl LogIterator {
     }
 
     /// Returns how each fully read file ended, oldest first.
-    pub fn ends(&self) -> &[(PathBuf, LogEnd)] {
+    pub fn ends(&self) -> &[(PathBuf, LogFileEndState)] {
         &self.ends
     }
 
@@ -165,7 +165,7 @@ impl LogIterator {
         }
         // After a torn tail, the next file must continue from the last complete record. If it does not, the tail had
         // been acknowledged, so it is corruption.
-        if let Some((path, LogEnd::Torn { offset, reason })) = self.ends.last()
+        if let Some((path, LogFileEndState::Torn { offset, reason })) = self.ends.last()
             && !self.has_entry_from_file
         {
             let reason = format!("{reason}, and the next log file continues at {} after {}", entry.zxid, self.last);

@@ -74,7 +74,7 @@ pub use file_names::{SnapshotFile, log_files, snapshot_files};
 pub use initialize_marker::{has_initialize_marker, remove_initialize_marker};
 pub use install::{ReceivedSnapshot, receive_snapshot};
 pub use log_iterator::{LogGap, LogIterator};
-pub use log_reader::{LogEnd, LogFileTxn, LogReader};
+pub use log_reader::{LogFileEndState, LogFileTxn, LogReader};
 pub use recent::{LogRangeIterator, RecentLogEntries, log_range, recent_entries};
 pub use recovery::{RecoveredData, readable_prefix, recover, recover_from_snapshot, state_at};
 pub use report::{LoadedSnapshotReport, RecoveryDigestReport, RecoveryReport};
@@ -82,7 +82,7 @@ pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopu
 pub use scrub::{FileDamage, ScrubPacer, ScrubTarget};
 pub use startup::{LocalHistoryIntegrity, StartedStorage, StorageStartOptions, start};
 pub use store::{DurableStore, StoreOptions};
-pub use trigger::{SnapshotAction, SnapshotPolicy, SnapshotTrigger};
+pub use trigger::{RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
 pub use txn_log::{TxnLog, TxnLogOptions};
 pub use watermarks::{WATERMARKS_FILE, durable_zxids};
 

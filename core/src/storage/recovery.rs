@@ -12,7 +12,7 @@ use super::backup::Backup;
 use super::disk::{self, TEMPORARY_PREFIX};
 use super::file_names::{list_file_names, log_files, snapshot_files};
 use super::log_iterator::{LogGap, LogIterator};
-use super::log_reader::LogEnd;
+use super::log_reader::LogFileEndState;
 use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::report::{LoadedSnapshotReport, RecoveryDigestReport, RecoveryReport};
 use super::snapshot::{self, SnapshotDigest, SnapshotImage};
@@ -157,7 +157,7 @@ pub fn recover_from_snapshot(
     let log = open_log(disk, &image, log_dir, options)?;
     let (replay, ends) = replay_log(image, log, &mut report)?;
     for (path, end) in &ends {
-        if let LogEnd::Torn { offset, reason } = end {
+        if let LogFileEndState::Torn { offset, reason } = end {
             report.torn_tails.push((path.clone(), *offset, reason));
         }
     }
@@ -194,7 +194,7 @@ pub fn state_at(
     Ok(Backup { tree: replay.tree, sessions: replay.sessions })
 }
 
-type LogEnds = Vec<(PathBuf, LogEnd)>;
+type LogFileEndStates = Vec<(PathBuf, LogFileEndState)>;
 
 fn empty_image(options: &RecoverOptions) -> SnapshotImage {
     let tree = DataTree::with_seed(options.seed);
@@ -234,7 +234,7 @@ fn replay_log(
     image: SnapshotImage,
     mut log: LogIterator,
     report: &mut RecoveryReport,
-) -> Result<(LogReplay, LogEnds), Error> {
+) -> Result<(LogReplay, LogFileEndStates), Error> {
     let (mut replay, log_dir) = (LogReplay::new(image), log.dir().to_owned());
     let read = |records: &mut Vec<TxnRecord>| {
         records.clear();
@@ -338,12 +338,16 @@ fn try_snapshot(disk: &dyn Disk, file: &SnapshotFile, options: &RecoverOptions) 
 
 /// Records torn tails in `report`, and deletes log files that have no header. An empty file could otherwise end up
 /// between valid logs, or prevent another server from starting on this directory.
-fn handle_log_ends(disk: &dyn Disk, ends: &[(PathBuf, LogEnd)], report: &mut RecoveryReport) -> Result<(), Error> {
+fn handle_log_ends(
+    disk: &dyn Disk,
+    ends: &[(PathBuf, LogFileEndState)],
+    report: &mut RecoveryReport,
+) -> Result<(), Error> {
     for (path, end) in ends {
         match end {
-            LogEnd::Clean => {}
-            LogEnd::Torn { offset, reason } => report.torn_tails.push((path.clone(), *offset, reason)),
-            LogEnd::NoHeader => {
+            LogFileEndState::Clean => {}
+            LogFileEndState::Torn { offset, reason } => report.torn_tails.push((path.clone(), *offset, reason)),
+            LogFileEndState::NoHeader => {
                 disk.remove(path).map_err(Error::io("remove", path))?;
                 disk::sync_parent(disk, path)?;
                 report.empty_logs_removed.push(path.clone());

@@ -24,7 +24,7 @@ impl Default for SnapshotPolicy {
 
 /// The action that is due after a log sync.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SnapshotAction {
+pub enum RollOrSnapshotDecision {
     /// No action is due.
     No,
     /// Start a new log file.
@@ -66,16 +66,16 @@ impl SnapshotTrigger {
     ///
     /// Resets the counters when it reports that a snapshot is due. The caller must check whether the previous snapshot
     /// is still being written.
-    pub fn record_sync(&mut self, txns: u64, bytes: u64, file_bytes: u64) -> SnapshotAction {
+    pub fn record_sync(&mut self, txns: u64, bytes: u64, file_bytes: u64) -> RollOrSnapshotDecision {
         self.txns += txns;
         self.log_bytes += bytes;
         if self.txns > self.txn_threshold || self.log_bytes > self.log_bytes_threshold {
             self.reset();
-            return SnapshotAction::RollAndSnapshot;
+            return RollOrSnapshotDecision::RollAndSnapshot;
         }
         match self.policy.max_file_bytes {
-            Some(limit) if file_bytes > limit => SnapshotAction::Roll,
-            _ => SnapshotAction::No,
+            Some(limit) if file_bytes > limit => RollOrSnapshotDecision::Roll,
+            _ => RollOrSnapshotDecision::No,
         }
     }
 
@@ -107,7 +107,7 @@ mod tests {
             if let Some(last) = intervals.last_mut() {
                 *last += 1;
             }
-            if due == SnapshotAction::RollAndSnapshot {
+            if due == RollOrSnapshotDecision::RollAndSnapshot {
                 intervals.push(0);
             }
         }
@@ -130,7 +130,7 @@ mod tests {
         let policy = SnapshotPolicy { max_txns: 1_000_000, max_log_bytes: Some(10_000), max_file_bytes: Some(500) };
         assert!(intervals(policy.clone(), 3).iter().all(|interval| (51..=100).contains(interval)));
         let mut trigger = SnapshotTrigger::new(policy, 3);
-        assert_eq!(trigger.record_sync(1, 100, 500), SnapshotAction::No);
-        assert_eq!(trigger.record_sync(1, 100, 501), SnapshotAction::Roll);
+        assert_eq!(trigger.record_sync(1, 100, 500), RollOrSnapshotDecision::No);
+        assert_eq!(trigger.record_sync(1, 100, 501), RollOrSnapshotDecision::Roll);
     }
 }

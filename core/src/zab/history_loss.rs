@@ -1,7 +1,7 @@
 //! How a running member gives up its history, and with it the right to serve, lead and vote.
 
 use super::election::epoch_in_vote;
-use super::peer::{ResignationState, RoleState, ZabPeer};
+use super::peer::{RoleState, ZabPeer, ZabShutdownState};
 use super::{MissingVotes, RoleExitReason, ServerId, ZabOutput};
 use crate::wire::quorum::VoteNotification;
 
@@ -48,7 +48,7 @@ impl ZabPeer {
         }
         self.leave_role(RoleExitReason::Damaged);
         self.core.lose_history(reason);
-        if self.resignation == ResignationState::None {
+        if self.resignation == ZabShutdownState::None {
             self.start_election(now_ms, now_ms);
         }
     }

@@ -48,7 +48,7 @@ pub(super) enum RoleState {
 
 /// How often a member has refused to sync with a leader since it last served clients (see `refusal.rs`).
 #[derive(Debug, Default)]
-pub(super) struct RefusedLeaders {
+pub(super) struct LeaderSyncRefusalCount {
     pub(super) count: u32,
     /// Whether the last refusal was logged as an error.
     pub(super) is_reported: bool,
@@ -60,10 +60,10 @@ pub struct ZabPeer {
     pub(super) core: PeerCore,
     pub(super) election: FastLeaderElection,
     pub(super) state: RoleState,
-    pub(super) resignation: ResignationState,
+    pub(super) resignation: ZabShutdownState,
     /// Learners that connected before this server's election ended, each with its first packet.
     pub(super) early_learners: BTreeMap<LinkId, Option<ZabPacket>>,
-    pub(super) refusals: RefusedLeaders,
+    pub(super) refusals: LeaderSyncRefusalCount,
     /// The time at which the oldest of `early_learners` connected.
     pub(super) early_learners_since_ms: u64,
     pub(super) role_started_ms: u64,
@@ -116,14 +116,14 @@ impl ZabPeer {
 
     fn looking(core: PeerCore) -> Self {
         let election = FastLeaderElection::new(&core.config, &core.members);
-        let (state, resignation) = (RoleState::Looking, ResignationState::None);
+        let (state, resignation) = (RoleState::Looking, ZabShutdownState::None);
         ZabPeer {
             core,
             election,
             state,
             resignation,
             early_learners: BTreeMap::new(),
-            refusals: RefusedLeaders::default(),
+            refusals: LeaderSyncRefusalCount::default(),
             early_learners_since_ms: 0,
             role_started_ms: 0,
             superseded_ms: None,
@@ -135,7 +135,7 @@ impl ZabPeer {
 
     /// Handles one input. Drain the resulting actions with [`ZabPeer::poll_output`].
     pub fn handle(&mut self, now_ms: u64, input: ZabInput) {
-        if self.resignation == ResignationState::Done {
+        if self.resignation == ZabShutdownState::Done {
             return;
         }
         self.core.now_ms = now_ms;
@@ -167,9 +167,9 @@ impl ZabPeer {
         let due = due.min(self.disk_deadline_ms().unwrap_or(u64::MAX));
         let due = due.min(self.join_due_ms().unwrap_or(u64::MAX));
         match self.resignation {
-            ResignationState::None => due,
-            ResignationState::Draining { until_ms } => due.min(until_ms),
-            ResignationState::Done => u64::MAX,
+            ZabShutdownState::None => due,
+            ZabShutdownState::Draining { until_ms } => due.min(until_ms),
+            ZabShutdownState::Done => u64::MAX,
         }
     }
 
@@ -182,7 +182,7 @@ impl ZabPeer {
     /// has exhausted the epoch's zxid counter (which makes it step down). A reconfiguration can also fail with the
     /// other variants.
     pub fn propose(&mut self, now_ms: u64, payload: &Bytes) -> Result<Zxid, ProposeError> {
-        if self.resignation != ResignationState::None {
+        if self.resignation != ZabShutdownState::None {
             return Err(ProposeError::NotLeading);
         }
         self.core.now_ms = now_ms;
@@ -574,13 +574,13 @@ impl ZabPeer {
             RoleState::Learning(learner) => learner.is_serving(),
         };
         if established {
-            self.refusals = RefusedLeaders::default();
+            self.refusals = LeaderSyncRefusalCount::default();
             self.election.established(self.core.epochs.current());
         }
     }
 
     fn conclude_election(&mut self, now_ms: u64) {
-        while matches!(self.state, RoleState::Looking) && self.resignation == ResignationState::None && !self.suspended
+        while matches!(self.state, RoleState::Looking) && self.resignation == ZabShutdownState::None && !self.suspended
         {
             let Some(vote) = self.election.decision(now_ms) else { return };
             let offers_history = self.election.may_have_older_log(&vote);
@@ -632,7 +632,7 @@ impl ZabPeer {
         }
         let progress = self.join_progress();
         if let Some(served) = self.leave_role(reason)
-            && self.resignation == ResignationState::None
+            && self.resignation == ZabShutdownState::None
         {
             if reason == RoleExitReason::DiskTooSlow {
                 self.election.yield_turn();
@@ -703,7 +703,7 @@ impl ZabPeer {
 
 /// The progress of a graceful shutdown.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ResignationState {
+pub(super) enum ZabShutdownState {
     /// No shutdown was requested.
     None,
     /// The member has stopped proposing, and finishes by `until_ms` at the latest.
@@ -714,16 +714,16 @@ pub(super) enum ResignationState {
 
 impl ZabPeer {
     pub(super) fn resign(&mut self, now_ms: u64) {
-        if self.resignation == ResignationState::None {
+        if self.resignation == ZabShutdownState::None {
             let until_ms = now_ms + self.core.config.tick_ms / 2;
             tracing::info!(outstanding = self.outstanding(), "resigning from the ensemble for shutdown");
-            self.resignation = ResignationState::Draining { until_ms };
+            self.resignation = ZabShutdownState::Draining { until_ms };
         }
     }
 
     /// Completes the shutdown once no proposal can still commit, or the deadline has passed.
     pub(super) fn conclude_resignation(&mut self, now_ms: u64) {
-        let ResignationState::Draining { until_ms } = self.resignation else { return };
+        let ZabShutdownState::Draining { until_ms } = self.resignation else { return };
         let (serves, may_commit_more) = match &self.state {
             RoleState::Looking => (false, false),
             RoleState::Learning(learner) => (learner.is_serving(), false),
@@ -740,7 +740,7 @@ impl ZabPeer {
             self.core.emit(ZabOutput::RoleChanged(ZabRole::Looking));
         }
         self.core.emit(ZabOutput::Resigned);
-        (self.state, self.resignation) = (RoleState::Looking, ResignationState::Done);
+        (self.state, self.resignation) = (RoleState::Looking, ZabShutdownState::Done);
         self.early_learners.clear();
     }
 }

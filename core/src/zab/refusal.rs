@@ -5,7 +5,7 @@
 //! doubles with each refusal. It then tries again, and repeats the error.
 
 use super::RoleExitReason;
-use super::peer::{RefusedLeaders, RoleState, ZabPeer};
+use super::peer::{LeaderSyncRefusalCount, RoleState, ZabPeer};
 
 /// The longest time between two attempts, in multiples of `initLimit`.
 const MAX_BACKOFF_FACTOR: u64 = 16;
@@ -32,7 +32,7 @@ impl ZabPeer {
         let max_backoff_ms = config.init_ms().saturating_mul(MAX_BACKOFF_FACTOR);
         let retry_ms = first_backoff_ms.saturating_mul(2_u64.saturating_pow(self.refusals.count)).min(max_backoff_ms);
         self.election.exclude(leader, now_ms.saturating_add(retry_ms));
-        self.refusals = RefusedLeaders { count: self.refusals.count.saturating_add(1), is_reported };
+        self.refusals = LeaderSyncRefusalCount { count: self.refusals.count.saturating_add(1), is_reported };
         if is_reported {
             tracing::error!(
                 leader,

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::leader::TransferStep;
 use crate::zab::learner::Learner;
-use crate::zab::peer::{ResignationState, RoleState, ZabPeer};
+use crate::zab::peer::{RoleState, ZabPeer, ZabShutdownState};
 use crate::zab::{ProposeError, RoleExitReason, ServerId, TransferError};
 
 impl ZabPeer {
@@ -57,7 +57,7 @@ impl ZabPeer {
 
     /// Updates the election and this member's role if a new configuration has become active.
     pub(in crate::zab) fn on_config_change(&mut self, now_ms: u64) {
-        if !self.core.members.take_change() || self.resignation != ResignationState::None {
+        if !self.core.members.take_change() || self.resignation != ZabShutdownState::None {
             return;
         }
         self.election.set_members(&self.core.members);

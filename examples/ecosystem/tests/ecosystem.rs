@@ -5,7 +5,7 @@ use std::process::Stdio;
 
 use futures_util::StreamExt;
 use futures_util::future::select_all;
-use menagerie_ecosystem::{Balancer, Instance, balance, call, call_with_retries, connect};
+use menagerie_ecosystem::{BalancedGrpcChannel, RegisteredGrpcServer, balance, call, call_with_retries, connect};
 use menagerie_recipes::client::Version;
 use menagerie_recipes::discovery::ServiceResolver;
 use menagerie_recipes::testing::{FaultProxy, Result, TestService, eventually, soon};
@@ -51,7 +51,11 @@ async fn tonic_calls_succeed_while_instances_join_and_shut_down() -> Result {
     }
 }
 
-async fn call_until_failure(balancer: &Balancer, index: usize, progress: &watch::Sender<Progress>) -> Status {
+async fn call_until_failure(
+    balancer: &BalancedGrpcChannel,
+    index: usize,
+    progress: &watch::Sender<Progress>,
+) -> Status {
     loop {
         let removals = progress.borrow().removals;
         match call(balancer).await {
@@ -66,7 +70,7 @@ async fn call_until_failure(balancer: &Balancer, index: usize, progress: &watch:
 
 /// Starts instances one by one, and shuts down the oldest whenever two are running.
 async fn replace_instances(client: &Client, progress: &watch::Sender<Progress>) -> Result {
-    let (mut progress, mut instances) = (progress.subscribe(), VecDeque::<Instance>::new());
+    let (mut progress, mut instances) = (progress.subscribe(), VecDeque::<RegisteredGrpcServer>::new());
     for number in 0..REPLACEMENTS + 2 {
         if number >= 2 {
             // The grace period ends when every caller has completed a call that started after the removal. From then
@@ -79,7 +83,7 @@ async fn replace_instances(client: &Client, progress: &watch::Sender<Progress>) 
             instances.pop_front().ok_or("no instance")?.shut_down(grace_period).await?;
         }
         let id = number.to_string();
-        instances.push_back(Instance::start(client, &id).await?);
+        instances.push_back(RegisteredGrpcServer::start(client, &id).await?);
         progress.wait_for(|progress| progress.answered.contains(&id)).await?;
     }
     Ok(())
@@ -89,8 +93,8 @@ async fn replace_instances(client: &Client, progress: &watch::Sender<Progress>) 
 async fn tonic_retries_cover_a_shutdown_that_the_caller_cannot_see() -> Result {
     let service = TestService::server().await?;
     let (servers, (caller, proxy)) = (service.client().await?, service.client_with_proxy().await?);
-    let leaving = Instance::start(&servers, "leaving").await?;
-    let _staying = Instance::start(&servers, "staying").await?;
+    let leaving = RegisteredGrpcServer::start(&servers, "leaving").await?;
+    let _staying = RegisteredGrpcServer::start(&servers, "staying").await?;
     let resolver = ServiceResolver::<()>::at("/services", "health").on(&caller).await?;
     let balancer = balance(resolver.into_discover(connect));
     proxy.partition().await;

@@ -9,13 +9,13 @@ use menagerie_integration::sim::command::SimulateArgs;
 use menagerie_integration::sim::consensus::ConsensusSimulation;
 use menagerie_integration::sim::partitions::PartitionSimulation;
 use menagerie_integration::sim::recipes::command::RecipeSimulation;
-use menagerie_integration::sim::service::ServiceSimulation;
+use menagerie_integration::sim::service::ServerSimulation;
 
 fn main() -> TestResult<ExitCode> {
     let arguments = SimulateArgs::parse();
     if arguments.service {
         let selector = if arguments.storage_faults { " --service --storage-faults" } else { " --service" };
-        return arguments.search(&ServiceSimulation { damages_storage: arguments.storage_faults }, selector);
+        return arguments.search(&ServerSimulation { damages_storage: arguments.storage_faults }, selector);
     }
     if arguments.partitions {
         return arguments.search(&PartitionSimulation, " --partitions");

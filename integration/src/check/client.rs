@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
-use super::history::{ClientEvent, ClientLog, ClientRequest, ClientResponse};
+use super::history::{ClientEvent, ClientLog, ModelRequest, ModelResponse};
 use super::replay::ReplayResult;
 use super::{HistorySummary, HistoryViolation, violation};
 
@@ -23,7 +23,7 @@ struct ClientLogChecker<'a> {
     log: &'a ClientLog,
     replay: &'a ReplayResult,
     session: i64,
-    in_flight: VecDeque<(i32, &'a ClientRequest)>,
+    in_flight: VecDeque<(i32, &'a ModelRequest)>,
     /// The highest zxid that the client has observed.
     last_zxid: Zxid,
     /// The active watches of the current connection, each with the zxid at which it was set.
@@ -142,7 +142,7 @@ impl<'a> ClientLogChecker<'a> {
         &mut self,
         xid: i32,
         zxid: Zxid,
-        response: &ClientResponse,
+        response: &ModelResponse,
         summary: &mut HistorySummary,
     ) -> Result<(), HistoryViolation> {
         let Some((_, request)) = self.in_flight.pop_front_if(|(sent_xid, _)| *sent_xid == xid) else {
@@ -152,7 +152,7 @@ impl<'a> ClientLogChecker<'a> {
         };
         self.observe_zxid(zxid)?;
         let after_end = self.replay.session_ends.get(&self.session).is_some_and(|end| zxid > *end);
-        if after_end && !matches!(response, ClientResponse::Error(ErrorCode::SessionExpired)) {
+        if after_end && !matches!(response, ModelResponse::Error(ErrorCode::SessionExpired)) {
             return self
                 .violation("sessions end once", &format!("{request:?} was served at {zxid}, after the session ended"));
         }
@@ -160,7 +160,7 @@ impl<'a> ClientLogChecker<'a> {
             summary.writes += 1;
             return self.check_write(xid, zxid, request, response);
         }
-        summary.reads += usize::from(!matches!(request, ClientRequest::Sync { .. }));
+        summary.reads += usize::from(!matches!(request, ModelRequest::Sync { .. }));
         self.set_watches(zxid, request, response);
         Ok(())
     }
@@ -169,8 +169,8 @@ impl<'a> ClientLogChecker<'a> {
         &self,
         xid: i32,
         zxid: Zxid,
-        request: &ClientRequest,
-        response: &ClientResponse,
+        request: &ModelRequest,
+        response: &ModelResponse,
     ) -> Result<(), HistoryViolation> {
         match self.replay.writes.get(&(self.session, xid)) {
             Some((at, expected)) if *at == zxid && expected == response => Ok(()),
@@ -183,16 +183,16 @@ impl<'a> ClientLogChecker<'a> {
         }
     }
 
-    fn set_watches(&mut self, zxid: Zxid, request: &ClientRequest, response: &ClientResponse) {
-        let found = !matches!(response, ClientResponse::Error(_));
+    fn set_watches(&mut self, zxid: Zxid, request: &ModelRequest, response: &ModelResponse) {
+        let found = !matches!(response, ModelResponse::Error(_));
         match request {
-            ClientRequest::GetData { path, watch: true } if found => self.watch(ModelWatchKind::Data, path, zxid),
-            ClientRequest::Exists { path, watch: true } => self.watch(ModelWatchKind::Data, path, zxid),
-            ClientRequest::GetChildren { path, watch: true } if found => {
+            ModelRequest::GetData { path, watch: true } if found => self.watch(ModelWatchKind::Data, path, zxid),
+            ModelRequest::Exists { path, watch: true } => self.watch(ModelWatchKind::Data, path, zxid),
+            ModelRequest::GetChildren { path, watch: true } if found => {
                 self.watch(ModelWatchKind::Children, path, zxid);
             }
-            ClientRequest::SetWatches { data, exist, child, .. } => {
-                let fired = if let ClientResponse::WatchesRestored(fired) = response { fired.as_slice() } else { &[] };
+            ModelRequest::SetWatches { data, exist, child, .. } => {
+                let fired = if let ModelResponse::WatchesRestored(fired) = response { fired.as_slice() } else { &[] };
                 let has_fired = |path: &String, children: bool| {
                     fired.iter().any(|(kind, of)| {
                         let triggers = *kind == WatchEventType::NodeDeleted

@@ -48,7 +48,7 @@ pub enum ClientEvent {
         /// The request's xid.
         xid: i32,
         /// The operation and its arguments.
-        request: ClientRequest,
+        request: ModelRequest,
     },
     /// The client received a reply.
     Response {
@@ -57,7 +57,7 @@ pub enum ClientEvent {
         /// The zxid in the reply header.
         zxid: Zxid,
         /// The decoded result.
-        response: ClientResponse,
+        response: ModelResponse,
     },
     /// The client received a ping reply, which carries only a zxid.
     PingReply {
@@ -77,7 +77,7 @@ pub enum ClientEvent {
 
 /// An operation that a client requests.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ClientRequest {
+pub enum ModelRequest {
     /// A `create2` request.
     Create {
         /// The path, without the suffix that a sequential mode appends.
@@ -113,7 +113,7 @@ pub enum ClientRequest {
     /// A `multi` request.
     Multi(
         /// The operations, in order.
-        Vec<ClientRequest>,
+        Vec<ModelRequest>,
     ),
     /// A `getData` request.
     GetData {
@@ -156,24 +156,24 @@ pub enum ClientRequest {
     Close,
 }
 
-impl ClientRequest {
+impl ModelRequest {
     /// Returns whether the request becomes a transaction.
     pub fn is_write(&self) -> bool {
         matches!(
             self,
-            ClientRequest::Create { .. }
-                | ClientRequest::SetData { .. }
-                | ClientRequest::Delete { .. }
-                | ClientRequest::Check { .. }
-                | ClientRequest::Multi(_)
-                | ClientRequest::Close
+            ModelRequest::Create { .. }
+                | ModelRequest::SetData { .. }
+                | ModelRequest::Delete { .. }
+                | ModelRequest::Check { .. }
+                | ModelRequest::Multi(_)
+                | ModelRequest::Close
         )
     }
 }
 
 /// The parts of a reply that the model can predict.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ClientResponse {
+pub enum ModelResponse {
     /// Success without a result.
     Done,
     /// The result of a create.
@@ -203,7 +203,7 @@ pub enum ClientResponse {
     /// The result of a multi.
     Multi(
         /// One result per operation.
-        Vec<ClientResponse>,
+        Vec<ModelResponse>,
     ),
     /// The result of `setWatches`.
     WatchesRestored(

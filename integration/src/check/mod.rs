@@ -32,7 +32,7 @@ mod tests;
 use std::fmt;
 
 pub use history::{
-    ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, ConsistencyCheckHistory, ModelStat,
+    ClientEvent, ClientLog, ClientLogEntry, ConsistencyCheckHistory, ModelRequest, ModelResponse, ModelStat,
 };
 pub use model_client::SansIoRecordingClient;
 

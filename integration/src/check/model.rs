@@ -6,7 +6,7 @@ use bytes::Bytes;
 use menagerie_core::wire::txn::{CreateTxn, Txn};
 use menagerie_core::wire::{CreateMode, ErrorCode, WatchEventType, Zxid};
 
-use super::history::{ClientRequest, ClientResponse, ModelStat};
+use super::history::{ModelRequest, ModelResponse, ModelStat};
 
 #[derive(Clone, Debug, Default)]
 struct ModelNode {
@@ -60,14 +60,14 @@ impl TreeModel {
     }
 
     /// Applies a write of `session` as transaction `zxid`, and returns the expected response.
-    pub fn write(&mut self, zxid: Zxid, session: i64, request: &ClientRequest) -> ClientResponse {
-        if let ClientRequest::Multi(requests) = request {
+    pub fn write(&mut self, zxid: Zxid, session: i64, request: &ModelRequest) -> ModelResponse {
+        if let ModelRequest::Multi(requests) = request {
             return self.multi(zxid, session, requests);
         }
-        self.apply_op(zxid, session, request).unwrap_or_else(ClientResponse::Error)
+        self.apply_op(zxid, session, request).unwrap_or_else(ModelResponse::Error)
     }
 
-    fn multi(&mut self, zxid: Zxid, session: i64, requests: &[ClientRequest]) -> ClientResponse {
+    fn multi(&mut self, zxid: Zxid, session: i64, requests: &[ModelRequest]) -> ModelResponse {
         let before = self.clone();
         let mut responses = Vec::new();
         for request in requests {
@@ -80,18 +80,16 @@ impl TreeModel {
                         std::cmp::Ordering::Equal => code,
                         std::cmp::Ordering::Greater => ErrorCode::RuntimeInconsistency,
                     };
-                    return ClientResponse::Multi(
-                        (0..requests.len()).map(|at| ClientResponse::Error(err(at))).collect(),
-                    );
+                    return ModelResponse::Multi((0..requests.len()).map(|at| ModelResponse::Error(err(at))).collect());
                 }
             }
         }
-        ClientResponse::Multi(responses)
+        ModelResponse::Multi(responses)
     }
 
-    fn apply_op(&mut self, zxid: Zxid, session: i64, request: &ClientRequest) -> Result<ClientResponse, ErrorCode> {
+    fn apply_op(&mut self, zxid: Zxid, session: i64, request: &ModelRequest) -> Result<ModelResponse, ErrorCode> {
         match request {
-            ClientRequest::Create { path, data, mode } => {
+            ModelRequest::Create { path, data, mode } => {
                 let parent_node = self.nodes.get(parent(path)).ok_or(ErrorCode::NoNode)?;
                 let is_sequential = matches!(mode, CreateMode::PersistentSequential | CreateMode::EphemeralSequential);
                 let path =
@@ -105,23 +103,23 @@ impl TreeModel {
                 let ephemeral = matches!(mode, CreateMode::Ephemeral | CreateMode::EphemeralSequential);
                 let created = parent_node.next_sequence.wrapping_add(1);
                 let stat = self.create(zxid, &path, data, if ephemeral { session } else { 0 }, created);
-                Ok(ClientResponse::Created { path, stat })
+                Ok(ModelResponse::Created { path, stat })
             }
-            ClientRequest::SetData { path, data, version } => {
+            ModelRequest::SetData { path, data, version } => {
                 self.check_version(path, *version)?;
-                Ok(ClientResponse::Stat(self.set(zxid, path, data)))
+                Ok(ModelResponse::Stat(self.set(zxid, path, data)))
             }
-            ClientRequest::Delete { path, version } => {
+            ModelRequest::Delete { path, version } => {
                 if self.check_version(path, *version)?.stat.children > 0 {
                     return Err(ErrorCode::NotEmpty);
                 }
                 self.delete(zxid, path);
-                Ok(ClientResponse::Done)
+                Ok(ModelResponse::Done)
             }
-            ClientRequest::Check { path, version } => self.check_version(path, *version).map(|_| ClientResponse::Done),
-            ClientRequest::Close => {
+            ModelRequest::Check { path, version } => self.check_version(path, *version).map(|_| ModelResponse::Done),
+            ModelRequest::Close => {
                 self.close(zxid, session);
-                Ok(ClientResponse::Done)
+                Ok(ModelResponse::Done)
             }
             _ => Err(ErrorCode::Unimplemented),
         }
@@ -203,22 +201,22 @@ impl TreeModel {
     }
 
     /// Returns the expected response to a read in the current state.
-    pub fn read(&self, request: &ClientRequest) -> ClientResponse {
+    pub fn read(&self, request: &ModelRequest) -> ModelResponse {
         match request {
-            ClientRequest::GetData { path, .. } => {
-                self.read_node(path, |node| ClientResponse::Data { data: node.data.clone(), stat: node.stat.clone() })
+            ModelRequest::GetData { path, .. } => {
+                self.read_node(path, |node| ModelResponse::Data { data: node.data.clone(), stat: node.stat.clone() })
             }
-            ClientRequest::Exists { path, .. } => self.read_node(path, |node| ClientResponse::Stat(node.stat.clone())),
-            ClientRequest::GetChildren { path, .. } => {
-                self.read_node(path, |_| ClientResponse::Children(self.children(key(path))))
+            ModelRequest::Exists { path, .. } => self.read_node(path, |node| ModelResponse::Stat(node.stat.clone())),
+            ModelRequest::GetChildren { path, .. } => {
+                self.read_node(path, |_| ModelResponse::Children(self.children(key(path))))
             }
-            ClientRequest::SetWatches { since, data, exist, child } => self.restore_watches(*since, data, exist, child),
-            _ => ClientResponse::Done,
+            ModelRequest::SetWatches { since, data, exist, child } => self.restore_watches(*since, data, exist, child),
+            _ => ModelResponse::Done,
         }
     }
 
-    fn read_node(&self, path: &str, response: impl FnOnce(&ModelNode) -> ClientResponse) -> ClientResponse {
-        self.nodes.get(key(path)).map_or(ClientResponse::Error(ErrorCode::NoNode), response)
+    fn read_node(&self, path: &str, response: impl FnOnce(&ModelNode) -> ModelResponse) -> ModelResponse {
+        self.nodes.get(key(path)).map_or(ModelResponse::Error(ErrorCode::NoNode), response)
     }
 
     fn children(&self, path: &str) -> Vec<String> {
@@ -228,7 +226,7 @@ impl TreeModel {
         names.map(str::to_owned).collect()
     }
 
-    fn restore_watches(&self, since: Zxid, data: &[String], exist: &[String], child: &[String]) -> ClientResponse {
+    fn restore_watches(&self, since: Zxid, data: &[String], exist: &[String], child: &[String]) -> ModelResponse {
         let mut events = Vec::new();
         let mut fire = |kind, path: &String| events.push((kind, path.clone()));
         for path in data {
@@ -248,6 +246,6 @@ impl TreeModel {
                 Some(_) => {}
             }
         }
-        ClientResponse::WatchesRestored(events)
+        ModelResponse::WatchesRestored(events)
     }
 }

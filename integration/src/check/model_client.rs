@@ -13,7 +13,7 @@ use menagerie_core::wire::proto::{
 };
 use menagerie_core::wire::{Acl, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
 
-use super::history::{ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse, ModelStat};
+use super::history::{ClientEvent, ClientLog, ClientLogEntry, ModelRequest, ModelResponse, ModelStat};
 
 /// The kind of frame that a [`SansIoRecordingClient`] received, with its decoded content.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -25,9 +25,9 @@ pub enum ReceivedFrame {
     /// The reply to a request.
     Response(
         /// The original request.
-        ClientRequest,
+        ModelRequest,
         /// The decoded result.
-        ClientResponse,
+        ModelResponse,
     ),
     /// A watch event or a ping reply.
     Other,
@@ -46,7 +46,7 @@ pub struct SansIoRecordingClient {
     last_event_zxid: Zxid,
     xid: i32,
     open: bool,
-    in_flight: VecDeque<(i32, ClientRequest)>,
+    in_flight: VecDeque<(i32, ModelRequest)>,
     data_watches: BTreeSet<String>,
     exist_watches: BTreeSet<String>,
     child_watches: BTreeSet<String>,
@@ -107,8 +107,8 @@ impl SansIoRecordingClient {
     }
 
     /// Records a request and returns its frame.
-    pub fn encode_request(&mut self, at: u64, request: ClientRequest) -> Bytes {
-        let xid = if matches!(request, ClientRequest::SetWatches { .. }) {
+    pub fn encode_request(&mut self, at: u64, request: ModelRequest) -> Bytes {
+        let xid = if matches!(request, ModelRequest::SetWatches { .. }) {
             xid::SET_WATCHES
         } else {
             self.xid += 1;
@@ -122,14 +122,14 @@ impl SansIoRecordingClient {
 
     /// Returns a request that restores the client's watches, or `None` if it has none. This must be the first request
     /// after a session is resumed.
-    pub fn restore_watches(&mut self) -> Option<ClientRequest> {
+    pub fn restore_watches(&mut self) -> Option<ModelRequest> {
         if self.data_watches.is_empty() && self.exist_watches.is_empty() && self.child_watches.is_empty() {
             return None;
         }
         self.missed_events = Some(Vec::new());
         let list = |paths: &BTreeSet<String>| paths.iter().cloned().collect();
         let (data, exist, child) = (list(&self.data_watches), list(&self.exist_watches), list(&self.child_watches));
-        Some(ClientRequest::SetWatches { since: self.last_zxid, data, exist, child })
+        Some(ModelRequest::SetWatches { since: self.last_zxid, data, exist, child })
     }
 
     /// Records the loss of the connection and discards the outstanding requests.
@@ -217,7 +217,7 @@ impl SansIoRecordingClient {
             return Err(DecodeError::BadValue { field: "reply xid", value: xid.into() });
         };
         let response =
-            if code == ErrorCode::Ok { self.decode_response(&request, reader)? } else { ClientResponse::Error(code) };
+            if code == ErrorCode::Ok { self.decode_response(&request, reader)? } else { ModelResponse::Error(code) };
         self.last_zxid = self.last_zxid.max(zxid);
         self.remember_watch(&request, &response);
         self.record(at, ClientEvent::Response { xid, zxid, response: response.clone() });
@@ -226,47 +226,47 @@ impl SansIoRecordingClient {
 
     fn decode_response(
         &mut self,
-        request: &ClientRequest,
+        request: &ModelRequest,
         reader: &mut JuteReader<'_>,
-    ) -> Result<ClientResponse, DecodeError> {
+    ) -> Result<ModelResponse, DecodeError> {
         Ok(match request {
-            ClientRequest::Create { .. } => {
+            ModelRequest::Create { .. } => {
                 let Create2Response { path, stat } = Decode::decode(reader)?;
-                ClientResponse::Created { path, stat: model_stat(&stat) }
+                ModelResponse::Created { path, stat: model_stat(&stat) }
             }
-            ClientRequest::SetData { .. } | ClientRequest::Exists { .. } => {
-                ClientResponse::Stat(model_stat(&StatResponse::decode(reader)?.stat))
+            ModelRequest::SetData { .. } | ModelRequest::Exists { .. } => {
+                ModelResponse::Stat(model_stat(&StatResponse::decode(reader)?.stat))
             }
-            ClientRequest::GetData { .. } => {
+            ModelRequest::GetData { .. } => {
                 let GetDataResponse { data, stat } = Decode::decode(reader)?;
-                ClientResponse::Data { data: data.unwrap_or_default(), stat: model_stat(&stat) }
+                ModelResponse::Data { data: data.unwrap_or_default(), stat: model_stat(&stat) }
             }
-            ClientRequest::GetChildren { .. } => {
+            ModelRequest::GetChildren { .. } => {
                 let mut names = GetChildrenResponse::decode(reader)?.children;
                 names.sort_unstable();
-                ClientResponse::Children(names)
+                ModelResponse::Children(names)
             }
-            ClientRequest::Multi(_) => {
+            ModelRequest::Multi(_) => {
                 let results = MultiResponse::decode(reader)?.results;
-                ClientResponse::Multi(results.into_iter().map(result).collect())
+                ModelResponse::Multi(results.into_iter().map(result).collect())
             }
-            ClientRequest::SetWatches { .. } => {
-                ClientResponse::WatchesRestored(self.missed_events.take().unwrap_or_default())
+            ModelRequest::SetWatches { .. } => {
+                ModelResponse::WatchesRestored(self.missed_events.take().unwrap_or_default())
             }
-            ClientRequest::Delete { .. }
-            | ClientRequest::Check { .. }
-            | ClientRequest::Sync { .. }
-            | ClientRequest::Close => ClientResponse::Done,
+            ModelRequest::Delete { .. }
+            | ModelRequest::Check { .. }
+            | ModelRequest::Sync { .. }
+            | ModelRequest::Close => ModelResponse::Done,
         })
     }
 
-    fn remember_watch(&mut self, request: &ClientRequest, response: &ClientResponse) {
-        let found = !matches!(response, ClientResponse::Error(_));
+    fn remember_watch(&mut self, request: &ModelRequest, response: &ModelResponse) {
+        let found = !matches!(response, ModelResponse::Error(_));
         match request {
-            ClientRequest::GetData { path, watch: true } if found => self.data_watches.insert(path.clone()),
-            ClientRequest::Exists { path, watch: true } if found => self.data_watches.insert(path.clone()),
-            ClientRequest::Exists { path, watch: true } => self.exist_watches.insert(path.clone()),
-            ClientRequest::GetChildren { path, watch: true } if found => self.child_watches.insert(path.clone()),
+            ModelRequest::GetData { path, watch: true } if found => self.data_watches.insert(path.clone()),
+            ModelRequest::Exists { path, watch: true } if found => self.data_watches.insert(path.clone()),
+            ModelRequest::Exists { path, watch: true } => self.exist_watches.insert(path.clone()),
+            ModelRequest::GetChildren { path, watch: true } if found => self.child_watches.insert(path.clone()),
             _ => false,
         };
     }
@@ -283,18 +283,18 @@ fn model_stat(stat: &Stat) -> ModelStat {
     }
 }
 
-fn result(result: MultiResult) -> ClientResponse {
+fn result(result: MultiResult) -> ModelResponse {
     match result {
         MultiResult::Created { path, stat } => {
-            ClientResponse::Created { path, stat: stat.as_ref().map(model_stat).unwrap_or_default() }
+            ModelResponse::Created { path, stat: stat.as_ref().map(model_stat).unwrap_or_default() }
         }
-        MultiResult::DataSet { stat } => ClientResponse::Stat(model_stat(&stat)),
-        MultiResult::Error { err } => ClientResponse::Error(ErrorCode::from_i32(err)),
-        _ => ClientResponse::Done,
+        MultiResult::DataSet { stat } => ModelResponse::Stat(model_stat(&stat)),
+        MultiResult::Error { err } => ModelResponse::Error(ErrorCode::from_i32(err)),
+        _ => ModelResponse::Done,
     }
 }
 
-fn encode_frame(xid: i32, request: &ClientRequest) -> Bytes {
+fn encode_frame(xid: i32, request: &ModelRequest) -> Bytes {
     let (op, body) = encode_body(request);
     let mut frame = BytesMut::new();
     RequestHeader { xid, op: op.code() }.encode(&mut frame);
@@ -302,31 +302,31 @@ fn encode_frame(xid: i32, request: &ClientRequest) -> Bytes {
     frame.freeze()
 }
 
-fn encode_body(request: &ClientRequest) -> (OpCode, Bytes) {
+fn encode_body(request: &ModelRequest) -> (OpCode, Bytes) {
     let read = |path: &String, watch: &bool| PathRequest { path: path.clone(), watch: *watch }.to_bytes();
     match request {
-        ClientRequest::Create { .. } => (OpCode::Create2, create(request).to_bytes()),
-        ClientRequest::SetData { path, data, version } => (OpCode::SetData, set_data(path, data, *version).to_bytes()),
-        ClientRequest::Delete { path, version } => (OpCode::Delete, path_version(path, *version).to_bytes()),
-        ClientRequest::Check { path, version } => (OpCode::Check, path_version(path, *version).to_bytes()),
-        ClientRequest::Multi(requests) => {
+        ModelRequest::Create { .. } => (OpCode::Create2, create(request).to_bytes()),
+        ModelRequest::SetData { path, data, version } => (OpCode::SetData, set_data(path, data, *version).to_bytes()),
+        ModelRequest::Delete { path, version } => (OpCode::Delete, path_version(path, *version).to_bytes()),
+        ModelRequest::Check { path, version } => (OpCode::Check, path_version(path, *version).to_bytes()),
+        ModelRequest::Multi(requests) => {
             (OpCode::Multi, MultiRequest { ops: requests.iter().map(multi_op).collect() }.to_bytes())
         }
-        ClientRequest::GetData { path, watch } => (OpCode::GetData, read(path, watch)),
-        ClientRequest::Exists { path, watch } => (OpCode::Exists, read(path, watch)),
-        ClientRequest::GetChildren { path, watch } => (OpCode::GetChildren, read(path, watch)),
-        ClientRequest::SetWatches { since, data, exist, child } => {
+        ModelRequest::GetData { path, watch } => (OpCode::GetData, read(path, watch)),
+        ModelRequest::Exists { path, watch } => (OpCode::Exists, read(path, watch)),
+        ModelRequest::GetChildren { path, watch } => (OpCode::GetChildren, read(path, watch)),
+        ModelRequest::SetWatches { since, data, exist, child } => {
             let (data, exist, child) = (data.clone(), exist.clone(), child.clone());
             (OpCode::SetWatches, SetWatches { relative_zxid: *since, data, exist, child }.to_bytes())
         }
-        ClientRequest::Sync { path } => (OpCode::Sync, PathRecord { path: path.clone() }.to_bytes()),
-        ClientRequest::Close => (OpCode::CloseSession, Bytes::new()),
+        ModelRequest::Sync { path } => (OpCode::Sync, PathRecord { path: path.clone() }.to_bytes()),
+        ModelRequest::Close => (OpCode::CloseSession, Bytes::new()),
     }
 }
 
-fn create(request: &ClientRequest) -> CreateRequest {
+fn create(request: &ModelRequest) -> CreateRequest {
     match request {
-        ClientRequest::Create { path, data, mode } => {
+        ModelRequest::Create { path, data, mode } => {
             CreateRequest { path: path.clone(), data: Some(data.clone()), acl: Acl::open(), flags: mode.flags() }
         }
         _ => CreateRequest::default(),
@@ -341,11 +341,11 @@ fn path_version(path: &str, version: i32) -> PathVersionRequest {
     PathVersionRequest { path: path.to_owned(), version }
 }
 
-fn multi_op(request: &ClientRequest) -> MultiOp {
+fn multi_op(request: &ModelRequest) -> MultiOp {
     match request {
-        ClientRequest::SetData { path, data, version } => MultiOp::SetData(set_data(path, data, *version)),
-        ClientRequest::Delete { path, version } => MultiOp::Delete(path_version(path, *version)),
-        ClientRequest::Check { path, version } => MultiOp::Check(path_version(path, *version)),
+        ModelRequest::SetData { path, data, version } => MultiOp::SetData(set_data(path, data, *version)),
+        ModelRequest::Delete { path, version } => MultiOp::Delete(path_version(path, *version)),
+        ModelRequest::Check { path, version } => MultiOp::Check(path_version(path, *version)),
         _ => MultiOp::Create(OpCode::Create2, create(request)),
     }
 }

@@ -6,7 +6,7 @@
 
 use menagerie_core::wire::Zxid;
 
-use super::history::{ClientEvent, ClientRequest, ConsistencyCheckHistory};
+use super::history::{ClientEvent, ConsistencyCheckHistory, ModelRequest};
 use super::replay::ReplayResult;
 use super::{HistorySummary, HistoryViolation, SyncGuarantee, violation};
 
@@ -20,7 +20,7 @@ enum RealTimeOrderEvent {
 
 struct ZxidOrderedRequest<'a> {
     client: &'a str,
-    request: &'a ClientRequest,
+    request: &'a ModelRequest,
     at: Zxid,
 }
 
@@ -41,7 +41,7 @@ pub fn check(
         for entry in &log.entries {
             match &entry.event {
                 ClientEvent::Connected { session: new_session } => session = *new_session,
-                ClientEvent::Request { xid, request: request @ ClientRequest::Sync { .. } } => {
+                ClientEvent::Request { xid, request: request @ ModelRequest::Sync { .. } } => {
                     syncs.insert(*xid, (entry.at, request));
                 }
                 ClientEvent::Request { xid, request } if request.is_write() => {
@@ -82,7 +82,7 @@ fn check_order(
     guarantee: SyncGuarantee,
 ) -> Result<(), HistoryViolation> {
     let ZxidOrderedRequest { client, request, at } = ordered;
-    let is_sync = matches!(request, ClientRequest::Sync { .. });
+    let is_sync = matches!(request, ModelRequest::Sync { .. });
     if *at > acknowledged || (is_sync && *at == acknowledged) {
         return Ok(());
     }

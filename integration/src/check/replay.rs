@@ -9,7 +9,7 @@ use menagerie_core::state::session::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESS
 use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
-use super::history::{ClientEvent, ClientRequest, ClientResponse, ConsistencyCheckHistory};
+use super::history::{ClientEvent, ConsistencyCheckHistory, ModelRequest, ModelResponse};
 use super::model::TreeModel;
 use super::{HistoryViolation, violation};
 
@@ -20,7 +20,7 @@ pub type RequestId = (i64, i32);
 #[derive(Debug, Default)]
 pub struct ReplayResult {
     /// The zxid and the expected response of each committed write.
-    pub writes: BTreeMap<RequestId, (Zxid, ClientResponse)>,
+    pub writes: BTreeMap<RequestId, (Zxid, ModelResponse)>,
     /// The changes of each path, in zxid order.
     pub changes: BTreeMap<String, Vec<(Zxid, WatchEventType)>>,
     /// The zxid at which each closed session ended.
@@ -31,14 +31,12 @@ pub struct ReplayResult {
 struct CompletedRead<'a> {
     zxid: Zxid,
     client: &'a str,
-    request: &'a ClientRequest,
-    response: &'a ClientResponse,
+    request: &'a ModelRequest,
+    response: &'a ModelResponse,
 }
 
 /// Collects all clients' requests, and their completed reads in zxid order.
-fn collect_requests(
-    history: &ConsistencyCheckHistory,
-) -> (BTreeMap<RequestId, &ClientRequest>, Vec<CompletedRead<'_>>) {
+fn collect_requests(history: &ConsistencyCheckHistory) -> (BTreeMap<RequestId, &ModelRequest>, Vec<CompletedRead<'_>>) {
     let (mut requests, mut reads) = (BTreeMap::new(), Vec::new());
     for log in &history.clients {
         let mut session = 0;
@@ -49,7 +47,7 @@ fn collect_requests(
                     requests.insert((session, *xid), request);
                 }
                 ClientEvent::Response { xid, zxid, response } => match requests.get(&(session, *xid)) {
-                    Some(request) if !request.is_write() && !matches!(request, ClientRequest::Sync { .. }) => {
+                    Some(request) if !request.is_write() && !matches!(request, ModelRequest::Sync { .. }) => {
                         reads.push(CompletedRead { zxid: *zxid, client: &log.name, request, response });
                     }
                     _ => {}
@@ -104,7 +102,7 @@ fn check_read(model: &TreeModel, read: &CompletedRead<'_>) -> Result<(), History
 
 #[derive(Debug, Default)]
 struct TxnReplayer<'a> {
-    requests: BTreeMap<RequestId, &'a ClientRequest>,
+    requests: BTreeMap<RequestId, &'a ModelRequest>,
     /// The sessions whose requests appear in a client's log.
     recorded_sessions: BTreeSet<i64>,
     model: TreeModel,
@@ -143,11 +141,11 @@ impl TxnReplayer<'_> {
             // `SessionMoved` and `SessionExpired` errors change no state, and can come from a stale connection of a
             // moved or ended session.
             Txn::Error { err } if matches!(ErrorCode::from_i32(*err), ErrorCode::SessionMoved) => {
-                self.result.writes.insert((session, cxid), (zxid, ClientResponse::Error(ErrorCode::SessionMoved)));
+                self.result.writes.insert((session, cxid), (zxid, ModelResponse::Error(ErrorCode::SessionMoved)));
                 return Ok(());
             }
             Txn::Error { err } if matches!(ErrorCode::from_i32(*err), ErrorCode::SessionExpired) => {
-                self.result.writes.insert((session, cxid), (zxid, ClientResponse::Error(ErrorCode::SessionExpired)));
+                self.result.writes.insert((session, cxid), (zxid, ModelResponse::Error(ErrorCode::SessionExpired)));
                 return Ok(());
             }
             _ => {}
@@ -173,7 +171,7 @@ impl TxnReplayer<'_> {
             _ => None,
         };
         let expected_error = match &response {
-            ClientResponse::Error(code) => Some(*code),
+            ModelResponse::Error(code) => Some(*code),
             _ => None,
         };
         if committed_error != expected_error {
@@ -202,8 +200,8 @@ impl TxnReplayer<'_> {
         if self.alive.remove(&session) {
             self.result.session_ends.insert(session, zxid);
         }
-        if cxid != 0 && matches!(self.requests.get(&(session, cxid)), Some(ClientRequest::Close)) {
-            self.result.writes.insert((session, cxid), (zxid, ClientResponse::Done));
+        if cxid != 0 && matches!(self.requests.get(&(session, cxid)), Some(ModelRequest::Close)) {
+            self.result.writes.insert((session, cxid), (zxid, ModelResponse::Done));
         }
         match self.model.ephemerals().find(|(_, owner)| !self.alive.contains(owner)) {
             Some((path, owner)) => {

@@ -24,11 +24,11 @@ fn set(path: &str, version: i32) -> Txn {
     Txn::SetData { path: path.into(), data: Some(Bytes::from_static(b"1")), version }
 }
 
-fn request(at: u64, xid: i32, request: ClientRequest) -> ClientLogEntry {
+fn request(at: u64, xid: i32, request: ModelRequest) -> ClientLogEntry {
     ClientLogEntry { at, event: ClientEvent::Request { xid, request } }
 }
 
-fn response(at: u64, xid: i32, zxid: i64, response: ClientResponse) -> ClientLogEntry {
+fn response(at: u64, xid: i32, zxid: i64, response: ModelResponse) -> ClientLogEntry {
     ClientLogEntry { at, event: ClientEvent::Response { xid, zxid: Zxid(zxid), response } }
 }
 
@@ -40,20 +40,20 @@ fn node(czxid: i64, mzxid: i64, version: i32, owner: i64) -> ModelStat {
     ModelStat { czxid: Zxid(czxid), mzxid: Zxid(mzxid), pzxid: Zxid(czxid), version, owner, children: 0 }
 }
 
-fn create_a(mode: CreateMode) -> ClientRequest {
-    ClientRequest::Create { path: "/a".into(), data: Bytes::from_static(b"0"), mode }
+fn create_a(mode: CreateMode) -> ModelRequest {
+    ModelRequest::Create { path: "/a".into(), data: Bytes::from_static(b"0"), mode }
 }
 
-fn set_a() -> ClientRequest {
-    ClientRequest::SetData { path: "/a".into(), data: Bytes::from_static(b"1"), version: -1 }
+fn set_a() -> ModelRequest {
+    ModelRequest::SetData { path: "/a".into(), data: Bytes::from_static(b"1"), version: -1 }
 }
 
-fn get_a(watch: bool) -> ClientRequest {
-    ClientRequest::GetData { path: "/a".into(), watch }
+fn get_a(watch: bool) -> ModelRequest {
+    ModelRequest::GetData { path: "/a".into(), watch }
 }
 
-fn data(bytes: &'static [u8], stat: ModelStat) -> ClientResponse {
-    ClientResponse::Data { data: Bytes::from_static(bytes), stat }
+fn data(bytes: &'static [u8], stat: ModelStat) -> ModelResponse {
+    ModelResponse::Data { data: Bytes::from_static(bytes), stat }
 }
 
 fn event(at: u64, zxid: i64, kind: WatchEventType) -> ClientLogEntry {
@@ -66,14 +66,14 @@ fn valid_history() -> ConsistencyCheckHistory {
     let first = vec![
         connected(1, SESSION_1),
         request(2, 1, create_a(CreateMode::Persistent)),
-        response(4, 1, 3, ClientResponse::Created { path: "/a".into(), stat: node(3, 3, 0, 0) }),
+        response(4, 1, 3, ModelResponse::Created { path: "/a".into(), stat: node(3, 3, 0, 0) }),
         request(9, 2, set_a()),
-        response(12, 2, 4, ClientResponse::Stat(node(3, 4, 1, 0))),
+        response(12, 2, 4, ModelResponse::Stat(node(3, 4, 1, 0))),
     ];
     let second = vec![
         connected(1, SESSION_2),
-        request(5, 1, ClientRequest::Sync { path: "/a".into() }),
-        response(6, 1, 3, ClientResponse::Done),
+        request(5, 1, ModelRequest::Sync { path: "/a".into() }),
+        response(6, 1, 3, ModelResponse::Done),
         request(6, 2, get_a(true)),
         response(7, 2, 3, data(b"0", node(3, 3, 0, 0))),
         event(12, 4, WatchEventType::NodeDataChanged),
@@ -120,7 +120,7 @@ fn detects_lost_acknowledged_write() {
 #[test]
 fn detects_write_result_that_differs_from_model() {
     assert_violates("write results match the model", |history| {
-        history.clients[0].entries[4] = response(12, 2, 4, ClientResponse::Error(ErrorCode::BadVersion));
+        history.clients[0].entries[4] = response(12, 2, 4, ModelResponse::Error(ErrorCode::BadVersion));
     });
     assert_violates("write results match the model", |history| {
         history.committed[3].txn = Txn::Error { err: ErrorCode::BadVersion.code() };
@@ -148,10 +148,10 @@ fn detects_writes_out_of_real_time_order() {
         history.committed[3].header.zxid = Zxid(5);
         history.committed.insert(3, record(4, SESSION_2, 4, Txn::Delete { path: "/b".into() }));
         history.committed[3].txn = Txn::Error { err: ErrorCode::NoNode.code() };
-        history.clients[0].entries[4] = response(12, 2, 5, ClientResponse::Stat(node(3, 5, 1, 0)));
+        history.clients[0].entries[4] = response(12, 2, 5, ModelResponse::Stat(node(3, 5, 1, 0)));
         history.clients[1].entries.truncate(5);
-        history.clients[1].entries.push(request(20, 4, ClientRequest::Delete { path: "/b".into(), version: -1 }));
-        history.clients[1].entries.push(response(21, 4, 4, ClientResponse::Error(ErrorCode::NoNode)));
+        history.clients[1].entries.push(request(20, 4, ModelRequest::Delete { path: "/b".into(), version: -1 }));
+        history.clients[1].entries.push(response(21, 4, 4, ModelResponse::Error(ErrorCode::NoNode)));
     });
 }
 
@@ -198,7 +198,7 @@ fn detects_late_duplicate_missing_and_spurious_watch_events() {
 #[test]
 fn detects_sync_that_misses_acknowledged_write() {
     assert_violates("sync covers acknowledged writes", |history| {
-        history.clients[1].entries[2] = response(6, 1, 2, ClientResponse::Done);
+        history.clients[1].entries[2] = response(6, 1, 2, ModelResponse::Done);
     });
 }
 
@@ -206,10 +206,10 @@ fn detects_sync_that_misses_acknowledged_write() {
 fn detects_sync_that_misses_a_later_epoch_unless_zookeeper_leads() {
     let (mut history, later) = (valid_history(), Zxid::new(1, 1).0);
     history.committed[3] = record(later, SESSION_1, 2, set("/a", 1));
-    history.clients[0].entries[4] = response(12, 2, later, ClientResponse::Stat(node(3, later, 1, 0)));
+    history.clients[0].entries[4] = response(12, 2, later, ModelResponse::Stat(node(3, later, 1, 0)));
     history.clients[1].entries.truncate(1);
-    let sync = request(13, 1, ClientRequest::Sync { path: "/a".into() });
-    history.clients[1].entries.extend([sync, response(14, 1, 3, ClientResponse::Done)]);
+    let sync = request(13, 1, ModelRequest::Sync { path: "/a".into() });
+    history.clients[1].entries.extend([sync, response(14, 1, 3, ModelResponse::Done)]);
     assert_eq!(check(&history).unwrap_err().invariant, "sync covers acknowledged writes");
     check_with(&history, SyncGuarantee::WithinEpoch).unwrap();
 }
@@ -217,10 +217,10 @@ fn detects_sync_that_misses_a_later_epoch_unless_zookeeper_leads() {
 #[test]
 fn detects_sync_that_misses_a_write_that_another_client_has_read() {
     assert_violates("sync covers acknowledged writes", |history| {
-        let sync = request(15, 3, ClientRequest::Sync { path: "/a".into() });
+        let sync = request(15, 3, ModelRequest::Sync { path: "/a".into() });
         history.clients[0].entries.truncate(4);
         let resumed = ClientLogEntry { at: 10, event: ClientEvent::Disconnected };
-        let stale = response(16, 3, 3, ClientResponse::Done);
+        let stale = response(16, 3, 3, ModelResponse::Done);
         history.clients[0].entries.extend([resumed, connected(11, SESSION_1), sync, stale]);
     });
 }
@@ -231,14 +231,14 @@ fn restored_watches_must_report_missed_changes() {
     let entries = &mut history.clients[1].entries;
     entries.truncate(5);
     let (path, since) = (String::from("/a"), Zxid(3));
-    let again = ClientRequest::SetWatches { since, data: vec![path.clone()], exist: vec![], child: vec![] };
+    let again = ModelRequest::SetWatches { since, data: vec![path.clone()], exist: vec![], child: vec![] };
     entries.push(ClientLogEntry { at: 8, event: ClientEvent::Disconnected });
     entries.push(connected(13, SESSION_2));
     entries.push(request(13, -8, again));
-    entries.push(response(14, -8, 4, ClientResponse::WatchesRestored(vec![(WatchEventType::NodeDataChanged, path)])));
+    entries.push(response(14, -8, 4, ModelResponse::WatchesRestored(vec![(WatchEventType::NodeDataChanged, path)])));
     check(&history).unwrap();
     history.clients[1].entries.pop();
-    history.clients[1].entries.push(response(14, -8, 4, ClientResponse::WatchesRestored(vec![])));
+    history.clients[1].entries.push(response(14, -8, 4, ModelResponse::WatchesRestored(vec![])));
     assert_eq!(check(&history).unwrap_err().invariant, "reads match the state at their zxid");
 }
 
@@ -266,13 +266,13 @@ fn detects_ephemeral_that_outlives_its_session() {
     history.committed[2].txn = created("/a", true);
     history.clients[0].entries[1] = request(2, 1, create_a(CreateMode::Ephemeral));
     history.clients[0].entries[2] =
-        response(4, 1, 3, ClientResponse::Created { path: "/a".into(), stat: node(3, 3, 0, SESSION_1) });
+        response(4, 1, 3, ModelResponse::Created { path: "/a".into(), stat: node(3, 3, 0, SESSION_1) });
     history.clients[0].entries.truncate(3);
     history.clients[1].entries.truncate(1);
     history.committed.truncate(3);
     history.committed.push(record(4, SESSION_1, 0, Txn::CloseSession { paths: None }));
     check(&history).unwrap();
-    let gone = ClientResponse::Error(ErrorCode::NoNode);
+    let gone = ModelResponse::Error(ErrorCode::NoNode);
     history.clients[1]
         .entries
         .extend([request(5, 1, get_a(false)), response(6, 1, 4, data(b"0", node(3, 3, 0, SESSION_1)))]);

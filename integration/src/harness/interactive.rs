@@ -18,13 +18,13 @@ const OUTPUT_TIMEOUT: Duration = Duration::from_mins(1);
 pub struct InteractiveProcess {
     child: KillOnDrop,
     stdin: Option<ChildStdin>,
-    shared: Arc<SharedOutput>,
+    shared: Arc<SharedProcessOutput>,
     /// The byte offset in the output at which the next search starts.
     cursor: usize,
 }
 
 #[derive(Debug, Default)]
-struct SharedOutput {
+struct SharedProcessOutput {
     output: Mutex<CapturedOutput>,
     changed: Condvar,
 }
@@ -40,7 +40,7 @@ impl InteractiveProcess {
     /// Starts `command` with all three standard streams piped.
     pub fn start(mut command: Command) -> io::Result<Self> {
         let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped()).spawn()?;
-        let shared = Arc::new(SharedOutput::default());
+        let shared = Arc::new(SharedProcessOutput::default());
         if let Some(stdout) = child.stdout.take() {
             capture(stdout, Arc::clone(&shared));
         }
@@ -122,13 +122,13 @@ impl InteractiveProcess {
     }
 }
 
-impl SharedOutput {
+impl SharedProcessOutput {
     fn lock(&self) -> MutexGuard<'_, CapturedOutput> {
         self.output.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-fn capture(mut pipe: impl Read + Send + 'static, shared: Arc<SharedOutput>) {
+fn capture(mut pipe: impl Read + Send + 'static, shared: Arc<SharedProcessOutput>) {
     thread::spawn(move || {
         let mut buffer = [0; 4096];
         while let Ok(length @ 1..) = pipe.read(&mut buffer) {

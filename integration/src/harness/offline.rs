@@ -9,7 +9,7 @@ use super::binary;
 
 /// The exit code and output of a tool.
 #[derive(Debug)]
-pub struct ToolOutput {
+pub struct OfflineToolOutput {
     /// The exit code, or -1 if a signal killed the tool.
     pub code: i32,
     /// Standard output.
@@ -19,9 +19,9 @@ pub struct ToolOutput {
 }
 
 /// Runs `menagerie ARGS… FILES…`.
-pub fn run(args: &[&str], files: &[&Path]) -> io::Result<ToolOutput> {
+pub fn run(args: &[&str], files: &[&Path]) -> io::Result<OfflineToolOutput> {
     let output = binary::binary(binary::CargoProfile::Dev)?.command().args(args).args(files).output()?;
-    Ok(ToolOutput {
+    Ok(OfflineToolOutput {
         code: output.status.code().unwrap_or(-1),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),

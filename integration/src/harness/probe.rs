@@ -7,7 +7,7 @@
 use std::io;
 
 use bytes::Bytes;
-use menagerie_core::security::sasl::{DigestLogin, SaslService};
+use menagerie_core::security::sasl::{DigestLogin, SaslServiceKind};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode};
 use menagerie_core::wire::proto::{
     AuthPacket, Create2Response, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
@@ -73,7 +73,8 @@ impl ReplyComparisonSession {
         let Some(challenge) = challenge.filter(|_| header.err == 0) else {
             return self.format_reply(&header, SASL, &NO_TOKEN);
         };
-        let reply = login.respond(SaslService::Clients, &challenge, "a client's nonce").map_err(io::Error::other)?;
+        let reply =
+            login.respond(SaslServiceKind::Clients, &challenge, "a client's nonce").map_err(io::Error::other)?;
         let (header, confirmation) = self.send_token(reply.token.clone())?;
         match confirmation {
             Some(token) if reply.is_confirmed_by(&token) => Ok(format!("{} logged in", header.zxid.0)),

@@ -65,7 +65,7 @@ pub struct ConsensusReport {
 
 /// The state that the consensus simulation adds to the shared event loop.
 #[derive(Debug)]
-pub struct ConsensusModel {
+pub struct ConsensusSimState {
     /// Number of proposals so far, which makes each payload unique.
     proposals: u64,
     /// All servers, including the ones outside the current ensemble.
@@ -99,7 +99,7 @@ pub struct ZabPeerProcess {
     disk_stalled_ms: Option<u64>,
 }
 
-impl SimModel for ConsensusModel {
+impl SimModel for ConsensusSimState {
     type Bug = ConsensusBug;
     type Event = ConsensusEvent;
     type Process = ZabPeerProcess;
@@ -109,7 +109,7 @@ impl SimModel for ConsensusModel {
     const TRACE_LINES: usize = 4000;
 
     fn new(servers: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ConsensusOracle) {
-        (ConsensusModel { proposals: 0, servers }, ConsensusOracle::new(QuorumVerifier::of(ensemble)))
+        (ConsensusSimState { proposals: 0, servers }, ConsensusOracle::new(QuorumVerifier::of(ensemble)))
     }
 
     fn new_machine(_: i64, config: &mut ZabConfig, options: &ConsensusOptions) -> (SimDisk, ()) {
@@ -119,7 +119,7 @@ impl SimModel for ConsensusModel {
     }
 }
 
-impl SimDriver<ConsensusModel> for SimWorld<ConsensusModel> {
+impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
     fn start_workload(&mut self) {
         self.schedule(60, SimEvent::Model(ConsensusEvent::Propose));
     }
@@ -273,7 +273,7 @@ impl SimDriver<ConsensusModel> for SimWorld<ConsensusModel> {
     }
 }
 
-impl SimWorld<ConsensusModel> {
+impl SimWorld<ConsensusSimState> {
     fn process(&mut self, at: MemberIndex) -> Option<&mut ZabPeerProcess> {
         self.members[at].running.as_mut()
     }
@@ -431,11 +431,11 @@ impl Simulation for ConsensusSimulation {
     const BUGS: &'static [(ConsensusBug, &'static str)] = &ConsensusBug::ALL;
 
     fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<ConsensusReport, SimViolation> {
-        SimWorld::<ConsensusModel>::new(ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) }).run()
+        SimWorld::<ConsensusSimState>::new(ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) }).run()
     }
 
     fn trace(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Vec<String> {
-        SimWorld::<ConsensusModel>::replay(&ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) })
+        SimWorld::<ConsensusSimState>::replay(&ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) })
     }
 
     fn add(sum: &mut ConsensusReport, report: &ConsensusReport) {

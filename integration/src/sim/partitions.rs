@@ -5,7 +5,7 @@
 //! commit within `initLimit` and keep committing. The consensus oracle checks safety throughout.
 
 use super::command::Simulation;
-use super::consensus::{ConsensusModel, ConsensusOptions};
+use super::consensus::{ConsensusOptions, ConsensusSimState};
 use super::consensus_bugs::ConsensusBug;
 use super::nemesis::SimFault;
 use super::network::{DialFailure, MemberIndex};
@@ -92,7 +92,7 @@ pub struct PartitionReport {
     pub max_silent_outage_ms: u64,
 }
 
-impl SimWorld<ConsensusModel> {
+impl SimWorld<ConsensusSimState> {
     fn for_graph(graph: &ConnectivityGraph, seed: u64, planted_bug: Option<ConsensusBug>, trace: bool) -> Self {
         let mut world = Self::new(ConsensusOptions {
             voters: graph.members as i64,

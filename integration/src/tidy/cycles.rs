@@ -9,16 +9,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::layers::{SourceFile, without_comments};
 
 /// The segments of a module or item path, starting at the crate root. The root's path is empty.
-type ItemPath = Vec<String>;
+type RustItemPath = Vec<String>;
 
 /// The maximum length of a chain of re-exports to follow.
 const MAX_REEXPORT_DEPTH: usize = 12;
 
 /// Returns the groups of sibling modules that import each other, directly or indirectly, as paths like `client::call`.
 pub fn find(crate_name: &str, sources: &[SourceFile]) -> Vec<Vec<String>> {
-    let modules = sources.iter().map(|source| (module_of(&source.path), ModuleNames::read(&source.text))).collect();
+    let modules =
+        sources.iter().map(|source| (module_of(&source.path), ModuleSymbolTable::read(&source.text))).collect();
     let graph = ModuleGraph { crate_name, modules };
-    let mut imports = BTreeMap::<ItemPath, BTreeSet<ItemPath>>::new();
+    let mut imports = BTreeMap::<RustItemPath, BTreeSet<RustItemPath>>::new();
     for from in graph.modules.keys() {
         for to in graph.imports(from) {
             // Record the import between the two ancestors that are siblings.
@@ -26,7 +27,7 @@ pub fn find(crate_name: &str, sources: &[SourceFile]) -> Vec<Vec<String>> {
             imports.entry(from[..depth].to_vec()).or_default().insert(to[..depth].to_vec());
         }
     }
-    let reached: BTreeMap<&ItemPath, BTreeSet<&ItemPath>> =
+    let reached: BTreeMap<&RustItemPath, BTreeSet<&RustItemPath>> =
         imports.keys().map(|from| (from, reachable_from(from, &imports))).collect();
     let mut groups = BTreeSet::new();
     for (from, others) in &reached {
@@ -42,9 +43,9 @@ pub fn find(crate_name: &str, sources: &[SourceFile]) -> Vec<Vec<String>> {
 
 /// Returns all modules that `from` imports, directly or transitively. This includes `from` only if it is in a cycle.
 fn reachable_from<'a>(
-    from: &'a ItemPath,
-    imports: &'a BTreeMap<ItemPath, BTreeSet<ItemPath>>,
-) -> BTreeSet<&'a ItemPath> {
+    from: &'a RustItemPath,
+    imports: &'a BTreeMap<RustItemPath, BTreeSet<RustItemPath>>,
+) -> BTreeSet<&'a RustItemPath> {
     let mut reached = BTreeSet::new();
     let mut left = vec![from];
     while let Some(module) = left.pop() {
@@ -55,11 +56,11 @@ fn reachable_from<'a>(
 
 struct ModuleGraph<'a> {
     crate_name: &'a str,
-    modules: BTreeMap<ItemPath, ModuleNames>,
+    modules: BTreeMap<RustItemPath, ModuleSymbolTable>,
 }
 
 impl ModuleGraph<'_> {
-    fn imports(&self, from: &ItemPath) -> BTreeSet<ItemPath> {
+    fn imports(&self, from: &RustItemPath) -> BTreeSet<RustItemPath> {
         let Some(module) = self.modules.get(from) else { return BTreeSet::new() };
         let named = module.uses.iter().map(|(path, _)| path).chain(&module.paths);
         let found = named.filter_map(|path| self.defining_module(from, path, MAX_REEXPORT_DEPTH));
@@ -68,12 +69,12 @@ impl ModuleGraph<'_> {
 
     /// Returns the module that defines the item that `path` names in `from`. Returns `None` for an item of another
     /// crate. Follows at most `steps` imports and re-exports.
-    fn defining_module(&self, from: &ItemPath, path: &[String], steps: usize) -> Option<ItemPath> {
+    fn defining_module(&self, from: &RustItemPath, path: &[String], steps: usize) -> Option<RustItemPath> {
         let steps = steps.checked_sub(1)?;
         let first = path.first()?;
         let super_count = path.iter().take_while(|name| *name == "super").count();
         let (mut module, mut rest) = if first == "crate" || first == self.crate_name {
-            (ItemPath::new(), path.get(1..)?)
+            (RustItemPath::new(), path.get(1..)?)
         } else if first == "self" {
             (from.clone(), path.get(1..)?)
         } else if super_count > 0 {
@@ -101,29 +102,29 @@ impl ModuleGraph<'_> {
     }
 }
 
-fn child(module: &ItemPath, name: &str) -> ItemPath {
+fn child(module: &RustItemPath, name: &str) -> RustItemPath {
     module.iter().cloned().chain([name.to_owned()]).collect()
 }
 
-fn module_of(path: &str) -> ItemPath {
+fn module_of(path: &str) -> RustItemPath {
     let names = path.strip_suffix(".rs").unwrap_or(path).split('/').map(str::to_owned);
     names.filter(|name| name != "mod" && name != "lib").collect()
 }
 
 /// The names that one file defines and uses.
 #[derive(Debug, Default)]
-struct ModuleNames {
+struct ModuleSymbolTable {
     defined: BTreeSet<String>,
     /// The imported or re-exported paths, each with its local name.
-    uses: Vec<(ItemPath, String)>,
+    uses: Vec<(RustItemPath, String)>,
     /// The paths that appear in the code outside `use` declarations.
-    paths: Vec<ItemPath>,
+    paths: Vec<RustItemPath>,
 }
 
-impl ModuleNames {
+impl ModuleSymbolTable {
     fn read(text: &str) -> Self {
         let code = without_comments(text);
-        let mut module = ModuleNames::default();
+        let mut module = ModuleSymbolTable::default();
         let mut body = String::new();
         let mut import = String::new();
         let mut lines = code.lines().map(str::trim).peekable();
@@ -142,7 +143,7 @@ impl ModuleNames {
             import.push_str(line);
             if let Some(whole) = import.strip_suffix(';') {
                 let tree = whole.split_once("use ").map_or("", |(_, tree)| tree);
-                read_use(&ItemPath::new(), tree, &mut module.uses);
+                read_use(&RustItemPath::new(), tree, &mut module.uses);
                 import.clear();
             }
         }
@@ -162,7 +163,7 @@ fn is_use(line: &str) -> bool {
 }
 
 /// Parses a use tree such as `a::{b, c::d as e}`.
-fn read_use(before: &ItemPath, tree: &str, uses: &mut Vec<(ItemPath, String)>) {
+fn read_use(before: &RustItemPath, tree: &str, uses: &mut Vec<(RustItemPath, String)>) {
     if let Some((stem, branches)) = tree.split_once('{') {
         let stem = [before.clone(), names(stem)].concat();
         let branches = branches.trim_end().strip_suffix('}').unwrap_or(branches);
@@ -189,7 +190,7 @@ fn read_use(before: &ItemPath, tree: &str, uses: &mut Vec<(ItemPath, String)>) {
     uses.push((path, name));
 }
 
-fn names(path: &str) -> ItemPath {
+fn names(path: &str) -> RustItemPath {
     path.split("::").map(identifier).filter(|name| !name.is_empty()).collect()
 }
 

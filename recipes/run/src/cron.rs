@@ -4,15 +4,15 @@ use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
-use menagerie_recipes::schedule::{Overlap, Schedule, Tick, TimeZone};
+use menagerie_recipes::schedule::{Schedule, ScheduleOverlapPolicy, Tick, TimeZone};
 use menagerie_recipes::{Error, HandlerError};
 use rustix::process::Signal;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{Outcome, RunCliError, exit_code};
+use crate::error::{RunCliError, SubcommandResult, exit_code};
 use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
-use crate::session::RunnerSession;
+use crate::session::RunCliSession;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
 
@@ -69,9 +69,9 @@ fn expression(text: &str) -> Result<String, Error> {
 impl CronCliOptions {
     fn schedule(&self) -> Result<Schedule, Error> {
         let overlap = match self.overlap {
-            OverlapOption::Forbid => Overlap::Forbid,
-            OverlapOption::Allow => Overlap::Allow,
-            OverlapOption::Replace => Overlap::Replace,
+            OverlapOption::Forbid => ScheduleOverlapPolicy::Forbid,
+            OverlapOption::Allow => ScheduleOverlapPolicy::Allow,
+            OverlapOption::Replace => ScheduleOverlapPolicy::Replace,
         };
         let mut schedule = Schedule::at(&self.path, &self.expression)?
             .id(values::process_name())
@@ -85,7 +85,7 @@ impl CronCliOptions {
     }
 }
 
-pub(crate) async fn cron(options: &CronCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
+pub(crate) async fn cron(options: &CronCliOptions, session: &RunCliSession, signals: &mut Signals) -> SubcommandResult {
     let schedule = options.schedule()?.on(&session.client);
     let forwarded = broadcast::Sender::new(MAX_PENDING_SIGNALS);
     let (shutdown, mut requested) = watch::channel(());
@@ -107,7 +107,7 @@ pub(crate) async fn cron(options: &CronCliOptions, session: &RunnerSession, sign
 
 async fn run_tick(
     options: &CronCliOptions,
-    session: &RunnerSession,
+    session: &RunCliSession,
     tick: Tick,
     signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {

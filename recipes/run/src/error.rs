@@ -18,7 +18,7 @@ const EXIT_NOT_FOUND: u8 = 127;
 const EXIT_SIGNAL_BASE: i32 = 128;
 
 /// The exit code of a subcommand, or the reason why it failed.
-pub(crate) type Outcome = Result<u8, RunCliError>;
+pub(crate) type SubcommandResult = Result<u8, RunCliError>;
 
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum RunCliError {

@@ -7,9 +7,9 @@ use std::time::Duration;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy, LossReason, RwLock, Semaphore};
 
-use crate::error::{EXIT_NOT_ACQUIRED, Outcome, RunCliError, exit_code};
+use crate::error::{EXIT_NOT_ACQUIRED, RunCliError, SubcommandResult, exit_code};
 use crate::job::{CommandLine, CommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
-use crate::session::RunnerSession;
+use crate::session::RunCliSession;
 use crate::signals::Signals;
 use crate::values;
 
@@ -98,7 +98,7 @@ impl LockCliOptions {
     }
 }
 
-pub(crate) async fn lock(options: &LockCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
+pub(crate) async fn lock(options: &LockCliOptions, session: &RunCliSession, signals: &mut Signals) -> SubcommandResult {
     let guard = match signals.unless_interrupted(Box::pin(options.acquire(&session.client))).await? {
         Ok(Some(guard)) => guard,
         Ok(None) => return Ok(options.give_up(&format!("{} is held by another process", options.path))),
@@ -115,7 +115,11 @@ pub(crate) async fn lock(options: &LockCliOptions, session: &RunnerSession, sign
     }
 }
 
-pub(crate) async fn leader(options: &LeaderCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
+pub(crate) async fn leader(
+    options: &LeaderCliOptions,
+    session: &RunCliSession,
+    signals: &mut Signals,
+) -> SubcommandResult {
     let id = options.id.clone().unwrap_or_else(values::process_name);
     loop {
         let campaign = Election::campaign(&options.path, &id).on(&session.client).loss_policy(LossPolicy::Expired);
@@ -137,7 +141,7 @@ async fn run_holding(
     held: &HeldResource,
     path: &str,
     command: &CommandLine,
-    session: &RunnerSession,
+    session: &RunCliSession,
     signals: &mut Signals,
 ) -> Result<CommandOutcome, RunCliError> {
     let confirmed = async {

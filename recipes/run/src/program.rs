@@ -8,8 +8,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 use futures_util::FutureExt;
 use tracing_subscriber::EnvFilter;
 
-use crate::error::{Outcome, RunCliError};
-use crate::session::{ConnectCliOptions, RunnerSession};
+use crate::error::{RunCliError, SubcommandResult};
+use crate::session::{ConnectCliOptions, RunCliSession};
 use crate::signals::Signals;
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
 
@@ -82,7 +82,7 @@ enum CliCommand {
     #[command(flatten)]
     Service(LongRunningSubcommand),
     #[command(flatten)]
-    Task(TaskCommand),
+    Task(TaskSubcommand),
     /// Print the completion script for a shell
     Completions {
         /// Shell to generate the script for
@@ -111,14 +111,14 @@ enum LongRunningSubcommand {
     #[command(after_help = WATCH_HELP)]
     Watch(watch::WatchCliOptions),
     /// Assign tasks to workers; one of the running masters is active
-    Master(tasks::ClusterRootCliOptions),
+    Master(tasks::MasterWorkerRootCliOptions),
     /// Run a command for each task of one kind
     #[command(after_help = WORKER_HELP)]
     Worker(worker::WorkerCliOptions),
 }
 
 #[derive(Subcommand)]
-enum TaskCommand {
+enum TaskSubcommand {
     /// Submit the standard input as a task, and print the task's name
     #[command(after_help = SUBMIT_HELP)]
     Submit(tasks::SubmitCliOptions),
@@ -144,7 +144,7 @@ pub fn run() -> ExitCode {
     code.into()
 }
 
-fn try_run() -> Outcome {
+fn try_run() -> SubcommandResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(RunCliError::io("start the async runtime"))?;
     if std::env::args_os().nth(1).is_some_and(|argument| argument == watchdog::ARGUMENT) {
@@ -178,7 +178,7 @@ fn try_run() -> Outcome {
     outcome
 }
 
-async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> Outcome {
+async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
     let mut signals = Signals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
     signals.reraise_sigint(outcome.as_ref().map_or_else(RunCliError::exit_code, |code| *code));
@@ -189,8 +189,8 @@ async fn connect_and_serve(
     command: &LongRunningSubcommand,
     connect: &ConnectCliOptions,
     signals: &mut Signals,
-) -> Outcome {
-    let session: &RunnerSession = &signals.unless_interrupted(connect.connect()).await??;
+) -> SubcommandResult {
+    let session: &RunCliSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, LongRunningSubcommand::Lock(_)) {
         start_logging(EnvFilter::new("warn"));
@@ -209,16 +209,16 @@ async fn connect_and_serve(
     outcome
 }
 
-async fn run_task_command(command: &TaskCommand, connect: &ConnectCliOptions) -> Outcome {
+async fn run_task_command(command: &TaskSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
     let session = connect.connect().await?;
     start_logging(EnvFilter::new("warn"));
     let client = &session.client;
     let outcome = match command {
-        TaskCommand::Submit(options) => tasks::submit(options, client).boxed_local(),
-        TaskCommand::Result(options) => tasks::result(options, client).boxed_local(),
-        TaskCommand::Tasks(options) => tasks::list(options, client).boxed_local(),
-        TaskCommand::Cancel(options) => tasks::cancel(options, client).boxed_local(),
-        TaskCommand::Requeue(options) => tasks::requeue(options, client).boxed_local(),
+        TaskSubcommand::Submit(options) => tasks::submit(options, client).boxed_local(),
+        TaskSubcommand::Result(options) => tasks::result(options, client).boxed_local(),
+        TaskSubcommand::Tasks(options) => tasks::list(options, client).boxed_local(),
+        TaskSubcommand::Cancel(options) => tasks::cancel(options, client).boxed_local(),
+        TaskSubcommand::Requeue(options) => tasks::requeue(options, client).boxed_local(),
     }
     .await;
     session.close().await;

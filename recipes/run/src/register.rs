@@ -4,13 +4,13 @@ use std::time::Duration;
 
 use menagerie_core::wire::path;
 use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry};
-use menagerie_recipes::{Error, OnConflict};
+use menagerie_recipes::{Error, NodeConflictPolicy};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
-use crate::error::{Outcome, exit_code};
+use crate::error::{SubcommandResult, exit_code};
 use crate::job::{CommandLine, RunningCommand};
-use crate::session::RunnerSession;
+use crate::session::RunCliSession;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
 
@@ -55,7 +55,7 @@ pub(crate) struct RegisterCliOptions {
 }
 
 impl RegisterCliOptions {
-    async fn register(&self, session: &RunnerSession) -> Result<RegistrationGuard<()>, Error> {
+    async fn register(&self, session: &RunCliSession) -> Result<RegistrationGuard<()>, Error> {
         let address = self.address.clone().unwrap_or_else(values::host_name);
         if !self.no_probe && timeout(PROBE_NOTICE_DELAY, wait_for_port(&address, self.port)).await.is_err() {
             note!("not registered yet: {address}:{} accepts no connection; check --address and --port", self.port);
@@ -69,7 +69,11 @@ impl RegisterCliOptions {
                 note!("not registered yet: another instance has {znode}; waiting until it is gone; check --id");
             }
         }
-        ServiceRegistry::<()>::at(&self.base).on(&session.client).on_conflict(OnConflict::Wait).register(instance).await
+        ServiceRegistry::<()>::at(&self.base)
+            .on(&session.client)
+            .on_conflict(NodeConflictPolicy::Wait)
+            .register(instance)
+            .await
     }
 }
 
@@ -79,7 +83,11 @@ async fn wait_for_port(address: &str, port: u16) {
     }
 }
 
-pub(crate) async fn register(options: &RegisterCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
+pub(crate) async fn register(
+    options: &RegisterCliOptions,
+    session: &RunCliSession,
+    signals: &mut Signals,
+) -> SubcommandResult {
     let mut job = RunningCommand::start(options.command.build()).await?;
     let (mut registering, mut registration) = (Box::pin(options.register(session)), None);
     let shutdown = loop {

@@ -66,7 +66,7 @@ impl ConnectCliOptions {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 
-    pub(crate) async fn connect(&self) -> Result<RunnerSession, RunCliError> {
+    pub(crate) async fn connect(&self) -> Result<RunCliSession, RunCliError> {
         let properties = self.client_configuration.as_deref();
         let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
         let builder = match self.connect_timeout {
@@ -89,7 +89,7 @@ impl ConnectCliOptions {
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));
-        Ok(RunnerSession { client, confirmed })
+        Ok(RunCliSession { client, confirmed })
     }
 }
 
@@ -100,13 +100,13 @@ pub(crate) struct CommandStopDeadline {
 }
 
 #[derive(Clone)]
-pub(crate) struct RunnerSession {
+pub(crate) struct RunCliSession {
     pub(crate) client: Client,
     /// The send time of the last answered sync.
     confirmed: watch::Receiver<Instant>,
 }
 
-impl RunnerSession {
+impl RunCliSession {
     /// Returns the time at which the last answered sync is `percent` of the session timeout old.
     fn deadline(&self, percent: u32) -> Instant {
         *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100

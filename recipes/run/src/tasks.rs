@@ -8,7 +8,7 @@ use futures_util::StreamExt;
 use menagerie_recipes::master_worker::{TaskClient, TaskResults};
 use menagerie_recipes::{Bytes, Client};
 
-use crate::error::{EXIT_TASK_FAILED, Outcome, RunCliError};
+use crate::error::{EXIT_TASK_FAILED, RunCliError, SubcommandResult};
 use crate::values;
 
 /// How long `submit --wait` waits before it checks that a master and a worker are running.
@@ -16,13 +16,13 @@ const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 /// The option that selects a master-worker cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct ClusterRootCliOptions {
+pub(crate) struct MasterWorkerRootCliOptions {
     /// The root znode of the job queue; masters, workers and clients must use the same one
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = values::znode_path)]
     pub(crate) root: String,
 }
 
-impl ClusterRootCliOptions {
+impl MasterWorkerRootCliOptions {
     fn tasks(&self, client: &Client) -> TaskClient {
         TaskClient::new().on(client).root(&self.root)
     }
@@ -63,7 +63,7 @@ pub(crate) struct SubmitCliOptions {
     delay: Option<Duration>,
 
     #[command(flatten)]
-    cluster: ClusterRootCliOptions,
+    cluster: MasterWorkerRootCliOptions,
 }
 
 /// The options of `tasks`.
@@ -74,7 +74,7 @@ pub(crate) struct ListTasksCliOptions {
     dead: bool,
 
     #[command(flatten)]
-    cluster: ClusterRootCliOptions,
+    cluster: MasterWorkerRootCliOptions,
 }
 
 /// The options of the subcommands that act on existing tasks.
@@ -85,10 +85,10 @@ pub(crate) struct TaskSelectionCliOptions {
     names: Vec<String>,
 
     #[command(flatten)]
-    cluster: ClusterRootCliOptions,
+    cluster: MasterWorkerRootCliOptions,
 }
 
-pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Outcome {
+pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> SubcommandResult {
     // The two builders have the same methods, but no common trait.
     macro_rules! with_options {
         ($builder:expr) => {{
@@ -139,7 +139,11 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Outco
     Ok(if rejected == 0 { 0 } else { EXIT_TASK_FAILED })
 }
 
-async fn wait_for_outputs(options: &SubmitCliOptions, tasks: &TaskClient, results: TaskResults<Bytes>) -> Outcome {
+async fn wait_for_outputs(
+    options: &SubmitCliOptions,
+    tasks: &TaskClient,
+    results: TaskResults<Bytes>,
+) -> SubcommandResult {
     tokio::select! {
         biased;
         outcome = Box::pin(print_outputs(results)) => outcome,
@@ -148,7 +152,7 @@ async fn wait_for_outputs(options: &SubmitCliOptions, tasks: &TaskClient, result
 }
 
 /// Waits for `NOTICE_DELAY`, and then prints one line if the tasks lack a master or a worker. Never returns.
-async fn explain_wait(options: &SubmitCliOptions, tasks: &TaskClient) -> Outcome {
+async fn explain_wait(options: &SubmitCliOptions, tasks: &TaskClient) -> SubcommandResult {
     tokio::time::sleep(NOTICE_DELAY).await;
     let (kind, root) = (&options.kind, &options.cluster.root);
     if matches!(tasks.has_master().await, Ok(false)) {
@@ -159,12 +163,12 @@ async fn explain_wait(options: &SubmitCliOptions, tasks: &TaskClient) -> Outcome
     pending().await
 }
 
-pub(crate) async fn result(options: &TaskSelectionCliOptions, client: &Client) -> Outcome {
+pub(crate) async fn result(options: &TaskSelectionCliOptions, client: &Client) -> SubcommandResult {
     print_outputs(options.cluster.tasks(client).attach_all_raw(options.names.clone()).await?).await
 }
 
 /// Prints the outputs in the order in which the tasks finish, and a message for each task that has none.
-async fn print_outputs(results: TaskResults<Bytes>) -> Outcome {
+async fn print_outputs(results: TaskResults<Bytes>) -> SubcommandResult {
     // Delete each task only after its output is printed, so that a failed write leaves the task on the server.
     let (mut results, mut code) = (results.delete_on_next_poll(), 0);
     while let Some((_, outcome)) = results.next().await {
@@ -179,7 +183,7 @@ async fn print_outputs(results: TaskResults<Bytes>) -> Outcome {
     Ok(code)
 }
 
-pub(crate) async fn list(options: &ListTasksCliOptions, client: &Client) -> Outcome {
+pub(crate) async fn list(options: &ListTasksCliOptions, client: &Client) -> SubcommandResult {
     let tasks = options.cluster.tasks(client);
     if options.dead {
         for letter in tasks.dead_letters().await? {
@@ -193,7 +197,7 @@ pub(crate) async fn list(options: &ListTasksCliOptions, client: &Client) -> Outc
     Ok(0)
 }
 
-pub(crate) async fn cancel(options: &TaskSelectionCliOptions, client: &Client) -> Outcome {
+pub(crate) async fn cancel(options: &TaskSelectionCliOptions, client: &Client) -> SubcommandResult {
     let (tasks, mut code) = (options.cluster.tasks(client), 0);
     for name in &options.names {
         if !tasks.attach_raw(name).await?.cancel().await? {
@@ -204,7 +208,7 @@ pub(crate) async fn cancel(options: &TaskSelectionCliOptions, client: &Client) -
     Ok(code)
 }
 
-pub(crate) async fn requeue(options: &TaskSelectionCliOptions, client: &Client) -> Outcome {
+pub(crate) async fn requeue(options: &TaskSelectionCliOptions, client: &Client) -> SubcommandResult {
     let (tasks, mut code) = (options.cluster.tasks(client), 0);
     for name in &options.names {
         match tasks.requeue_raw(name).await {

@@ -7,9 +7,9 @@ use menagerie_recipes::cache::{CacheBuilder, CacheSnapshot};
 use menagerie_recipes::codec::Raw;
 use menagerie_recipes::{Bytes, Error};
 
-use crate::error::{Outcome, RunCliError, exit_code};
+use crate::error::{RunCliError, SubcommandResult, exit_code};
 use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand, feed_until};
-use crate::session::RunnerSession;
+use crate::session::RunCliSession;
 use crate::signals::Signals;
 use crate::values;
 
@@ -28,7 +28,11 @@ pub(crate) struct WatchCliOptions {
     command: CommandLine,
 }
 
-pub(crate) async fn watch(options: &WatchCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
+pub(crate) async fn watch(
+    options: &WatchCliOptions,
+    session: &RunCliSession,
+    signals: &mut Signals,
+) -> SubcommandResult {
     let builder = CacheBuilder::<Bytes>::new(&options.path, Raw).on(&session.client);
     let builder = if options.recursive { builder } else { builder.depth(0) };
     let cache = signals.unless_interrupted(builder.into_future()).await??;

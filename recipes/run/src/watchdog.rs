@@ -12,7 +12,7 @@ use rustix::process::{self, Pid, Signal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-use crate::error::{Outcome, RunCliError};
+use crate::error::{RunCliError, SubcommandResult};
 use crate::processes::ProcfsProcessList;
 use crate::signals::Signals;
 
@@ -56,7 +56,7 @@ pub(crate) fn pid_of(child: &Child) -> io::Result<Pid> {
 }
 
 /// Runs the watchdog process. Must be called inside a runtime.
-pub(crate) fn run() -> Outcome {
+pub(crate) fn run() -> SubcommandResult {
     if process::getpgrp() != process::getpid() {
         return Err(RunCliError::usage(format_args!("{ARGUMENT} is for internal use")));
     }

@@ -15,11 +15,11 @@ use tokio::process::ChildStdout;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{Outcome, RunCliError, exit_code};
+use crate::error::{RunCliError, SubcommandResult, exit_code};
 use crate::job::{CommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
-use crate::session::RunnerSession;
+use crate::session::RunCliSession;
 use crate::signals::Signals;
-use crate::tasks::ClusterRootCliOptions;
+use crate::tasks::MasterWorkerRootCliOptions;
 use crate::values;
 
 /// The maximum size of a command's output, which is about the default size limit of a znode. The worker also rejects a
@@ -47,19 +47,27 @@ pub(crate) struct WorkerCliOptions {
     grace_period: Duration,
 
     #[command(flatten)]
-    cluster: ClusterRootCliOptions,
+    cluster: MasterWorkerRootCliOptions,
 
     #[command(flatten)]
     command: CommandLine,
 }
 
-pub(crate) async fn master(cluster: &ClusterRootCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
+pub(crate) async fn master(
+    cluster: &MasterWorkerRootCliOptions,
+    session: &RunCliSession,
+    signals: &mut Signals,
+) -> SubcommandResult {
     let (shutdown, requested) = oneshot::channel();
     let master = Master::new().on(&session.client).root(&cluster.root);
     run_until_signal(master.run_until(requested).boxed_local(), shutdown, signals).await
 }
 
-pub(crate) async fn worker(options: &WorkerCliOptions, session: &RunnerSession, signals: &mut Signals) -> Outcome {
+pub(crate) async fn worker(
+    options: &WorkerCliOptions,
+    session: &RunCliSession,
+    signals: &mut Signals,
+) -> SubcommandResult {
     options.command.check_executable()?;
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
     if let Some(name) = &options.name {
@@ -99,7 +107,7 @@ async fn run_until_signal(
     mut service: LocalBoxFuture<'_, Result<(), Error>>,
     shutdown: oneshot::Sender<()>,
     signals: &mut Signals,
-) -> Outcome {
+) -> SubcommandResult {
     if let Ok(ended) = signals.unless_interrupted(&mut service).await {
         ended?;
     } else {
@@ -113,7 +121,7 @@ async fn run_until_signal(
 #[derive(Clone)]
 struct TaskCommandRunner {
     command: CommandLine,
-    session: RunnerSession,
+    session: RunCliSession,
     /// Reports that the command cannot be started. Each running command keeps a clone of this sender, so the channel
     /// stays open until the last command has ended.
     failures: mpsc::Sender<RunCliError>,
@@ -192,7 +200,7 @@ async fn wait_or_stop(job: &mut RunningCommand, mut cancelled: watch::Receiver<(
 async fn run_job(
     mut job: RunningCommand,
     input: Bytes,
-    session: &RunnerSession,
+    session: &RunCliSession,
     cancelled: watch::Receiver<()>,
 ) -> Result<Option<Bytes>, HandlerError> {
     let (input, output) = (job.feed(input), read_output(job.take_stdout()));

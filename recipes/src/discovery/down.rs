@@ -49,11 +49,11 @@ impl Default for DownInstancePolicy {
 #[derive(Debug, Default)]
 pub(super) struct DownInstanceTracker {
     policy: DownInstancePolicy,
-    errors: Mutex<ErrorWindows>,
+    errors: Mutex<InstanceErrorWindows>,
 }
 
 #[derive(Debug, Default)]
-struct ErrorWindows {
+struct InstanceErrorWindows {
     /// The number of errors in each open window.
     counts: BTreeMap<Arc<str>, u32>,
     /// The start of each open window, oldest first.
@@ -88,7 +88,7 @@ impl DownInstanceTracker {
     }
 
     /// Locks the windows, and closes the ones that have ended.
-    fn open_windows(&self, now: Instant) -> MutexGuard<'_, ErrorWindows> {
+    fn open_windows(&self, now: Instant) -> MutexGuard<'_, InstanceErrorWindows> {
         // Poisoning is ignored: no code panics while holding this lock.
         let mut windows = self.errors.lock().unwrap_or_else(PoisonError::into_inner);
         while let Some((_, path)) =

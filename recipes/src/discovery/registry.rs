@@ -15,7 +15,7 @@ use crate::common::codec::{Codec, Json};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::{NodeSpec, OnConflict, PersistentNodeStatus};
+use crate::node_keeper::spec::{NodeConflictPolicy, NodeSpec, PersistentNodeStatus};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 
@@ -39,7 +39,7 @@ use crate::session::ambient::{self, on_client};
 pub struct ServiceRegistry<T> {
     client: Option<Client>,
     base: String,
-    on_conflict: OnConflict,
+    on_conflict: NodeConflictPolicy,
     _instances: std::marker::PhantomData<fn() -> T>,
 }
 
@@ -49,7 +49,7 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
         ServiceRegistry {
             client: None,
             base: base.into(),
-            on_conflict: OnConflict::Replace,
+            on_conflict: NodeConflictPolicy::Replace,
             _instances: std::marker::PhantomData,
         }
     }
@@ -58,11 +58,11 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
 
     /// Sets the behavior when another session has registered the same service name and instance ID.
     ///
-    /// The default is [`OnConflict::Replace`], so a process that restarts with the same ID does not have to wait for
+    /// The default is [`NodeConflictPolicy::Replace`], so a process that restarts with the same ID does not have to wait for
     /// its old session to expire. A `Permanent` instance always adopts an existing persistent znode, regardless of this
     /// option.
     #[must_use]
-    pub fn on_conflict(mut self, on_conflict: OnConflict) -> Self {
+    pub fn on_conflict(mut self, on_conflict: NodeConflictPolicy) -> Self {
         self.on_conflict = on_conflict;
         self
     }

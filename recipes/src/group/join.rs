@@ -15,7 +15,7 @@ use crate::common::error::{Error, GuardedWorkError};
 use crate::common::paths::check_name;
 use crate::guard::held::combine_results;
 use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::{NodeSpec, OnConflict, PersistentNodeStatus};
+use crate::node_keeper::spec::{NodeConflictPolicy, NodeSpec, PersistentNodeStatus};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
@@ -28,12 +28,12 @@ use crate::session::timeout::WaitTimeout;
 /// # async fn main() -> Result<(), Box<dyn std::error::Error>> {
 /// # let server = Server::start().await?;
 /// # let client = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::{Group, OnConflict};
+/// use menagerie_recipes::{Group, NodeConflictPolicy};
 /// let group = Group::at("/workers").on(&client);
 /// let old = group.join("host-7").await?;
 /// // Another process takes over the id.
 /// let other = Client::connect(server.connect_string()).await?;
-/// let new = Group::join("/workers", "host-7").on(&other).on_conflict(OnConflict::Replace).payload("restarted").await?;
+/// let new = Group::join("/workers", "host-7").on(&other).on_conflict(NodeConflictPolicy::Replace).payload("restarted").await?;
 /// assert_eq!(client.get_data(new.path()).await?.0, "restarted");
 /// # drop(old);
 /// # Ok(())
@@ -47,13 +47,14 @@ pub struct GroupJoinBuilder<T = Bytes> {
     codec: DynCodec<T>,
     payload: Result<Bytes, CodecError>,
     parents: ParentPolicy,
-    on_conflict: OnConflict,
+    on_conflict: NodeConflictPolicy,
     timeout: Option<Duration>,
 }
 
 impl<T> GroupJoinBuilder<T> {
     pub(super) fn new(client: Option<Client>, path: String, id: String, codec: DynCodec<T>) -> Self {
-        let (payload, parents, on_conflict) = (Ok(Bytes::new()), ParentPolicy::default(), OnConflict::default());
+        let (payload, parents, on_conflict) =
+            (Ok(Bytes::new()), ParentPolicy::default(), NodeConflictPolicy::default());
         GroupJoinBuilder { client, path, id, codec, payload, parents, on_conflict, timeout: None }
     }
 
@@ -65,8 +66,8 @@ impl<T> GroupJoinBuilder<T> {
         self
     }
 
-    /// Sets how to handle an id that another session is already using. Defaults to [`OnConflict::Wait`].
-    pub fn on_conflict(mut self, on_conflict: OnConflict) -> Self {
+    /// Sets how to handle an id that another session is already using. Defaults to [`NodeConflictPolicy::Wait`].
+    pub fn on_conflict(mut self, on_conflict: NodeConflictPolicy) -> Self {
         self.on_conflict = on_conflict;
         self
     }

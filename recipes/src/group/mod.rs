@@ -17,7 +17,7 @@
 //! * **Failures.** A member that dies leaves the list when its session expires. A running member rejoins automatically
 //!   if its session expires or its znode is deleted ([`GroupMemberGuard::status`]). Observers also continue in a new
 //!   session. A lost reply never creates a second znode. If another session uses the same id, the member waits or
-//!   replaces it ([`OnConflict`](crate::OnConflict)).
+//!   replaces it ([`NodeConflictPolicy`](crate::NodeConflictPolicy)).
 //! * **Fencing.** None: membership grants no exclusive access. Use [`Election`](crate::Election) or
 //!   [`Lock`](crate::Lock) for that.
 //! * **Cancel safety.** Dropping a future or handle at any point leaves no znode or watch behind.

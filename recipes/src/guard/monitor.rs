@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use menagerie_core::client::{Call, Client, EventKind, OneshotWatch, State, StateWatch, WeakClient};
+use menagerie_core::client::{Call, Client, EventKind, OneshotWatch, SessionStateWatch, State, WeakClient};
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -271,7 +271,7 @@ impl Drop for LossOnDrop {
 
 async fn monitor<T>(
     client: WeakClient,
-    mut states: StateWatch,
+    mut states: SessionStateWatch,
     mut node_loss: NodeLossFuture,
     policy: LossPolicy,
     on_drop: LossOnDrop,
@@ -291,7 +291,7 @@ async fn monitor<T>(
     }
 }
 
-async fn state_loss(states: &mut StateWatch, policy: LossPolicy) -> LossReason {
+async fn state_loss(states: &mut SessionStateWatch, policy: LossPolicy) -> LossReason {
     let is_loss = |state: State| policy == LossPolicy::Suspended && !state.is_connected();
     match states.wait_for(is_loss).await {
         State::Expired => LossReason::SessionExpired,
@@ -304,7 +304,7 @@ async fn state_loss(states: &mut StateWatch, policy: LossPolicy) -> LossReason {
 ///
 /// Rechecks at each deadline, because acknowledged pings extend it. Also rechecks on each connection state change,
 /// because the monotonic clock stops while the machine is suspended.
-async fn deadline_loss(client: &WeakClient, mut states: StateWatch) -> LossReason {
+async fn deadline_loss(client: &WeakClient, mut states: SessionStateWatch) -> LossReason {
     loop {
         let Some(deadline) = client.upgrade().and_then(|client| valid_until(&client)) else {
             return LossReason::DeadlinePassed;

@@ -11,7 +11,7 @@ use crate::common::error::Error;
 use crate::guard::held::with;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::{AcquireOptions, options};
-use crate::wait_queue::ticket::Ticket;
+use crate::wait_queue::ticket::WaitQueueTicket;
 
 /// A builder for acquiring a lock. Await it to wait for the lock and get a guard.
 ///
@@ -85,10 +85,10 @@ impl LockBuilder {
     /// # drop(second);
     /// # Ok(()) });
     /// ```
-    pub async fn enqueue(self) -> Result<Ticket<LockGuard>, Error> {
+    pub async fn enqueue(self) -> Result<WaitQueueTicket<LockGuard>, Error> {
         let options = self.effective_options()?;
         let entry = options.wait_timeout().apply(options.enqueue(self.naming)).await?;
-        Ok(Ticket::new(entry, options.hold_options, LockGuard::new))
+        Ok(WaitQueueTicket::new(entry, options.hold_options, LockGuard::new))
     }
 
     /// Waits for the lock without applying the timeout.

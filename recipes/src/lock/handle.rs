@@ -9,7 +9,7 @@ use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
 use crate::wait_queue::revocation::request_first;
-use crate::wait_queue::ticket::Ticket;
+use crate::wait_queue::ticket::WaitQueueTicket;
 
 /// A fair, distributed mutual exclusion lock. Processes acquire it one at a time, in the order in which they asked.
 ///
@@ -163,7 +163,7 @@ impl LockHandle {
     }
 
     /// Joins the wait queue, and returns a ticket without waiting for the lock. See [`LockBuilder::enqueue`].
-    pub async fn enqueue(&self) -> Result<Ticket<LockGuard>, Error> {
+    pub async fn enqueue(&self) -> Result<WaitQueueTicket<LockGuard>, Error> {
         self.acquire().enqueue().await
     }
 

@@ -78,11 +78,11 @@ pub enum WorkerEvent {
 
 /// The application's event callback.
 #[derive(Clone)]
-pub(super) struct EventCallback<E>(Arc<dyn Fn(E) + Send + Sync>);
+pub(super) struct MasterWorkerEventCallback<E>(Arc<dyn Fn(E) + Send + Sync>);
 
-impl<E> EventCallback<E> {
+impl<E> MasterWorkerEventCallback<E> {
     pub(super) fn new(listener: impl Fn(E) + Send + Sync + 'static) -> Self {
-        EventCallback(Arc::new(listener))
+        MasterWorkerEventCallback(Arc::new(listener))
     }
 
     pub(super) fn emit(&self, event: E) {
@@ -90,14 +90,14 @@ impl<E> EventCallback<E> {
     }
 }
 
-impl<E: 'static> Default for EventCallback<E> {
+impl<E: 'static> Default for MasterWorkerEventCallback<E> {
     fn default() -> Self {
-        EventCallback::new(drop)
+        MasterWorkerEventCallback::new(drop)
     }
 }
 
-impl<E> fmt::Debug for EventCallback<E> {
+impl<E> fmt::Debug for MasterWorkerEventCallback<E> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("EventCallback")
+        f.write_str("MasterWorkerEventCallback")
     }
 }

@@ -16,7 +16,7 @@ pub(super) const STATUS: &str = "status";
 
 /// The znode paths of one cluster.
 #[derive(Debug)]
-pub(super) struct ClusterPaths {
+pub(super) struct MasterWorkerPaths {
     pub(super) master: String,
     pub(super) workers: String,
     pub(super) tasks: String,
@@ -25,11 +25,11 @@ pub(super) struct ClusterPaths {
     pub(super) receipts: String,
 }
 
-impl ClusterPaths {
+impl MasterWorkerPaths {
     pub(super) fn new(root: &str) -> Arc<Self> {
         let [master, workers, tasks, assign, dead, receipts] =
             ["master", "workers", "tasks", "assign", "dead", "receipts"].map(|name| join(root, name));
-        Arc::new(ClusterPaths { master, workers, tasks, assign, dead, receipts })
+        Arc::new(MasterWorkerPaths { master, workers, tasks, assign, dead, receipts })
     }
 
     pub(super) fn worker(&self, worker: &str) -> String {

@@ -137,18 +137,18 @@ impl TaskRecord {
 
 /// The data of a status znode, which holds a task's outcome.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum StatusRecord {
+pub(super) enum TaskOutcomeRecord {
     Done { worker: String, attempts: u32, output: Bytes },
     Failed { worker: String, attempts: u32, message: String },
     Cancelled,
 }
 
-impl StatusRecord {
+impl TaskOutcomeRecord {
     pub(super) fn encode(&self) -> Bytes {
         let (verb, worker, attempts, rest) = match self {
-            StatusRecord::Done { worker, attempts, output } => ("done", worker, attempts, &output[..]),
-            StatusRecord::Failed { worker, attempts, message } => ("failed", worker, attempts, message.as_bytes()),
-            StatusRecord::Cancelled => return Bytes::from_static(b"cancelled"),
+            TaskOutcomeRecord::Done { worker, attempts, output } => ("done", worker, attempts, &output[..]),
+            TaskOutcomeRecord::Failed { worker, attempts, message } => ("failed", worker, attempts, message.as_bytes()),
+            TaskOutcomeRecord::Cancelled => return Bytes::from_static(b"cancelled"),
         };
         let mut line = FieldWriter::default();
         line.field("attempts", unless(*attempts, 1));
@@ -165,9 +165,11 @@ impl StatusRecord {
         }
         let (worker, rest) = split_first_word(rest);
         match verb.as_str() {
-            "done" => Ok(StatusRecord::Done { worker, attempts, output: rest }),
-            "failed" => Ok(StatusRecord::Failed { worker, attempts, message: String::from_utf8_lossy(&rest).into() }),
-            "cancelled" => Ok(StatusRecord::Cancelled),
+            "done" => Ok(TaskOutcomeRecord::Done { worker, attempts, output: rest }),
+            "failed" => {
+                Ok(TaskOutcomeRecord::Failed { worker, attempts, message: String::from_utf8_lossy(&rest).into() })
+            }
+            "cancelled" => Ok(TaskOutcomeRecord::Cancelled),
             _ => Err(Error::Malformed {
                 path: path.to_owned(),
                 detail: "expected `done WORKER OUTPUT`, `failed WORKER MESSAGE` or `cancelled`",
@@ -339,12 +341,12 @@ mod tests {
         for payload in [&b""[..], b"a=b", b" leading space", b"two\nlines", &[0, 255, b' ']].map(Bytes::from_static) {
             let task = TaskRecord { kind: "resize".into(), payload: payload.clone(), ..TaskRecord::default() };
             assert_eq!(TaskRecord::decode(&task.encode()), task);
-            let done = StatusRecord::Done { worker: "w1".into(), attempts: 1, output: payload };
-            assert_eq!(StatusRecord::decode(&done.encode(), "/").unwrap(), done);
+            let done = TaskOutcomeRecord::Done { worker: "w1".into(), attempts: 1, output: payload };
+            assert_eq!(TaskOutcomeRecord::decode(&done.encode(), "/").unwrap(), done);
         }
-        let failed = StatusRecord::Failed { worker: "w1".into(), attempts: 3, message: "no such file".into() };
+        let failed = TaskOutcomeRecord::Failed { worker: "w1".into(), attempts: 3, message: "no such file".into() };
         assert_eq!(failed.encode(), "attempts=3 failed w1 no such file");
-        assert_eq!(StatusRecord::decode(&failed.encode(), "/").unwrap(), failed);
+        assert_eq!(TaskOutcomeRecord::decode(&failed.encode(), "/").unwrap(), failed);
         let worker =
             WorkerRecord { slots: 3, prefetch: 2, kinds: Some(["a".into(), "b".into()].into()), is_draining: true };
         assert_eq!(worker.encode(), "slots=3 prefetch=2 kinds=a,b draining=true");
@@ -381,7 +383,7 @@ mod tests {
         assert_eq!(TaskRecord::decode(&task.encode()), task);
         let worker = WorkerRecord::decode(&Bytes::from("idle"));
         assert!(worker.slots == 1 && worker.supports("anything"));
-        assert!(StatusRecord::decode(&Bytes::from("64x64"), "/s").is_err());
+        assert!(TaskOutcomeRecord::decode(&Bytes::from("64x64"), "/s").is_err());
     }
 
     #[test]

@@ -9,8 +9,8 @@ use menagerie_core::wire::Stat;
 use tracing::{debug, warn};
 
 use super::batch::{BatchOp, is_conflict, optional};
-use super::paths::{ClusterPaths, ensure_directory, relative};
-use super::record::{StatusRecord, TaskRecord};
+use super::paths::{MasterWorkerPaths, ensure_directory, relative};
+use super::record::{TaskOutcomeRecord, TaskRecord};
 use crate::common::metrics;
 use crate::common::retry::until_answered;
 use crate::execution::error::HandlerError;
@@ -66,7 +66,11 @@ enum TaskAssignmentOutcome {
 
 impl TaskAssignment {
     /// Ends the assignment with the result of its handler.
-    pub(super) fn complete(mut self, paths: &ClusterPaths, result: Result<Bytes, HandlerError>) -> TaskAssignmentEnd {
+    pub(super) fn complete(
+        mut self,
+        paths: &MasterWorkerPaths,
+        result: Result<Bytes, HandlerError>,
+    ) -> TaskAssignmentEnd {
         let error = match result {
             Ok(output) => return self.end(paths, TaskAssignmentOutcome::Done(output)),
             Err(error) => error,
@@ -80,13 +84,13 @@ impl TaskAssignment {
     }
 
     /// Ends the assignment without using an attempt.
-    pub(super) fn hand_back(mut self, paths: &ClusterPaths) -> TaskAssignmentEnd {
+    pub(super) fn hand_back(mut self, paths: &MasterWorkerPaths) -> TaskAssignmentEnd {
         self.record.options.delay = Duration::ZERO;
         self.end(paths, TaskAssignmentOutcome::HandBack)
     }
 
     /// Ends the assignment of a worker that has died. `was_alone` is whether the worker had no other task.
-    pub(super) fn after_death(mut self, paths: &ClusterPaths, was_alone: bool) -> TaskAssignmentEnd {
+    pub(super) fn after_death(mut self, paths: &MasterWorkerPaths, was_alone: bool) -> TaskAssignmentEnd {
         let TaskRecord { history, options, .. } = &mut self.record;
         let is_failure = was_alone || history.deaths >= MAX_UNCOUNTED_DEATHS;
         if is_failure {
@@ -110,12 +114,12 @@ impl TaskAssignment {
         transition
     }
 
-    fn end(self, paths: &ClusterPaths, ending: TaskAssignmentOutcome) -> TaskAssignmentEnd {
+    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentOutcome) -> TaskAssignmentEnd {
         let ops = self.ops(paths, &ending);
         TaskAssignmentEnd { assignment: self, ending, ops }
     }
 
-    fn ops(&self, paths: &ClusterPaths, ending: &TaskAssignmentOutcome) -> Vec<BatchOp> {
+    fn ops(&self, paths: &MasterWorkerPaths, ending: &TaskAssignmentOutcome) -> Vec<BatchOp> {
         let TaskAssignment { worker, task, record, .. } = self;
         let (version, unassign) = (Version::Is(self.version), BatchOp::Delete(paths.assignment(worker, task)));
         let (worker, attempts) = (worker.clone(), self.attempts(ending));
@@ -124,10 +128,12 @@ impl TaskAssignment {
             TaskAssignmentOutcome::Retry | TaskAssignmentOutcome::HandBack => {
                 return vec![BatchOp::Set(paths.task(task), record.encode(), version), unassign];
             }
-            TaskAssignmentOutcome::Done(output) => StatusRecord::Done { worker, attempts, output: output.clone() },
-            TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => {
-                StatusRecord::Failed { worker, attempts, message: record.history.error.clone().unwrap_or_default() }
-            }
+            TaskAssignmentOutcome::Done(output) => TaskOutcomeRecord::Done { worker, attempts, output: output.clone() },
+            TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => TaskOutcomeRecord::Failed {
+                worker,
+                attempts,
+                message: record.history.error.clone().unwrap_or_default(),
+            },
         };
         let mut ops = vec![
             BatchOp::Check(paths.task(task), version),
@@ -147,7 +153,7 @@ impl TaskAssignment {
 
 impl TaskAssignmentEnd {
     /// Returns the transition that only deletes the assignment, for a task that is finished or deleted.
-    pub(super) fn unassign(paths: &ClusterPaths, worker: &str, task: &str) -> Self {
+    pub(super) fn unassign(paths: &MasterWorkerPaths, worker: &str, task: &str) -> Self {
         let (worker, task) = (worker.to_owned(), task.to_owned());
         TaskAssignment { worker, task, version: 0, record: TaskRecord::default() }
             .end(paths, TaskAssignmentOutcome::Unassign)
@@ -172,7 +178,7 @@ impl TaskAssignmentEnd {
 
     /// Replaces a transition that is too large for a request with a smaller one. A success, a retry or a dead letter
     /// becomes a final failure, and a hand-back only deletes the assignment. `limit` goes into the error message.
-    pub(super) fn shrink(&mut self, paths: &ClusterPaths, limit: &str) {
+    pub(super) fn shrink(&mut self, paths: &MasterWorkerPaths, limit: &str) {
         let mut assignment = self.assignment.clone();
         *self = match &self.ending {
             TaskAssignmentOutcome::Done(output) => {
@@ -212,7 +218,7 @@ impl TaskAssignmentEnd {
 /// Removes the cause of `error` if a dead letter could not be created. Returns `true` if a retry can now succeed.
 ///
 /// Task names with an idempotency key are reused, and the newer dead letter replaces the older one.
-pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &ClusterPaths, error: &Error) -> bool {
+pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWorkerPaths, error: &Error) -> bool {
     let Some(path) = error.path().filter(|path| relative(path, &paths.dead).is_some()) else { return false };
     if error.is_node_exists() {
         optional(until_answered(|| client.delete(path, Version::Any)).await).is_ok()
@@ -222,7 +228,7 @@ pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &ClusterPa
 }
 
 /// Returns `true` if a transition was rejected because its task or its assignment has changed.
-pub(super) fn is_obsolete(paths: &ClusterPaths, error: &Error) -> bool {
+pub(super) fn is_obsolete(paths: &MasterWorkerPaths, error: &Error) -> bool {
     is_conflict(error) && error.path().is_none_or(|path| relative(path, &paths.dead).is_none())
 }
 
@@ -233,7 +239,7 @@ mod tests {
     /// Applies events to a task with three attempts: `s` is a shared death, `a` a death alone and `f` a failure.
     /// Returns the state after each: `r` to retry, `i` to retry in isolation and `d` for a dead letter.
     fn states(events: &str) -> String {
-        let paths = ClusterPaths::new("/");
+        let paths = MasterWorkerPaths::new("/");
         let mut assignment =
             TaskAssignment { worker: "w".into(), task: "t".into(), version: 0, record: TaskRecord::default() };
         let mut states = String::new();

@@ -16,15 +16,15 @@ use crate::session::binding::next_session;
 use crate::session::outage::OutageLimit;
 
 /// New data for the znode, and the channel on which to confirm the write.
-type DataUpdate = (Bytes, ReplySender);
+type DataUpdate = (Bytes, NodeKeeperReplySender);
 
-type ReplySender = oneshot::Sender<Result<(), Error>>;
+type NodeKeeperReplySender = oneshot::Sender<Result<(), Error>>;
 
 /// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.
 /// [`NodeKeeper::remove`] still deletes the znode.
 #[derive(Debug)]
 pub(crate) struct NodeKeepAliveGuard {
-    _remove_tx: mpsc::UnboundedSender<ReplySender>,
+    _remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
 }
 
 /// A handle to the task that keeps a znode in place. Dropping it deletes the znode in the background.
@@ -32,7 +32,7 @@ pub(crate) struct NodeKeepAliveGuard {
 pub(crate) struct NodeKeeper {
     path: String,
     updates: mpsc::UnboundedSender<DataUpdate>,
-    remove_tx: mpsc::UnboundedSender<ReplySender>,
+    remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
     outage_limit: OutageLimit,
     /// The client whose closing must be delayed on drop so that the znode can be deleted. `None` for an ephemeral
@@ -123,7 +123,7 @@ struct DesiredData {
     data: Bytes,
     updates: mpsc::UnboundedReceiver<DataUpdate>,
     /// The `set` callers that are waiting for their data, or newer data, to be written.
-    waiting: Vec<ReplySender>,
+    waiting: Vec<NodeKeeperReplySender>,
 }
 
 impl DesiredData {
@@ -158,7 +158,7 @@ impl DesiredData {
 async fn run(
     spec: NodeSpec,
     mut desired: DesiredData,
-    mut remove_rx: mpsc::UnboundedReceiver<ReplySender>,
+    mut remove_rx: mpsc::UnboundedReceiver<NodeKeeperReplySender>,
     status: watch::Sender<PersistentNodeStatus>,
 ) {
     let client = spec.client.clone();

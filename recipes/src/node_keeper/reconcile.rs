@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::spec::{NodeSpec, OnConflict, PersistentNodeStatus};
+use super::spec::{NodeConflictPolicy, NodeSpec, PersistentNodeStatus};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget, NodeIdentity};
@@ -28,7 +28,7 @@ pub(crate) struct NodeReconciler {
     in_doubt: bool,
     /// Whether a `sync` has completed since the last create, so that the next read resolves `in_doubt`.
     is_synced: bool,
-    /// Whether the znode has been established at least once. `OnConflict::Replace` applies only before that.
+    /// Whether the znode has been established at least once. `NodeConflictPolicy::Replace` applies only before that.
     was_established: bool,
     /// The czxid of the znode that the unconfirmed create was meant to replace. This reconciler does not own that
     /// znode, even if its session does.
@@ -79,7 +79,7 @@ impl NodeReconciler {
     /// Creates or updates the znode until it has the data that `desired_data` returned last. Reports status changes
     /// through `set_status`.
     ///
-    /// If another session owns the path, waits for it or replaces it, depending on `OnConflict`.
+    /// If another session owns the path, waits for it or replaces it, depending on `NodeConflictPolicy`.
     pub(crate) async fn reconcile(
         &mut self,
         mut desired_data: impl FnMut() -> Bytes,
@@ -269,7 +269,7 @@ impl NodeReconciler {
 
     /// Handles a znode that belongs to another owner: replaces it, or waits until it changes.
     async fn resolve_conflict(&mut self, stat: &Stat) -> Result<(), Error> {
-        if self.spec.on_conflict == OnConflict::Replace && !self.was_established {
+        if self.spec.on_conflict == NodeConflictPolicy::Replace && !self.was_established {
             return self.replace(stat).await;
         }
         debug!(path = self.spec.path, owner = stat.ephemeral_owner, "znode belongs to another owner; waiting");

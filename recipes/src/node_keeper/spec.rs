@@ -21,11 +21,11 @@ use crate::reliable_write::parents::ParentPolicy;
 /// # let server = Server::start().await?;
 /// # let client = Client::connect(server.connect_string()).await?;
 /// # let other = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::{PersistentNode, PersistentNodeStatus, OnConflict, persistent_node::PersistentNodeKind};
+/// use menagerie_recipes::{PersistentNode, PersistentNodeStatus, NodeConflictPolicy, persistent_node::PersistentNodeKind};
 /// let old = PersistentNode::start("/owner", PersistentNodeKind::Ephemeral, "old").on(&client).await?;
 /// let new = PersistentNode::start("/owner", PersistentNodeKind::Ephemeral, "new")
 ///     .on(&other)
-///     .on_conflict(OnConflict::Replace)
+///     .on_conflict(NodeConflictPolicy::Replace)
 ///     .await?;
 /// assert_eq!(other.get_data("/owner").await?.0, "new");
 /// old.status().wait_for(|status| matches!(status, PersistentNodeStatus::Absent)).await?; // until the new owner leaves
@@ -34,7 +34,7 @@ use crate::reliable_write::parents::ParentPolicy;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum OnConflict {
+pub enum NodeConflictPolicy {
     /// Waits until the other znode is deleted. This suits a restarted process, whose old znode disappears when its old
     /// session expires.
     #[default]
@@ -84,7 +84,7 @@ pub(crate) struct NodeSpec {
     pub(crate) ttl: Option<Duration>,
     pub(crate) data: Bytes,
     pub(crate) parents: ParentPolicy,
-    pub(crate) on_conflict: OnConflict,
+    pub(crate) on_conflict: NodeConflictPolicy,
 }
 
 impl NodeSpec {

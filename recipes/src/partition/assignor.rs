@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
 use super::assignment::{PartitionAssignment, assign_items};
-use super::item_task::{OfferSender, PartitionItemTask, PartitionMemberOptions};
+use super::item_task::{PartitionItemTask, PartitionMemberOptions, PartitionShareSender};
 use super::membership::{MembershipSnapshot, MembershipStream};
 use super::share::ShareRecallSignal;
 use crate::common::error::{Error, LossReason};
@@ -26,7 +26,7 @@ pub(super) enum AssignorCommand {
 }
 
 /// The future of a `PartitionItemTask`. Resolves to the item's name and the task's outcome.
-type ItemFuture = Pin<Box<dyn Future<Output = (String, Result<(), Error>)> + Send>>;
+type PartitionItemTaskFuture = Pin<Box<dyn Future<Output = (String, Result<(), Error>)> + Send>>;
 
 pub(super) struct PartitionAssignor {
     /// This member's znode in the `members` directory.
@@ -44,16 +44,16 @@ pub(super) struct PartitionAssignor {
 /// The running `PartitionItemTask`s of one member.
 pub(super) struct PartitionItemTasks {
     /// The channel that delivers shares to the application.
-    pub(super) offers: OfferSender,
+    pub(super) offers: PartitionShareSender,
     /// The items currently assigned to this member.
     assigned_items: BTreeSet<String>,
-    running: FuturesUnordered<ItemFuture>,
+    running: FuturesUnordered<PartitionItemTaskFuture>,
     /// The recall signal of each running task, keyed by item.
     recalls: BTreeMap<String, watch::Sender<bool>>,
 }
 
 impl PartitionItemTasks {
-    pub(super) fn new(offers: OfferSender) -> Self {
+    pub(super) fn new(offers: PartitionShareSender) -> Self {
         PartitionItemTasks {
             offers,
             assigned_items: BTreeSet::new(),

@@ -9,7 +9,7 @@ use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info};
 
-use super::share::{PartitionShareGuard, PartitionShareOffer, ReleaseReply, ShareRecallSignal};
+use super::share::{PartitionShareGuard, PartitionShareOffer, ShareRecallSignal, ShareReleaseReplySender};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
 use crate::guard::held::HeldResource;
@@ -32,7 +32,7 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type OfferSender = mpsc::UnboundedSender<Result<PartitionShareOffer, Error>>;
+pub(super) type PartitionShareSender = mpsc::UnboundedSender<Result<PartitionShareOffer, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemTask {
@@ -40,19 +40,19 @@ pub(super) struct PartitionItemTask {
     pub(super) item: String,
     pub(super) options: Arc<PartitionMemberOptions>,
     pub(super) recall: ShareRecallSignal,
-    pub(super) offers: OfferSender,
+    pub(super) offers: PartitionShareSender,
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.
 struct ReleasedPartitionShare {
     held: HeldResource,
-    reply: Option<ReleaseReply>,
+    reply: Option<ShareReleaseReplySender>,
 }
 
 /// A guard that releases the lock if the item's task is dropped while the application still has the share.
-struct ReleaseOnDrop(Weak<HeldResource>);
+struct PartitionItemLockGuard(Weak<HeldResource>);
 
-impl Drop for ReleaseOnDrop {
+impl Drop for PartitionItemLockGuard {
     fn drop(&mut self) {
         if let Some(held) = self.0.upgrade() {
             drop(held.force_release(LossReason::Released));
@@ -110,7 +110,7 @@ impl PartitionItemTask {
     /// revoked.
     async fn offer_share(&self, held: HeldResource) -> Option<ReleasedPartitionShare> {
         let held = Arc::new(held);
-        let _release_on_drop = ReleaseOnDrop(Arc::downgrade(&held));
+        let _release_on_drop = PartitionItemLockGuard(Arc::downgrade(&held));
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
         let offer = PartitionShareOffer::new(share);
@@ -163,7 +163,7 @@ impl PartitionItemTask {
     }
 }
 
-fn send_reply(reply: Option<ReleaseReply>, outcome: Result<(), Error>) {
+fn send_reply(reply: Option<ShareReleaseReplySender>, outcome: Result<(), Error>) {
     if let Some(reply) = reply {
         // A failed send means that the caller is no longer waiting for the outcome.
         drop(reply.send(outcome));

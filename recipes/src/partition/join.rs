@@ -19,7 +19,7 @@ use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::guard::monitor::LossPolicy;
 use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::{NodeSpec, OnConflict};
+use crate::node_keeper::spec::{NodeConflictPolicy, NodeSpec};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
@@ -55,7 +55,7 @@ pub struct PartitionJoinBuilder {
     release_within: Option<Duration>,
     loss_policy: LossPolicy,
     parents: ParentPolicy,
-    on_conflict: OnConflict,
+    on_conflict: NodeConflictPolicy,
     timeout: Option<Duration>,
 }
 
@@ -71,7 +71,7 @@ impl PartitionJoinBuilder {
             release_within: Some(DEFAULT_RELEASE_TIMEOUT),
             loss_policy: LossPolicy::default(),
             parents: ParentPolicy::default(),
-            on_conflict: OnConflict::default(),
+            on_conflict: NodeConflictPolicy::default(),
             timeout: None,
         }
     }
@@ -109,8 +109,8 @@ impl PartitionJoinBuilder {
         self
     }
 
-    /// Sets the behavior when another session has joined with the same ID. The default is [`OnConflict::Wait`].
-    pub fn on_conflict(mut self, on_conflict: OnConflict) -> Self {
+    /// Sets the behavior when another session has joined with the same ID. The default is [`NodeConflictPolicy::Wait`].
+    pub fn on_conflict(mut self, on_conflict: NodeConflictPolicy) -> Self {
         self.on_conflict = on_conflict;
         self
     }

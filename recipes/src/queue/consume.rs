@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tracing::{Instrument, debug, debug_span, warn};
 
 use super::delivery::Delivery;
-use super::prefetch::Prefetcher;
+use super::prefetch::QueueItemPrefetcher;
 use super::take::QueueConsumer;
 use crate::common::error::Error;
 use crate::common::shutdown::ShutdownSignal;
@@ -32,7 +32,8 @@ const MAX_ITEMS_IN_BACKOFF: usize = 256;
 /// How long a consumer waits for its other handlers to finish, so that an item's last allowed delivery can run alone.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-type ItemHandler<T> = Arc<dyn Fn(T, ItemContext) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
+type ItemHandler<T> =
+    Arc<dyn Fn(T, QueueDeliveryContext) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
 
 /// A consumer that calls a handler for each item. Created by [`Queue::consume`](super::Queue::consume).
 ///
@@ -70,13 +71,13 @@ pub struct ConsumeBuilder<T> {
 /// # drop(consumer);
 /// ```
 #[derive(Debug, Clone)]
-pub struct ItemContext {
+pub struct QueueDeliveryContext {
     item: String,
     attempt: u32,
     token: FencingToken,
 }
 
-impl ItemContext {
+impl QueueDeliveryContext {
     /// Returns the path of the item's znode.
     pub fn item(&self) -> &str {
         &self.item
@@ -96,7 +97,7 @@ impl ItemContext {
 impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
     pub(super) fn new<F, Fut>(mut consumer: QueueConsumer<T>, concurrency: usize, handler: F) -> Self
     where
-        F: FnOnce(T, ItemContext) -> Fut + Clone + Send + Sync + 'static,
+        F: FnOnce(T, QueueDeliveryContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
         let mut retry = RetryPolicy::default();
@@ -167,7 +168,7 @@ impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
             shutdown: shutdown.clone(),
             cancelled: ShutdownSignal::from_future(cancelled.map(drop)),
         });
-        let work = Arc::clone(&runner).consume(Prefetcher::new(consumer)).boxed();
+        let work = Arc::clone(&runner).consume(QueueItemPrefetcher::new(consumer)).boxed();
         run_and_drain(&mut RunningConsumer { work, runner, cancel: Some(cancel) }, &shutdown, grace_period).await
     }
 }
@@ -219,7 +220,7 @@ struct QueueConsumerContext<T> {
 
 impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
     /// Takes and processes items until shutdown, and then waits until every item is settled.
-    async fn consume(self: Arc<Self>, mut prefetcher: Prefetcher<T>) -> Result<(), Error> {
+    async fn consume(self: Arc<Self>, mut prefetcher: QueueItemPrefetcher<T>) -> Result<(), Error> {
         let mut tasks: JoinSet<Result<(), Error>> = JoinSet::new();
         loop {
             let mut next = pin!(self.take(&mut prefetcher));
@@ -244,7 +245,10 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
     }
 
     /// Waits for a free slot and an item. Returns `None` after a shutdown request.
-    async fn take(&self, prefetcher: &mut Prefetcher<T>) -> Result<Option<(Delivery<T>, OwnedSemaphorePermit)>, Error> {
+    async fn take(
+        &self,
+        prefetcher: &mut QueueItemPrefetcher<T>,
+    ) -> Result<Option<(Delivery<T>, OwnedSemaphorePermit)>, Error> {
         let Some(mut slot) = self.acquire_slots(1).await else { return Ok(None) };
         let mut has_waited = false;
         while let Some(delivery) = prefetcher.next_until(&self.shutdown).await? {
@@ -285,7 +289,7 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             return delivery.hand_back().await;
         }
         let attempt = delivery.attempt();
-        let context = ItemContext { item: delivery.item().to_owned(), attempt, token: delivery.token() };
+        let context = QueueDeliveryContext { item: delivery.item().to_owned(), attempt, token: delivery.token() };
         let call = async {
             for payload in payloads {
                 (self.handler)(payload, context.clone()).await?;

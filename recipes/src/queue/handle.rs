@@ -10,9 +10,9 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
 use super::backlog::SharedBacklog;
 use super::config::{QueueClock, QueueConfig};
-use super::prefetch::Prefetcher;
+use super::prefetch::QueueItemPrefetcher;
 use super::take::QueueConsumer;
-use super::{ConsumeBuilder, DeadLetter, Delivery, ItemContext, QueueLayout, QueuePutBuilder, dead_letter};
+use super::{ConsumeBuilder, DeadLetter, Delivery, QueueDeliveryContext, QueueLayout, QueuePutBuilder, dead_letter};
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
@@ -265,7 +265,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// # Ok(()) });
     /// ```
     pub fn into_stream(self) -> Pin<Box<dyn Stream<Item = Result<Delivery<T>, Error>> + Send>> {
-        let prefetcher = Prefetcher::new(self.consumer);
+        let prefetcher = QueueItemPrefetcher::new(self.consumer);
         let deliveries = stream::unfold(Some(prefetcher), |prefetcher| async move {
             let mut prefetcher = prefetcher?;
             let taken = prefetcher.next_until(&ShutdownSignal::never()).await.transpose()?;
@@ -300,7 +300,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// ```
     pub fn consume<F, Fut>(&self, concurrency: usize, handler: F) -> ConsumeBuilder<T>
     where
-        F: FnOnce(T, ItemContext) -> Fut + Clone + Send + Sync + 'static,
+        F: FnOnce(T, QueueDeliveryContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
         ConsumeBuilder::new(self.consumer.clone(), concurrency, handler)

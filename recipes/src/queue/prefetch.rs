@@ -20,15 +20,15 @@ use crate::session::timeout::wait_label;
 type PendingClaim<T> = oneshot::Receiver<Result<TakeOutcome<T>, Error>>;
 
 /// The prefetch state of one delivery stream.
-pub(super) struct Prefetcher<T> {
+pub(super) struct QueueItemPrefetcher<T> {
     consumer: QueueConsumer<T>,
     /// The pending claims, in queue order.
     claims: VecDeque<PendingClaim<T>>,
 }
 
-impl<T: Send + Sync + 'static> Prefetcher<T> {
+impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
     pub(super) fn new(consumer: QueueConsumer<T>) -> Self {
-        Prefetcher { consumer, claims: VecDeque::new() }
+        QueueItemPrefetcher { consumer, claims: VecDeque::new() }
     }
 
     /// Waits for the next delivery. A prefetched item whose lock was lost in the meantime is released and skipped.

@@ -11,7 +11,7 @@ use super::parents::ParentPolicy;
 use super::register::CasRegister;
 use crate::common::error::Error;
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, CallerId, CombinerCallers};
+use crate::session::combiner::{self, CombinerCallerId, CombinerCallers};
 
 /// A register whose concurrent updates are combined.
 #[derive(Clone)]
@@ -33,9 +33,9 @@ type UpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 /// The result of applying a batch of updates to one value, in order.
 struct RegisterUpdatePlan {
     /// Each caller with the value that its update was applied to.
-    inputs: Vec<(CallerId, Bytes)>,
+    inputs: Vec<(CombinerCallerId, Bytes)>,
     /// The final value and the caller that produced it, or `None` if every update declined to write.
-    write: Option<(CallerId, Bytes)>,
+    write: Option<(CombinerCallerId, Bytes)>,
 }
 
 impl BatchingCasRegister {
@@ -84,7 +84,7 @@ impl BatchingCasRegister {
 async fn commit_batch(
     register: &mut CasRegister<'_>,
     callers: &CombinerCallers<RegisterUpdate, Bytes>,
-    batch: &mut Vec<CallerId>,
+    batch: &mut Vec<CombinerCallerId>,
 ) -> Result<(), Error> {
     let mut current = register.read().await?;
     loop {
@@ -137,7 +137,7 @@ async fn commit_batch(
     }
 }
 
-fn plan(mut value: Bytes, updates: &[(CallerId, RegisterUpdate)]) -> RegisterUpdatePlan {
+fn plan(mut value: Bytes, updates: &[(CombinerCallerId, RegisterUpdate)]) -> RegisterUpdatePlan {
     let (mut inputs, mut writer) = (Vec::with_capacity(updates.len()), None);
     for (id, update) in updates {
         inputs.push((*id, value.clone()));

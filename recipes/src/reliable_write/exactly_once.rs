@@ -19,7 +19,7 @@ const RECEIPT_PREFIX: &str = "_r_";
 pub(crate) const FIRST_OP_INDEX: usize = 1;
 
 /// The outcomes of the caller's operations, or `None` if they were applied but the reply was lost.
-pub(crate) type AppliedOutcomes = Option<Vec<MultiOutcome>>;
+pub(crate) type AppliedOpResults = Option<Vec<MultiOutcome>>;
 
 /// A single exactly-once write. Dropping it deletes the receipt in the background.
 pub(crate) struct ExactlyOnceWrite<'a> {
@@ -48,7 +48,7 @@ impl<'a> ExactlyOnceWrite<'a> {
         &mut self,
         description: &str,
         write: impl Fn(MultiBuilder) -> MultiBuilder,
-    ) -> Result<AppliedOutcomes, Error> {
+    ) -> Result<AppliedOpResults, Error> {
         self.cleanup.get_or_insert_with(|| CleanupGuard::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
         let mut backoff = Backoff::new();
         let mut may_have_applied = false;

@@ -16,7 +16,7 @@ use crate::guard::held::{HeldResource, with};
 use crate::session::ambient;
 use crate::wait_queue::builder::{AcquireOptions, options};
 use crate::wait_queue::contenders::list;
-use crate::wait_queue::ticket::Ticket;
+use crate::wait_queue::ticket::WaitQueueTicket;
 
 /// A builder for acquiring a read-write lock with [`ReadAccess`](super::ReadAccess) or
 /// [`WriteAccess`](super::WriteAccess) access. Await it to wait for the lock and get a guard.
@@ -74,11 +74,11 @@ impl<A: RwLockModeMarker> RwLockBuilder<A> {
 
     /// Joins the wait queue, and returns a ticket without waiting for the lock.
     ///
-    /// The timeout applies to joining the queue only. A reader's [position](crate::Ticket::position) counts the
+    /// The timeout applies to joining the queue only. A reader's [position](crate::WaitQueueTicket::position) counts the
     /// contenders up to and including the last writer ahead of it.
-    pub async fn enqueue(self) -> Result<Ticket<RwLockGuard<A>>, Error> {
+    pub async fn enqueue(self) -> Result<WaitQueueTicket<RwLockGuard<A>>, Error> {
         let entry = self.options.wait_timeout().apply(self.options.enqueue(self.naming_scheme())).await?;
-        Ok(Ticket::new(entry, self.options.hold_options, self.guard_factory()))
+        Ok(WaitQueueTicket::new(entry, self.options.hold_options, self.guard_factory()))
     }
 
     /// Lists the lock's contenders in queue order. Does not join the queue.

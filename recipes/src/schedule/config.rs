@@ -25,13 +25,13 @@ const MAX_HISTORY: usize = 200;
 /// The policy for a tick that is due while an earlier run is active. Kubernetes calls this `concurrencyPolicy`.
 ///
 /// ```
-/// use menagerie_recipes::schedule::{Overlap, Schedule};
-/// let refresh = Schedule::at("/refresh", "*/5 * * * *")?.overlap(Overlap::Replace);
+/// use menagerie_recipes::schedule::{ScheduleOverlapPolicy, Schedule};
+/// let refresh = Schedule::at("/refresh", "*/5 * * * *")?.overlap(ScheduleOverlapPolicy::Replace);
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum Overlap {
+pub enum ScheduleOverlapPolicy {
     /// The tick waits for the run to end. It is missed if the next tick or its starting deadline comes first.
     #[default]
     Forbid,
@@ -62,7 +62,7 @@ pub struct Schedule {
     cron: Box<Cron>,
     pub(super) time_zone: TimeZone,
     pub(super) id: String,
-    pub(super) overlap: Overlap,
+    pub(super) overlap: ScheduleOverlapPolicy,
     pub(super) starting_deadline: Option<Duration>,
     pub(super) timeout: Option<Duration>,
     pub(super) stop_grace: Duration,
@@ -95,7 +95,7 @@ impl Schedule {
             cron: Box::new(cron),
             time_zone: TimeZone::UTC,
             id: format!("pid-{}", std::process::id()),
-            overlap: Overlap::default(),
+            overlap: ScheduleOverlapPolicy::default(),
             starting_deadline: None,
             timeout: None,
             stop_grace: Duration::ZERO,
@@ -123,8 +123,8 @@ impl Schedule {
         self
     }
 
-    /// Sets the policy for a tick that is due while an earlier run is active. The default is [`Overlap::Forbid`].
-    pub fn overlap(mut self, overlap: Overlap) -> Self {
+    /// Sets the policy for a tick that is due while an earlier run is active. The default is [`ScheduleOverlapPolicy::Forbid`].
+    pub fn overlap(mut self, overlap: ScheduleOverlapPolicy) -> Self {
         self.overlap = overlap;
         self
     }

@@ -20,7 +20,7 @@
 //! the schedule's first leader was elected.
 //!
 //! As in a Kubernetes `CronJob`, only the most recent of several due ticks runs, and only within the
-//! [starting deadline](Schedule::starting_deadline). [`Overlap`] is the policy for a tick during an active run.
+//! [starting deadline](Schedule::starting_deadline). [`ScheduleOverlapPolicy`] is the policy for a tick during an active run.
 //!
 //! # Clocks and daylight saving
 //!
@@ -64,7 +64,7 @@ mod runs;
 mod status;
 mod tick;
 
-pub use config::{Overlap, Schedule};
+pub use config::{Schedule, ScheduleOverlapPolicy};
 pub use jiff::Timestamp;
 pub use jiff::tz::TimeZone;
 pub use status::{ScheduleStatus, TickOutcome, TickRecord};

@@ -12,8 +12,8 @@ use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span, warn};
 
 use super::clock::{TickClock, elapsed};
-use super::config::{Overlap, Schedule};
-use super::runs::{ActiveRuns, EndedRun};
+use super::config::{Schedule, ScheduleOverlapPolicy};
+use super::runs::{ActiveScheduleRuns, EndedScheduleRun};
 use super::status::{ScheduleStatus, TickOutcome};
 use super::tick::Tick;
 use crate::common::error::{Error, LossReason};
@@ -31,7 +31,7 @@ use crate::wait_queue::queue::WaitQueue;
 
 const RECIPE: &str = "schedule";
 
-/// The maximum number of active runs under [`Overlap::Allow`].
+/// The maximum number of active runs under [`ScheduleOverlapPolicy::Allow`].
 const MAX_ACTIVE_RUNS: usize = 100;
 
 /// The maximum number of starts of one tick under `retry_interrupted`, so that a tick that crashes its process cannot
@@ -104,7 +104,7 @@ impl Schedule {
         W: Future<Output = Result<(), HandlerError>> + Send,
     {
         let Some(held) = shutdown.run_until_requested(self.campaign(session)).await.transpose()? else { return Ok(()) };
-        let mut runs = ActiveRuns::new(self.stop_grace);
+        let mut runs = ActiveScheduleRuns::new(self.stop_grace);
         let term =
             ScheduleLeaderTerm { schedule: self, held, shutdown, clock: TickClock::new(self.manual_clock.clone()) };
         let ended = tokio::select! {
@@ -211,7 +211,7 @@ impl Schedule {
         Ok(restarts)
     }
 
-    fn record_end(&self, status: &mut ScheduleStatus, (scheduled, result): EndedRun, now: Timestamp) {
+    fn record_end(&self, status: &mut ScheduleStatus, (scheduled, result): EndedScheduleRun, now: Timestamp) {
         match result {
             Some(Ok(())) => status.finish(scheduled, TickOutcome::Succeeded, "", now),
             Some(Err(error)) => {
@@ -233,7 +233,7 @@ struct ScheduleLeaderTerm<'s> {
 
 impl ScheduleLeaderTerm<'_> {
     /// Starts and records ticks. Returns `Ok` once shutdown is requested and all runs are recorded.
-    async fn lead<'a, F, W>(&self, runs: &mut ActiveRuns<'a>, handler: &mut F) -> Result<(), Error>
+    async fn lead<'a, F, W>(&self, runs: &mut ActiveScheduleRuns<'a>, handler: &mut F) -> Result<(), Error>
     where
         F: FnMut(Tick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send + 'a,
@@ -260,7 +260,7 @@ impl ScheduleLeaderTerm<'_> {
             }
             let (active, is_draining) = (runs.count(), self.shutdown.is_requested());
             let following = schedule.skip_missed(&mut status, now)?;
-            let capacity = if schedule.overlap == Overlap::Allow { MAX_ACTIVE_RUNS } else { 1 };
+            let capacity = if schedule.overlap == ScheduleOverlapPolicy::Allow { MAX_ACTIVE_RUNS } else { 1 };
             let starting = following.filter(|_| active < capacity && !is_draining);
             if let Some(following) = starting {
                 status.start_next(following, &schedule.id, now);
@@ -280,7 +280,7 @@ impl ScheduleLeaderTerm<'_> {
                 }
             } else if is_draining && active == 0 {
                 return Ok(());
-            } else if following.is_some() && schedule.overlap == Overlap::Replace && !is_draining {
+            } else if following.is_some() && schedule.overlap == ScheduleOverlapPolicy::Replace && !is_draining {
                 runs.stop_all().await;
             } else {
                 if elapsed(now, status.handled_until) > MAX_CLOCK_SETBACK {
@@ -332,7 +332,7 @@ impl ScheduleLeaderTerm<'_> {
 
     fn start<'a, F, W>(
         &self,
-        runs: &mut ActiveRuns<'a>,
+        runs: &mut ActiveScheduleRuns<'a>,
         handler: &mut F,
         scheduled: Timestamp,
         token: FencingToken,

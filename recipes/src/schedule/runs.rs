@@ -13,27 +13,27 @@ use crate::common::shutdown::ShutdownSignal;
 use crate::execution::error::HandlerError;
 
 /// The tick of a run that has ended, and the handler's result, or `None` if the run was stopped.
-pub(super) type EndedRun = (Timestamp, Option<Result<(), HandlerError>>);
+pub(super) type EndedScheduleRun = (Timestamp, Option<Result<(), HandlerError>>);
 
 /// The handlers that are running. They make progress only while an async method of this type is awaited.
-pub(super) struct ActiveRuns<'a> {
-    active: FuturesUnordered<BoxFuture<'a, EndedRun>>,
-    ended: Vec<EndedRun>,
+pub(super) struct ActiveScheduleRuns<'a> {
+    active: FuturesUnordered<BoxFuture<'a, EndedScheduleRun>>,
+    ended: Vec<EndedScheduleRun>,
     /// Each send stops the runs that were started before it.
     stop: watch::Sender<()>,
     grace: Duration,
 }
 
-impl<'a> ActiveRuns<'a> {
+impl<'a> ActiveScheduleRuns<'a> {
     pub(super) fn new(grace: Duration) -> Self {
-        ActiveRuns { active: FuturesUnordered::new(), ended: Vec::new(), stop: watch::Sender::new(()), grace }
+        ActiveScheduleRuns { active: FuturesUnordered::new(), ended: Vec::new(), stop: watch::Sender::new(()), grace }
     }
 
     pub(super) fn count(&self) -> usize {
         self.active.len()
     }
 
-    pub(super) fn take_ended(&mut self) -> Vec<EndedRun> {
+    pub(super) fn take_ended(&mut self) -> Vec<EndedScheduleRun> {
         std::mem::take(&mut self.ended)
     }
 

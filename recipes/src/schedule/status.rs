@@ -87,7 +87,7 @@ pub enum TickOutcome {
     Succeeded,
     /// The handler returned an error, panicked or timed out.
     Failed,
-    /// The run was stopped for a later tick, under [`Overlap::Replace`](super::Overlap::Replace). This is the outcome
+    /// The run was stopped for a later tick, under [`ScheduleOverlapPolicy::Replace`](super::ScheduleOverlapPolicy::Replace). This is the outcome
     /// even if the handler returns during its grace period.
     Replaced,
     /// The runner died or lost the leadership. The handler may have done none, some or all of its work.

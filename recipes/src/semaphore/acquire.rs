@@ -16,7 +16,7 @@ use crate::guard::held::with;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::{AcquireOptions, options};
 use crate::wait_queue::queue::{LEASES, WaitQueueEntry};
-use crate::wait_queue::ticket::Ticket;
+use crate::wait_queue::ticket::WaitQueueTicket;
 
 /// A builder for acquiring semaphore permits. Await it to wait for the permits and get a guard.
 ///
@@ -77,8 +77,8 @@ impl PermitBuilder {
     ///
     /// # Errors
     /// `Error::Invalid` or `Error::Timeout`, as when the builder is awaited directly. Errors that arise at the head of
-    /// the queue come from `Ticket::wait`.
-    pub async fn enqueue(self) -> Result<Ticket<SemaphorePermit>, Error> {
+    /// the queue come from `WaitQueueTicket::wait`.
+    pub async fn enqueue(self) -> Result<WaitQueueTicket<SemaphorePermit>, Error> {
         self.validate()?;
         let entry = self
             .options
@@ -86,7 +86,7 @@ impl PermitBuilder {
             .apply(self.across_sessions(|builder| async move { builder.join_queue().await }))
             .await?;
         let request = self.request();
-        Ok(Ticket::with_acquire_fn(entry, |entry| request.wait(entry)))
+        Ok(WaitQueueTicket::with_acquire_fn(entry, |entry| request.wait(entry)))
     }
 
     /// Calls `attempt` with a builder that is bound to a session, and again in the next session after an expiry.

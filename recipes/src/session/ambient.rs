@@ -15,13 +15,13 @@ tokio::task_local! {
 const FALLBACK_VARIABLE: &str = "ZK_CONNECT";
 
 /// The process-wide client.
-struct AmbientClient {
+struct ProcessWideClient {
     client: Client,
     /// Whether [`init`] set it. Such a client is never replaced, because the environment may name other servers.
     is_explicit: bool,
 }
 
-static DEFAULT: Mutex<Option<AmbientClient>> = Mutex::new(None);
+static DEFAULT: Mutex<Option<ProcessWideClient>> = Mutex::new(None);
 /// Held while connecting, so that tasks that start concurrently share one session.
 static CONNECTING: tokio::sync::Mutex<()> = tokio::sync::Mutex::const_new(());
 
@@ -41,7 +41,7 @@ pub async fn with_client<F: Future>(client: Client, work: F) -> F::Output {
 
 /// Sets the process-wide ambient client, and returns the previous one, if any. Call this once at startup.
 pub fn init(client: Client) -> Option<Client> {
-    default_client().replace(AmbientClient { client, is_explicit: true }).map(|previous| previous.client)
+    default_client().replace(ProcessWideClient { client, is_explicit: true }).map(|previous| previous.client)
 }
 
 /// Returns the ambient client, connecting first if necessary.
@@ -73,8 +73,8 @@ pub async fn client() -> Result<Client, Error> {
         Ok(client) => {
             // Prefer a client that `init` has installed in the meantime.
             let mut default = default_client();
-            let existing = default.take().filter(AmbientClient::is_usable);
-            Ok(default.insert(existing.unwrap_or(AmbientClient { client, is_explicit: false })).client.clone())
+            let existing = default.take().filter(ProcessWideClient::is_usable);
+            Ok(default.insert(existing.unwrap_or(ProcessWideClient { client, is_explicit: false })).client.clone())
         }
         Err(source) => Err(Error::NoClient { hosts, source }),
     }
@@ -111,13 +111,13 @@ fn usable_default() -> Option<Client> {
     default_client().as_ref().filter(|default| default.is_usable()).map(|default| default.client.clone())
 }
 
-impl AmbientClient {
+impl ProcessWideClient {
     fn is_usable(&self) -> bool {
         self.is_explicit || !self.client.has_ended()
     }
 }
 
-fn default_client() -> std::sync::MutexGuard<'static, Option<AmbientClient>> {
+fn default_client() -> std::sync::MutexGuard<'static, Option<ProcessWideClient>> {
     // Ignore poisoning: a panic cannot leave the `Option` in an inconsistent state.
     DEFAULT.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -15,7 +15,7 @@ use tokio::sync::{Notify, oneshot};
 use crate::common::error::{Error, LossReason};
 
 /// Identifies a caller. Later callers have higher ids.
-pub(crate) type CallerId = u64;
+pub(crate) type CombinerCallerId = u64;
 
 /// The worker's view of the callers that wait for a reply. `Q` is the type of their requests and `R` that of the
 /// replies.
@@ -28,17 +28,17 @@ struct SharedWorkerCallQueue<Q, R> {
 }
 
 struct CombinerCallQueueState<Q, R> {
-    waiting: BTreeMap<CallerId, (Q, oneshot::Sender<Result<R, Error>>)>,
-    next_id: CallerId,
+    waiting: BTreeMap<CombinerCallerId, (Q, oneshot::Sender<Result<R, Error>>)>,
+    next_id: CombinerCallerId,
     /// Whether the worker was dropped, for example with its runtime.
     is_stopped: bool,
 }
 
 /// The chroot, the path, and the options that callers must agree on to share a worker.
-type WorkerKey = (String, String, String);
+type CallCombinerKey = (String, String, String);
 
 /// A session's running workers, stored as a client extension.
-struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<WorkerKey, RunningCallCombiner<Q, R>>>);
+struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, RunningCallCombiner<Q, R>>>);
 
 struct RunningCallCombiner<Q, R> {
     queue: Arc<SharedWorkerCallQueue<Q, R>>,
@@ -51,9 +51,9 @@ struct RunningCallCombiner<Q, R> {
 /// Removes a call from its queue on drop.
 struct PendingCombinerCall<Q, R> {
     registry: Arc<CallCombinerRegistry<Q, R>>,
-    key: WorkerKey,
+    key: CallCombinerKey,
     queue: Arc<SharedWorkerCallQueue<Q, R>>,
-    id: CallerId,
+    id: CombinerCallerId,
 }
 
 /// Queues `request` for the worker of `path` and `options`, and waits for its reply. `start` creates the worker if none
@@ -114,7 +114,7 @@ where
 
 impl<Q, R> CombinerCallers<Q, R> {
     /// Waits until a caller is waiting, and returns the oldest one's id and request.
-    pub(crate) async fn oldest(&self) -> (CallerId, Q)
+    pub(crate) async fn oldest(&self) -> (CombinerCallerId, Q)
     where
         Q: Clone,
     {
@@ -122,7 +122,7 @@ impl<Q, R> CombinerCallers<Q, R> {
     }
 
     /// Returns the ids and requests of all waiting callers, oldest first.
-    pub(crate) fn waiting(&self) -> Vec<(CallerId, Q)>
+    pub(crate) fn waiting(&self) -> Vec<(CombinerCallerId, Q)>
     where
         Q: Clone,
     {
@@ -130,22 +130,22 @@ impl<Q, R> CombinerCallers<Q, R> {
     }
 
     /// Returns the ids of up to `count` waiting callers, oldest first.
-    pub(crate) fn oldest_ids(&self, count: usize) -> Vec<CallerId> {
+    pub(crate) fn oldest_ids(&self, count: usize) -> Vec<CombinerCallerId> {
         lock(&self.0.state).waiting.keys().take(count).copied().collect()
     }
 
     /// Returns the id that the next caller will get.
-    pub(crate) fn next_id(&self) -> CallerId {
+    pub(crate) fn next_id(&self) -> CombinerCallerId {
         lock(&self.0.state).next_id
     }
 
     /// Waits until the call `id` has been cancelled or answered.
-    pub(crate) async fn left(&self, id: CallerId) {
+    pub(crate) async fn left(&self, id: CombinerCallerId) {
         self.wait_for(|state| (!state.waiting.contains_key(&id)).then_some(())).await;
     }
 
     /// Completes the call `id`, unless its caller has left.
-    pub(crate) fn reply(&self, id: CallerId, reply: Result<R, Error>) {
+    pub(crate) fn reply(&self, id: CombinerCallerId, reply: Result<R, Error>) {
         let caller = lock(&self.0.state).waiting.remove(&id);
         if let Some((_, sender)) = caller {
             drop(sender.send(reply));
@@ -177,7 +177,7 @@ impl<Q, R> SharedWorkerCallQueue<Q, R> {
         SharedWorkerCallQueue { state: Mutex::new(state), changed: Notify::new() }
     }
 
-    fn push(&self, request: Q) -> (CallerId, oneshot::Receiver<Result<R, Error>>) {
+    fn push(&self, request: Q) -> (CombinerCallerId, oneshot::Receiver<Result<R, Error>>) {
         let (sender, receiver) = oneshot::channel();
         let mut state = lock(&self.state);
         let id = state.next_id;

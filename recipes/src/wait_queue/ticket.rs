@@ -21,7 +21,7 @@ use crate::guard::held::{HeldResource, HoldOptions};
 /// # Ok(()) });
 /// ```
 #[must_use = "dropping the ticket leaves the queue"]
-pub struct Ticket<G> {
+pub struct WaitQueueTicket<G> {
     entry: WaitQueueEntry,
     acquire: AcquireFn<G>,
 }
@@ -30,14 +30,14 @@ pub struct Ticket<G> {
 type AcquireFn<G> =
     Box<dyn FnOnce(WaitQueueEntry) -> Pin<Box<dyn Future<Output = Result<G, Error>> + Send>> + Send + Sync>;
 
-impl<G> Ticket<G> {
+impl<G> WaitQueueTicket<G> {
     /// Creates a ticket whose entry becomes the hold once no contender blocks it.
     pub(crate) fn new(
         entry: WaitQueueEntry,
         hold_options: HoldOptions,
         make_guard: impl FnOnce(HeldResource) -> G + Send + Sync + 'static,
     ) -> Self {
-        Ticket::with_acquire_fn(entry, move |mut entry| async move {
+        WaitQueueTicket::with_acquire_fn(entry, move |mut entry| async move {
             entry.wait_turn().await?;
             Ok(make_guard(entry.into_held(hold_options)))
         })
@@ -51,7 +51,7 @@ impl<G> Ticket<G> {
     where
         F: Future<Output = Result<G, Error>> + Send + 'static,
     {
-        Ticket { entry, acquire: Box::new(|entry| Box::pin(acquire(entry))) }
+        WaitQueueTicket { entry, acquire: Box::new(|entry| Box::pin(acquire(entry))) }
     }
 
     /// Returns the path of the contender's znode.
@@ -94,8 +94,8 @@ impl<G> Ticket<G> {
     }
 }
 
-impl<G> fmt::Debug for Ticket<G> {
+impl<G> fmt::Debug for WaitQueueTicket<G> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Ticket").field("path", &self.path()).finish_non_exhaustive()
+        f.debug_struct("WaitQueueTicket").field("path", &self.path()).finish_non_exhaustive()
     }
 }

@@ -39,7 +39,7 @@ pub(super) async fn run(
 ) -> Result<BenchReport, BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
     let watchers = interrupt.run_until_interrupted(prepare(options, client, bench_root, &data)).await?;
-    let tracker = Arc::new(FanOutTracker::new(watchers.len()));
+    let tracker = Arc::new(WatchFanOutTracker::new(watchers.len()));
     let (window, controller) = MeasurementWindow::new();
     let events = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
@@ -88,7 +88,7 @@ async fn change(
     client: &Client,
     path: &str,
     data: Bytes,
-    tracker: &FanOutTracker,
+    tracker: &WatchFanOutTracker,
     mut window: MeasurementWindow,
 ) -> ErrorCounts {
     let mut errors = ErrorCounts::new();
@@ -112,12 +112,12 @@ async fn change(
 }
 
 /// Tracks how many watchers have yet to receive the event for the current change.
-struct FanOutTracker {
-    state: Mutex<FanOutState>,
+struct WatchFanOutTracker {
+    state: Mutex<WatchFanOutState>,
     all_notified: Notify,
 }
 
-struct FanOutState {
+struct WatchFanOutState {
     watchers: usize,
     /// Sequence number of the latest `setData` on the watched znode, starting at 1.
     change: u64,
@@ -126,21 +126,25 @@ struct FanOutState {
     missing: usize,
 }
 
-impl FanOutTracker {
+impl WatchFanOutTracker {
     fn new(watchers: usize) -> Self {
-        let state = FanOutState { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
+        let state = WatchFanOutState { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
         Self { state: Mutex::new(state), all_notified: Notify::new() }
     }
 
-    fn state(&self) -> MutexGuard<'_, FanOutState> {
+    fn state(&self) -> MutexGuard<'_, WatchFanOutState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts tracking a new change. Must be called before the `setData` is sent.
     fn start_change(&self) {
         let mut state = self.state();
-        *state =
-            FanOutState { change: state.change + 1, changed_at: Instant::now(), missing: state.watchers, ..*state };
+        *state = WatchFanOutState {
+            change: state.change + 1,
+            changed_at: Instant::now(),
+            missing: state.watchers,
+            ..*state
+        };
     }
 
     /// Records that a watcher received an event, and returns the start time of the current change. `last` is the number
@@ -174,7 +178,7 @@ impl WatcherConnection {
     async fn listen(
         mut self,
         mut latencies: Histogram<u64>,
-        tracker: Arc<FanOutTracker>,
+        tracker: Arc<WatchFanOutTracker>,
         mut window: MeasurementWindow,
         events: Arc<AtomicU64>,
     ) -> (Histogram<u64>, ErrorCounts) {

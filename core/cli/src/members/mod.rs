@@ -11,7 +11,7 @@ use serde::Serialize;
 use crate::text::hex;
 
 pub(crate) use layout::{Column, TextTable, bytes, number};
-pub(crate) use options::{EnsembleOptions, TargetServerOptions};
+pub(crate) use options::{EnsembleConnectOptions, TargetServerOptions};
 pub(crate) use poller::EnsemblePoller;
 pub(crate) use srvr::SrvrSummary;
 

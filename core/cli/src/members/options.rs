@@ -34,7 +34,7 @@ pub(crate) struct TargetServerOptions {
 
 /// The options for opening a session on every member of an ensemble.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct EnsembleOptions {
+pub(crate) struct EnsembleConnectOptions {
     #[command(flatten)]
     servers: TargetServerOptions,
 
@@ -67,7 +67,7 @@ impl TargetServerOptions {
     }
 }
 
-impl EnsembleOptions {
+impl EnsembleConnectOptions {
     /// Returns a poller for the selected servers. May read files and prompt for a password.
     pub(crate) fn poller(&self) -> Result<EnsemblePoller, Box<dyn Error>> {
         let (builder, config) = self.servers.client()?;

@@ -13,7 +13,7 @@ use menagerie_core::server::{FourLetterClient, ServerConfig};
 use menagerie_core::wire::HostPort;
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 
-use super::server_info::{ServerQueryResult, query_server};
+use super::server_info::{FourLetterQueryResult, query_server};
 use super::survey::{DataDirCheckResult, EnsembleSurvey, LocalMemberInfo, MemberStatus};
 
 /// The configuration files and addresses to survey, from the command line.
@@ -55,7 +55,7 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
             (None, Some(address)) if targets.addresses.is_empty() => {
                 (Some(address.clone()), query_server(&targets.client, address).await)
             }
-            (None, _) => (None, ServerQueryResult::Unreachable("its client port is unknown".to_owned())),
+            (None, _) => (None, FourLetterQueryResult::Unreachable("its client port is unknown".to_owned())),
         };
         members.insert(*id, MemberStatus { role: member.role, address, state });
     }
@@ -64,18 +64,20 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
 
 /// Returns whether the server at `address` is member `id`. Uses the id from `conf` if available, and otherwise the
 /// address.
-fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &ServerQueryResult) -> bool {
+fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &FourLetterQueryResult) -> bool {
     match state {
-        ServerQueryResult::Serving(info) if info.conf.is_some() => info.conf.as_ref().is_some_and(|conf| conf.id == id),
+        FourLetterQueryResult::Serving(info) if info.conf.is_some() => {
+            info.conf.as_ref().is_some_and(|conf| conf.id == id)
+        }
         _ => known == Some(address),
     }
 }
 
 /// Returns the membership with the highest version among the servers that answered `conf`.
-fn running_ensemble(responses: &[(HostPort, ServerQueryResult)]) -> Option<EnsembleConfig> {
+fn running_ensemble(responses: &[(HostPort, FourLetterQueryResult)]) -> Option<EnsembleConfig> {
     let lists = responses.iter().filter_map(|(_, state)| match state {
-        ServerQueryResult::Serving(info) => info.conf.as_ref()?.ensemble.clone(),
-        ServerQueryResult::NotServing(_) | ServerQueryResult::Unreachable(_) => None,
+        FourLetterQueryResult::Serving(info) => info.conf.as_ref()?.ensemble.clone(),
+        FourLetterQueryResult::NotServing(_) | FourLetterQueryResult::Unreachable(_) => None,
     });
     lists.max_by_key(|ensemble| ensemble.version)
 }

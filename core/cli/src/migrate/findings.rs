@@ -1,7 +1,7 @@
 //! Checks an [`EnsembleSurvey`] for problems that affect a rolling migration, and suggests a remedy for each. Performs
 //! no I/O.
 
-use super::server_info::{ServerImplementation, ServerInfo, ServerQueryResult};
+use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
 use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, LocalMemberInfo, MemberStatus};
 use super::{digests, features};
@@ -93,8 +93,8 @@ pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<MigrationFind
 }
 
 /// Returns whether the server reports standalone mode.
-fn is_standalone(state: &ServerQueryResult) -> bool {
-    matches!(state, ServerQueryResult::Serving(info) if info.mode == "standalone")
+fn is_standalone(state: &FourLetterQueryResult) -> bool {
+    matches!(state, FourLetterQueryResult::Serving(info) if info.mode == "standalone")
 }
 
 struct FindingCollector(Vec<MigrationFinding>);
@@ -128,7 +128,7 @@ impl FindingCollector {
                 _ if is_standalone(state) => {
                     (format!("{address} is {STANDALONE_PROBLEM}"), STANDALONE_REMEDY.to_owned())
                 }
-                ServerQueryResult::Serving(info) => match &info.conf {
+                FourLetterQueryResult::Serving(info) => match &info.conf {
                     Some(conf) => (
                         format!(
                             "{address} identifies as server.{}, which is not in the ensemble's member list",
@@ -144,10 +144,10 @@ impl FindingCollector {
                         ),
                     ),
                 },
-                ServerQueryResult::NotServing(response) => {
+                FourLetterQueryResult::NotServing(response) => {
                     (format!("{address} is not serving requests: {response}"), "see its log".to_owned())
                 }
-                ServerQueryResult::Unreachable(reason) => {
+                FourLetterQueryResult::Unreachable(reason) => {
                     (format!("{address} is unreachable: {reason}"), "start it, or correct the address".to_owned())
                 }
             };
@@ -189,15 +189,15 @@ impl FindingCollector {
         for (id, member) in &survey.members {
             let id = Some(*id);
             match (&member.state, &member.address) {
-                (ServerQueryResult::Serving(info), _) => self.check_server(id, info, goal),
-                (ServerQueryResult::NotServing(response), _) => {
+                (FourLetterQueryResult::Serving(info), _) => self.check_server(id, info, goal),
+                (FourLetterQueryResult::NotServing(response), _) => {
                     self.add_blocker(
                         id,
                         format!("not serving requests: {response}"),
                         "check its log and wait until it serves",
                     );
                 }
-                (ServerQueryResult::Unreachable(reason), Some(address)) => {
+                (FourLetterQueryResult::Unreachable(reason), Some(address)) => {
                     let description = format!("unreachable at {address}: {reason}");
                     self.add_blocker(
                         id,
@@ -205,7 +205,7 @@ impl FindingCollector {
                         "start it, or remove it from the member list; no other member may be stopped while it is down",
                     );
                 }
-                (ServerQueryResult::Unreachable(_), None) => {
+                (FourLetterQueryResult::Unreachable(_), None) => {
                     let remedy = "pass the client addresses of all members with --connect";
                     self.add_blocker(id, "its client port is unknown", remedy);
                 }
@@ -213,7 +213,7 @@ impl FindingCollector {
         }
     }
 
-    fn check_server(&mut self, id: Option<i64>, info: &ServerInfo, goal: ServerImplementation) {
+    fn check_server(&mut self, id: Option<i64>, info: &FourLetterServerInfo, goal: ServerImplementation) {
         if !info.is_in_ensemble() {
             let description = format!("its mode is {}, so it is not part of the ensemble", info.mode);
             self.add_blocker(id, description, "check its log and wait until it has joined the ensemble");

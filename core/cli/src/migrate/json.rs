@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::findings::{MigrationFinding, has_blocker};
 use super::plan::MigrationPlan;
-use super::server_info::ServerQueryResult;
+use super::server_info::FourLetterQueryResult;
 use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, MemberStatus};
 
@@ -51,12 +51,14 @@ fn member(id: i64, member: &MemberStatus, survey: &EnsembleSurvey) -> Value {
         "id": id, "votes": member.role == MemberRole::Participant, "address": address, "thisHost": here,
     });
     let state = match &member.state {
-        ServerQueryResult::Serving(info) => json!({
+        FourLetterQueryResult::Serving(info) => json!({
             "software": info.implementation.to_string(), "version": info.version, "mode": info.mode,
             "zxid": info.zxid.to_string(), "outstanding": info.outstanding,
             "digests": info.digests.as_ref().map(std::collections::BTreeMap::len),
         }),
-        ServerQueryResult::NotServing(error) | ServerQueryResult::Unreachable(error) => json!({ "error": error }),
+        FourLetterQueryResult::NotServing(error) | FourLetterQueryResult::Unreachable(error) => {
+            json!({ "error": error })
+        }
     };
     if let (Some(object), Value::Object(state)) = (value.as_object_mut(), state) {
         object.extend(state);

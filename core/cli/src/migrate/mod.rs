@@ -114,8 +114,9 @@ async fn run_apply(options: &MigrateOptions, targets: &MigrationSurveyTargets, g
 }
 
 fn is_unreachable(survey: &EnsembleSurvey) -> bool {
-    let answers =
-        |state: &server_info::ServerQueryResult| !matches!(state, server_info::ServerQueryResult::Unreachable(_));
+    let answers = |state: &server_info::FourLetterQueryResult| {
+        !matches!(state, server_info::FourLetterQueryResult::Unreachable(_))
+    };
     let members = survey.members.values().map(|member: &MemberStatus| &member.state);
     let unidentified = survey.unidentified.iter().map(|(_, state)| state);
     !members.chain(unidentified).any(answers)

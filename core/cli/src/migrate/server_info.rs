@@ -37,7 +37,7 @@ impl fmt::Display for ServerImplementation {
 
 /// A server's parsed response to `srvr`, which is always enabled, and to the other four-letter words that it allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ServerInfo {
+pub(super) struct FourLetterServerInfo {
     /// The implementation that the server runs.
     pub(super) implementation: ServerImplementation,
     /// The server's version, such as `3.8.0`.
@@ -76,7 +76,7 @@ pub(super) struct ConfResponse {
     pub(super) ensemble: Option<EnsembleConfig>,
 }
 
-impl ServerInfo {
+impl FourLetterServerInfo {
     /// Parses a `srvr` response. Returns `None` if the server is not serving requests or the text is not a `srvr`
     /// response.
     pub(super) fn parse_srvr(text: &str) -> Option<Self> {
@@ -156,9 +156,9 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The result of querying a server with four-letter words.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) enum ServerQueryResult {
+pub(super) enum FourLetterQueryResult {
     /// The server is serving requests.
-    Serving(Box<ServerInfo>),
+    Serving(Box<FourLetterServerInfo>),
     /// The server accepted the query, but sent no valid `srvr` statistics. Contains the first line of its response, or
     /// a note that it closed the connection.
     NotServing(String),
@@ -167,13 +167,13 @@ pub(super) enum ServerQueryResult {
 }
 
 /// Queries one server with `srvr`, `mntr`, `conf` and `hash`. Each query takes at most [`QUERY_TIMEOUT`].
-pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) -> ServerQueryResult {
+pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) -> FourLetterQueryResult {
     let srvr = match query(client, address, "srvr").await {
         Ok(text) => text,
-        Err(reason) => return ServerQueryResult::Unreachable(reason),
+        Err(reason) => return FourLetterQueryResult::Unreachable(reason),
     };
-    let Some(mut info) = ServerInfo::parse_srvr(&srvr) else {
-        return ServerQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
+    let Some(mut info) = FourLetterServerInfo::parse_srvr(&srvr) else {
+        return FourLetterQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
     };
     let text = async |word| query(client, address, word).await.unwrap_or_default();
     info.mntr = MntrResponse::parse_mntr(&text("mntr").await);
@@ -181,7 +181,7 @@ pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) 
     // An empty `hash` response is valid and means that no digest has been recorded yet, so it must not be confused with
     // an error.
     info.digests = query(client, address, "hash").await.ok().and_then(|text| digests(&text));
-    ServerQueryResult::Serving(Box::new(info))
+    FourLetterQueryResult::Serving(Box::new(info))
 }
 
 /// Returns whether `address` accepts TCP connections.
@@ -205,16 +205,19 @@ mod tests {
 
     #[test]
     fn parses_implementation_mode_and_zxid_from_srvr() {
-        let info = ServerInfo::parse_srvr(SRVR).unwrap();
+        let info = FourLetterServerInfo::parse_srvr(SRVR).unwrap();
         assert_eq!(
             (info.implementation, info.version.as_str(), info.mode.as_str()),
             (ServerImplementation::Apache, "3.8.0", "follower")
         );
         assert_eq!((info.zxid, info.outstanding, info.is_leader()), (Zxid::new(1, 3), 7, false));
         let menagerie = SRVR.replace("3.8.0-5a02a05eddb59aee6ac762f7ea82e92a68eb9c0f", "3.9.5-menagerie-0.1.0");
-        let menagerie = ServerInfo::parse_srvr(&menagerie).unwrap();
+        let menagerie = FourLetterServerInfo::parse_srvr(&menagerie).unwrap();
         assert_eq!((menagerie.implementation, menagerie.version.as_str()), (ServerImplementation::Menagerie, "0.1.0"));
-        assert_eq!(ServerInfo::parse_srvr("This ZooKeeper instance is not currently serving requests\n"), None);
+        assert_eq!(
+            FourLetterServerInfo::parse_srvr("This ZooKeeper instance is not currently serving requests\n"),
+            None
+        );
     }
 
     #[test]

@@ -8,7 +8,7 @@ use menagerie_core::wire::ensemble::{self, EnsembleConfig, MemberRole};
 use menagerie_core::wire::{HostPort, Zxid};
 use menagerie_core::zab::QuorumVerifier;
 
-use super::server_info::{ServerImplementation, ServerInfo, ServerQueryResult};
+use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
 
 /// The state of an ensemble at one point in time, as collected by `menagerie migrate`.
 #[derive(Clone, Debug)]
@@ -18,7 +18,7 @@ pub(super) struct EnsembleSurvey {
     /// The status of each member, by id.
     pub(super) members: BTreeMap<i64, MemberStatus>,
     /// Queried addresses that could not be matched to a member id, with their responses.
-    pub(super) unidentified: Vec<(HostPort, ServerQueryResult)>,
+    pub(super) unidentified: Vec<(HostPort, FourLetterQueryResult)>,
     /// The members configured on this host, by id.
     pub(super) local: BTreeMap<i64, LocalMemberInfo>,
     /// Configuration files that could not be loaded, each with the error.
@@ -33,7 +33,7 @@ pub(super) struct MemberStatus {
     /// The member's client address, if known.
     pub(super) address: Option<HostPort>,
     /// The result of querying the member.
-    pub(super) state: ServerQueryResult,
+    pub(super) state: FourLetterQueryResult,
 }
 
 /// The configuration and disk usage of a member on this host.
@@ -62,16 +62,16 @@ pub(super) struct DataDirCheckResult {
 
 impl MemberStatus {
     /// Returns the member's four-letter-word responses, if it is serving requests.
-    pub(super) fn info(&self) -> Option<&ServerInfo> {
+    pub(super) fn info(&self) -> Option<&FourLetterServerInfo> {
         match &self.state {
-            ServerQueryResult::Serving(info) => Some(info),
-            ServerQueryResult::NotServing(_) | ServerQueryResult::Unreachable(_) => None,
+            FourLetterQueryResult::Serving(info) => Some(info),
+            FourLetterQueryResult::NotServing(_) | FourLetterQueryResult::Unreachable(_) => None,
         }
     }
 
     /// Returns whether the member is serving as a leader, follower or observer.
     pub(super) fn is_healthy(&self) -> bool {
-        self.info().is_some_and(ServerInfo::is_in_ensemble)
+        self.info().is_some_and(FourLetterServerInfo::is_in_ensemble)
     }
 
     /// Returns the implementation that the member runs, if it is serving requests.
@@ -93,12 +93,12 @@ impl MemberStatus {
 impl EnsembleSurvey {
     /// Returns the ids of all members that claim to be the leader.
     pub(super) fn leaders(&self) -> Vec<i64> {
-        let is_leader = |member: &MemberStatus| member.info().is_some_and(ServerInfo::is_leader);
+        let is_leader = |member: &MemberStatus| member.info().is_some_and(FourLetterServerInfo::is_leader);
         self.members.iter().filter(|(_, member)| is_leader(member)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the leader's id and responses, or `None` unless exactly one member claims to be the leader.
-    pub(super) fn leader(&self) -> Option<(i64, &ServerInfo)> {
+    pub(super) fn leader(&self) -> Option<(i64, &FourLetterServerInfo)> {
         match self.leaders().as_slice() {
             [id] => Some((*id, self.members.get(id)?.info()?)),
             _ => None,

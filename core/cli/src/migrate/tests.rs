@@ -11,7 +11,9 @@ use menagerie_core::wire::{HostPort, Zxid};
 
 use super::commands::ServiceCommands;
 use super::findings::{self, MigrationFinding};
-use super::server_info::{ConfResponse, MntrResponse, ServerImplementation, ServerInfo, ServerQueryResult, digests};
+use super::server_info::{
+    ConfResponse, FourLetterQueryResult, FourLetterServerInfo, MntrResponse, ServerImplementation, digests,
+};
 use super::severity::FindingSeverity;
 use super::survey::{DataDirCheckResult, EnsembleSurvey, LocalMemberInfo, MemberStatus};
 use super::{json, plan, text};
@@ -28,13 +30,13 @@ fn commands() -> ServiceCommands {
     }
 }
 
-fn server_info(id: i64, version: &str, mode: &str, zxid: u64) -> ServerInfo {
+fn server_info(id: i64, version: &str, mode: &str, zxid: u64) -> FourLetterServerInfo {
     let srvr = format!(
         "Zookeeper version: {version}, built on x\nLatency min/avg/max: 0/0.0/0\nOutstanding: 0\nZxid: 0x{zxid:x}\n\
          Mode: {mode}\n"
     );
     let leader_metrics = if mode == "leader" { "zk_synced_followers\t2\n" } else { "" };
-    let mut server_info = ServerInfo::parse_srvr(&srvr).unwrap();
+    let mut server_info = FourLetterServerInfo::parse_srvr(&srvr).unwrap();
     server_info.mntr =
         MntrResponse::parse_mntr(&format!("zk_version\t{version}\nzk_digest_mismatches_count\t0\n{leader_metrics}"));
     server_info.conf = ConfResponse::parse_conf(&format!("serverId={id}\nmembership: \n{MEMBERS}"));
@@ -49,7 +51,8 @@ fn healthy() -> EnsembleSurvey {
     let modes = BTreeMap::from([(1, "follower"), (2, "leader"), (3, "follower"), (4, "observer")]);
     let member = |(id, member): (&i64, &menagerie_core::wire::ensemble::ConfiguredMember)| {
         let address = HostPort { host: format!("zk{id}"), port: 2181 };
-        let state = ServerQueryResult::Serving(Box::new(server_info(*id, "3.8.0-5a02a05", modes[id], 0x1_0000_0123)));
+        let state =
+            FourLetterQueryResult::Serving(Box::new(server_info(*id, "3.8.0-5a02a05", modes[id], 0x1_0000_0123)));
         (*id, MemberStatus { role: member.role, address: Some(address), state })
     };
     let members = ensemble.members.iter().map(member).collect();
@@ -65,9 +68,9 @@ fn healthy() -> EnsembleSurvey {
     EnsembleSurvey { ensemble, members, unidentified: Vec::new(), local, invalid_files: Vec::new() }
 }
 
-fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut ServerInfo {
+fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut FourLetterServerInfo {
     match &mut survey.members.get_mut(&id).unwrap().state {
-        ServerQueryResult::Serving(server_info) => server_info,
+        FourLetterQueryResult::Serving(server_info) => server_info,
         other => panic!("server.{id} is {other:?}"),
     }
 }
@@ -122,7 +125,7 @@ fn reports_explain_the_change_of_session_passwords() {
 fn unhealthy_ensemble_reports_blockers() {
     let mut survey = healthy();
     survey.members.get_mut(&3).unwrap().state =
-        ServerQueryResult::Unreachable("Connection refused (os error 111)".to_owned());
+        FourLetterQueryResult::Unreachable("Connection refused (os error 111)".to_owned());
     server_info_mut(&mut survey, 1).mntr.as_mut().unwrap().digest_mismatches = Some(3);
     server_info_mut(&mut survey, 2).digests = digests("100000080: 99\n");
     server_info_mut(&mut survey, 4).digests = None;
@@ -175,7 +178,7 @@ fn each_problem_yields_exactly_one_blocker() {
 #[test]
 fn unqueried_leader_is_not_mistaken_for_an_election() {
     let mut survey = healthy();
-    let unknown = ServerQueryResult::Unreachable("its client port is unknown".to_owned());
+    let unknown = FourLetterQueryResult::Unreachable("its client port is unknown".to_owned());
     survey.members.insert(2, MemberStatus { role: MemberRole::Participant, address: None, state: unknown });
     let found: Vec<_> = blockers(&survey).into_iter().map(|finding| finding.description).collect();
     assert_eq!(found, ["the leader was not reached; it must be server.2", "its client port is unknown"]);
@@ -191,7 +194,7 @@ fn standalone_and_foreign_servers_are_identified() {
     let survey = |server_info| EnsembleSurvey {
         ensemble: EnsembleConfig::default(),
         members: BTreeMap::new(),
-        unidentified: vec![(address.clone(), ServerQueryResult::Serving(Box::new(server_info)))],
+        unidentified: vec![(address.clone(), FourLetterQueryResult::Serving(Box::new(server_info)))],
         local: BTreeMap::new(),
         invalid_files: Vec::new(),
     };
@@ -225,7 +228,7 @@ fn plan_flags_steps_that_would_lose_the_quorum() {
     assert!(
         plan::plan(&survey, ServerImplementation::Menagerie, &commands()).steps.iter().all(|step| step.keeps_quorum)
     );
-    survey.members.get_mut(&3).unwrap().state = ServerQueryResult::Unreachable("gone".to_owned());
+    survey.members.get_mut(&3).unwrap().state = FourLetterQueryResult::Unreachable("gone".to_owned());
     let plan = plan::plan(&survey, ServerImplementation::Menagerie, &commands());
     let keeps: Vec<_> = plan.steps.iter().map(|step| (step.id, step.keeps_quorum)).collect();
     assert_eq!(keeps, [(4, true), (1, false), (3, true), (2, false)], "an observer does not count towards the quorum");

@@ -9,7 +9,7 @@ use super::commands::shell_quote;
 use super::digests;
 use super::findings::MigrationFinding;
 use super::plan::{MigrationPlan, MigrationStep};
-use super::server_info::{ServerImplementation, ServerInfo, ServerQueryResult};
+use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
 use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, MemberStatus};
 
@@ -32,12 +32,12 @@ fn write_member(text: &mut String, id: i64, member: &MemberStatus, survey: &Ense
     let address = member.address.as_ref().map_or_else(|| "address unknown".to_owned(), ToString::to_string);
     let here = if survey.local.contains_key(&id) { "  (this host)" } else { "" };
     let state = match &member.state {
-        ServerQueryResult::Serving(info) => {
+        FourLetterQueryResult::Serving(info) => {
             let software = format!("{} {}", info.implementation, info.version);
             format!("{software:<16}  {:<10}  at {}", info.mode, info.zxid)
         }
-        ServerQueryResult::NotServing(_) => "not serving".to_owned(),
-        ServerQueryResult::Unreachable(_) => "unreachable".to_owned(),
+        FourLetterQueryResult::NotServing(_) => "not serving".to_owned(),
+        FourLetterQueryResult::Unreachable(_) => "unreachable".to_owned(),
     };
     let votes = if member.role == MemberRole::Observer { "  (no vote)" } else { "" };
     let _ = writeln!(text, "  server.{id:<4} {address:<24}  {state}{votes}{here}");
@@ -146,7 +146,7 @@ fn digest_summary(survey: &EnsembleSurvey) -> String {
     };
     let others = survey.members.iter().filter(|(id, _)| **id != leader);
     let with = |(id, member): (&i64, &MemberStatus)| {
-        let common = member.info().and_then(|info: &ServerInfo| info.digests.as_ref());
+        let common = member.info().and_then(|info: &FourLetterServerInfo| info.digests.as_ref());
         let common = common.map(|digests| digests::compare(digests, leader_digests).common);
         common.map(|common| format!("{common} for server.{id}"))
     };

@@ -3,7 +3,7 @@
 use std::io::IsTerminal;
 use std::path::Path;
 
-use menagerie_core::storage::{Error, LogEnd, LogFileTxn, LogReader};
+use menagerie_core::storage::{Error, LogFileEndState, LogFileTxn, LogReader};
 use menagerie_core::wire::txn::TxnRecord;
 
 use super::options::LogDumpOptions;
@@ -105,12 +105,12 @@ fn print(
     }
 }
 
-fn report_log_end(tool: &mut OfflineToolContext<'_>, path: &Path, end: Option<&LogEnd>) {
+fn report_log_end(tool: &mut OfflineToolContext<'_>, path: &Path, end: Option<&LogFileEndState>) {
     let name = source::name(path);
     let note = match end {
-        None | Some(LogEnd::Clean) => return,
-        Some(LogEnd::NoHeader) => format!("note: {name} is empty"),
-        Some(LogEnd::Torn { offset, reason }) => {
+        None | Some(LogFileEndState::Clean) => return,
+        Some(LogFileEndState::NoHeader) => format!("note: {name} is empty"),
+        Some(LogFileEndState::Torn { offset, reason }) => {
             format!("note: {name} ends with a torn write at byte {offset} ({reason})")
         }
     };

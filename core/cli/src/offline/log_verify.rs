@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use menagerie_core::storage::snapshot::{self, SnapshotReader};
-use menagerie_core::storage::{self, Disk, Error, LogEnd, LogFileTxn, LogReader, SnapshotFile};
+use menagerie_core::storage::{self, Disk, Error, LogFileEndState, LogFileTxn, LogReader, SnapshotFile};
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
@@ -198,9 +198,9 @@ fn verify_file(
     }
     findings.used = reader.offset();
     match reader.end() {
-        Some(LogEnd::Torn { offset, reason: description }) => findings.torn = Some((*offset, description)),
-        Some(LogEnd::NoHeader) => findings.is_empty = true,
-        Some(LogEnd::Clean) | None => {}
+        Some(LogFileEndState::Torn { offset, reason: description }) => findings.torn = Some((*offset, description)),
+        Some(LogFileEndState::NoHeader) => findings.is_empty = true,
+        Some(LogFileEndState::Clean) | None => {}
     }
     Ok(findings)
 }

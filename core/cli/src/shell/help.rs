@@ -3,7 +3,7 @@
 use super::args::FlagSpec;
 use super::catalogue::{commands, find};
 use super::error::ShellError;
-use super::output::{OutputFormat, OutputWriter};
+use super::output::{OutputWriter, ShellOutputSettings};
 
 /// Prints the help for one command, or lists all commands if `topic` is `None`.
 pub(super) fn print(topic: Option<&str>, out: OutputWriter<'_>) -> Result<(), ShellError> {
@@ -27,7 +27,7 @@ pub(super) fn print(topic: Option<&str>, out: OutputWriter<'_>) -> Result<(), Sh
 /// Prints the shell's version in the format of `zkCli.sh`.
 pub(super) fn print_version(json: bool, out: OutputWriter<'_>) -> Result<(), ShellError> {
     if json {
-        return Ok(OutputFormat::json(out, &serde_json::json!({ "version": env!("CARGO_PKG_VERSION") }))?);
+        return Ok(ShellOutputSettings::json(out, &serde_json::json!({ "version": env!("CARGO_PKG_VERSION") }))?);
     }
     Ok(writeln!(out, "Menagerie CLI version: {}", env!("CARGO_PKG_VERSION"))?)
 }

@@ -6,7 +6,7 @@ use super::command::ShellCommand;
 use super::error::ShellError;
 use super::execute::CommandRunner;
 use super::options::ShellOptions;
-use super::output::{OutputFormat, OutputWriter};
+use super::output::{OutputWriter, ShellOutputSettings};
 use super::parser::{ParsedCommand, parse_command};
 use super::style::TerminalStyle;
 use super::watches::{EventPrinter, ShellWatches};
@@ -162,10 +162,10 @@ impl Shell {
         self.watches.finish().await;
     }
 
-    fn output_format(&self, json: bool) -> OutputFormat {
+    fn output_format(&self, json: bool) -> ShellOutputSettings {
         let for_terminal = self.mode != ShellOutputDestination::Raw;
         let style = if for_terminal { TerminalStyle::for_stdout() } else { TerminalStyle::plain() };
-        OutputFormat { json: json || self.options.json, for_terminal, style }
+        ShellOutputSettings { json: json || self.options.json, for_terminal, style }
     }
 
     fn redo(&self, number: usize, out: OutputWriter<'_>) -> Result<ParsedCommand, ShellError> {
@@ -185,7 +185,7 @@ impl Shell {
     async fn run(
         &mut self,
         command: &ShellCommand,
-        format: OutputFormat,
+        format: ShellOutputSettings,
         out: OutputWriter<'_>,
     ) -> Result<(), ShellError> {
         match command {
@@ -215,7 +215,7 @@ impl Shell {
                 Ok(())
             }
             ShellCommand::Pwd if format.json => {
-                Ok(OutputFormat::json(out, &serde_json::json!({ "path": self.directory }))?)
+                Ok(ShellOutputSettings::json(out, &serde_json::json!({ "path": self.directory }))?)
             }
             ShellCommand::Pwd => Ok(writeln!(out, "{}", self.directory)?),
             ShellCommand::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
@@ -237,12 +237,12 @@ impl Shell {
         }
     }
 
-    fn print_history(&self, format: OutputFormat, out: OutputWriter<'_>) -> Result<(), ShellError> {
+    fn print_history(&self, format: ShellOutputSettings, out: OutputWriter<'_>) -> Result<(), ShellError> {
         // Print the last 11 commands, as `zkCli.sh` does.
         let first = self.history.len().saturating_sub(11);
         for (number, line) in self.history.iter().map(|line| redact(line)).enumerate().skip(first) {
             if format.json {
-                OutputFormat::json(out, &serde_json::json!({ "number": number, "command": line }))?;
+                ShellOutputSettings::json(out, &serde_json::json!({ "number": number, "command": line }))?;
                 continue;
             }
             writeln!(out, "{number} - {line}")?;

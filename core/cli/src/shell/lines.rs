@@ -12,7 +12,7 @@ pub(super) struct LineReader<R> {
 }
 
 /// A line that could not be read, or that is not UTF-8.
-pub(super) struct UnreadableLine {
+pub(super) struct ReadLineError {
     /// The line, with invalid bytes replaced. Empty after an I/O error.
     pub(super) text: String,
     pub(super) error: ShellError,
@@ -26,7 +26,7 @@ impl<R: AsyncBufRead + Unpin> LineReader<R> {
     /// Returns the next line without its terminator.
     ///
     /// A line that is not UTF-8 yields an error, and reading continues. An I/O error ends the input.
-    pub(super) async fn next(&mut self) -> Option<Result<String, UnreadableLine>> {
+    pub(super) async fn next(&mut self) -> Option<Result<String, ReadLineError>> {
         if self.has_failed {
             return None;
         }
@@ -37,13 +37,13 @@ impl<R: AsyncBufRead + Unpin> LineReader<R> {
             Err(error) => {
                 self.has_failed = true;
                 let error = ShellError::usage(format_args!("cannot read the commands: {error}"));
-                return Some(Err(UnreadableLine { text: String::new(), error }));
+                return Some(Err(ReadLineError { text: String::new(), error }));
             }
         }
         let line = line.strip_suffix(b"\n").unwrap_or(&line);
         let line = line.strip_suffix(b"\r").unwrap_or(line);
         let number = self.number;
-        Some(std::str::from_utf8(line).map(str::to_owned).map_err(|_| UnreadableLine {
+        Some(std::str::from_utf8(line).map(str::to_owned).map_err(|_| ReadLineError {
             text: String::from_utf8_lossy(line).into_owned(),
             error: ShellError::usage(format_args!("line {number} is not UTF-8; use -b to give binary data as base64")),
         }))

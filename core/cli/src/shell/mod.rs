@@ -40,7 +40,7 @@ use tokio::runtime::Handle;
 
 use command::ShellCommand;
 use connect::{wait_for_outage, wait_for_session};
-use lines::{LineReader, UnreadableLine};
+use lines::{LineReader, ReadLineError};
 use parser::parse_command;
 use style::TerminalStyle;
 
@@ -197,12 +197,12 @@ async fn has_more_commands(lines: &mut LineReader<BufReader<Stdin>>) -> bool {
 
 async fn run_line(
     shell: &mut Shell,
-    line: Result<String, UnreadableLine>,
+    line: Result<String, ReadLineError>,
     out: OutputWriter<'_>,
 ) -> Result<ShellFlow, ShellError> {
     let line = match line {
         Ok(line) => line,
-        Err(UnreadableLine { text, error }) => {
+        Err(ReadLineError { text, error }) => {
             shell.on_invalid_line(&text).await;
             return Err(error);
         }

@@ -8,7 +8,7 @@ use super::style::TerminalStyle;
 
 /// The output settings of one command.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct OutputFormat {
+pub(super) struct ShellOutputSettings {
     /// Whether to print JSON, one value per line.
     pub(super) json: bool,
     /// Whether the output goes to a terminal. If so, control characters are escaped and human-readable layouts are
@@ -17,7 +17,7 @@ pub(super) struct OutputFormat {
     pub(super) style: TerminalStyle,
 }
 
-impl OutputFormat {
+impl ShellOutputSettings {
     /// Writes a value as one line of JSON.
     pub(super) fn json(out: OutputWriter<'_>, value: &impl Serialize) -> std::io::Result<()> {
         serde_json::to_writer(&mut *out, value)?;

@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use futures_core::Stream;
-use menagerie_core::client::{OneshotWatch, PersistentWatch, State, StateWatch, WatchedEvent};
+use menagerie_core::client::{OneshotWatch, PersistentWatch, SessionStateWatch, State, WatchedEvent};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::command::WatchKindFilter;
@@ -43,10 +43,10 @@ pub(super) struct ShellWatches {
     /// Whether events are printed as JSON.
     json: bool,
     tasks: JoinSet<()>,
-    active: Vec<ActiveWatch>,
+    active: Vec<ActiveShellWatch>,
 }
 
-struct ActiveWatch {
+struct ActiveShellWatch {
     path: String,
     target: WatchedChangeKind,
     /// The watch's events. Weak, because the printing task owns the watch.
@@ -66,7 +66,7 @@ impl ShellWatches {
     }
 
     /// Starts printing the session's state changes.
-    pub(super) fn add_states(&mut self, mut states: StateWatch) {
+    pub(super) fn add_states(&mut self, mut states: SessionStateWatch) {
         let print = self.printer();
         self.tasks.spawn(async move {
             while let Some(state) = states.next().await {
@@ -101,7 +101,7 @@ impl ShellWatches {
     /// Removes the matching watches, prints a removal event for each, and returns their number.
     pub(super) fn remove(&mut self, path: &str, kinds: WatchKindFilter, state: State) -> usize {
         self.remove_finished();
-        let matches = |active_watch: &ActiveWatch| {
+        let matches = |active_watch: &ActiveShellWatch| {
             active_watch.path == path
                 && match kinds {
                     WatchKindFilter::All => true,
@@ -141,7 +141,7 @@ impl ShellWatches {
         let events: Arc<Mutex<dyn WatchPollFn>> = Arc::new(Mutex::new(events));
         let (own, print) = (Arc::clone(&events), self.printer());
         let task = self.tasks.spawn(poll_fn(move |context| print_pending(&own, context, &print)));
-        self.active.push(ActiveWatch { path: path.to_owned(), target, events: Arc::downgrade(&events), task });
+        self.active.push(ActiveShellWatch { path: path.to_owned(), target, events: Arc::downgrade(&events), task });
     }
 
     fn remove_finished(&mut self) {

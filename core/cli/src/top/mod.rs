@@ -12,7 +12,7 @@ use ratatui::crossterm::event::{self, Event};
 use tokio::sync::{mpsc, watch};
 use tokio::time::{Interval, MissedTickBehavior};
 
-use crate::members::{DOWN, EnsembleOptions, EnsemblePoller, MemberStatus};
+use crate::members::{DOWN, EnsembleConnectOptions, EnsemblePoller, MemberStatus};
 use crate::signals::SignalReceiver;
 use screen::TopViewState;
 use snapshot::{EnsembleOverview, HeavyHittersWindow};
@@ -36,7 +36,7 @@ Exit codes: 0 success, with or without findings, 1 cannot write the output, 2 ba
 #[command(after_long_help = AFTER_HELP)]
 pub(crate) struct TopOptions {
     #[command(flatten)]
-    pub(crate) ensemble: EnsembleOptions,
+    pub(crate) ensemble: EnsembleConnectOptions,
 
     /// Time limit for a server's response, in milliseconds
     #[arg(long, value_name = "MS", default_value_t = 2000)]

@@ -23,9 +23,9 @@ const MIN_TABLE_HEIGHT: usize = 7;
 const MAX_NOTES: usize = 2;
 
 /// A graph's title, its value in one member's history, and the function that combines the members' values.
-type Graph = (&'static str, fn(&LoadHistoryPoint) -> f64, fn(f64, f64) -> f64);
+type LoadGraphSpec = (&'static str, fn(&LoadHistoryPoint) -> f64, fn(f64, f64) -> f64);
 
-const GRAPHS: [Graph; 4] = [
+const GRAPHS: [LoadGraphSpec; 4] = [
     ("requests/s", |point| point.reads_per_s + point.writes_per_s, |a, b| a + b),
     ("events/s", |point| point.watch_events_per_s, |a, b| a + b),
     ("write p99 ms", |point| point.write_p99_ms, f64::max),

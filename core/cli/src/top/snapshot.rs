@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 
 use menagerie_core::inspect::activity::{
-    ClientActivity, ContendedLock, HeavyHitters, IdentityActivity, MemberReport, PathActivity, SlowRequest,
+    ClientActivity, ContendedLock, IdentityActivity, MemberReport, PathActivity, SlowRequest, TrafficRankings,
 };
-use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberObservation, MemberQueryOutcome};
+use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberDiagnosisInput, MemberQueryOutcome};
 use serde::Serialize;
 
 use crate::members::{DOWN, LOOKING, MemberStatus, UNKNOWN};
@@ -31,17 +31,17 @@ pub(super) struct EnsembleOverview<'a> {
     pub(super) notes: Vec<String>,
     pub(super) members: &'a [MemberStatus],
     window: HeavyHittersWindow,
-    pub(super) clients: Vec<MemberReportEntry<&'a ClientActivity>>,
+    pub(super) clients: Vec<MemberLoadReportEntry<&'a ClientActivity>>,
     pub(super) identities: Vec<IdentityActivity>,
     pub(super) paths: Vec<PathActivity>,
     /// The slow requests of all members, newest first.
-    pub(super) slow_requests: Vec<MemberReportEntry<&'a SlowRequest>>,
+    pub(super) slow_requests: Vec<MemberLoadReportEntry<&'a SlowRequest>>,
     pub(super) locks: Vec<ContendedLock>,
 }
 
 /// An entry of one member's report, such as a client or a slow request, with that member's id.
 #[derive(Debug, Serialize)]
-pub(super) struct MemberReportEntry<T> {
+pub(super) struct MemberLoadReportEntry<T> {
     pub(super) member: Option<i64>,
     #[serde(flatten)]
     pub(super) entry: T,
@@ -50,12 +50,12 @@ pub(super) struct MemberReportEntry<T> {
 impl<'a> EnsembleOverview<'a> {
     pub(super) fn new(members: &'a [MemberStatus], window: HeavyHittersWindow) -> Self {
         let reports: Vec<&MemberReport> = members.iter().filter_map(|member| member.report.as_ref()).collect();
-        let (mut clients, mut slow_requests, mut rankings) = (Vec::new(), Vec::new(), Vec::<&HeavyHitters>::new());
+        let (mut clients, mut slow_requests, mut rankings) = (Vec::new(), Vec::new(), Vec::<&TrafficRankings>::new());
         for &report in &reports {
             let (member, ranking) =
                 (report.id, if window == HeavyHittersWindow::Short { &report.short } else { &report.long });
-            clients.extend(ranking.clients.iter().map(|entry| MemberReportEntry { member, entry }));
-            slow_requests.extend(report.slow_requests.iter().map(|entry| MemberReportEntry { member, entry }));
+            clients.extend(ranking.clients.iter().map(|entry| MemberLoadReportEntry { member, entry }));
+            slow_requests.extend(report.slow_requests.iter().map(|entry| MemberLoadReportEntry { member, entry }));
             rankings.push(ranking);
         }
         clients.sort_by(|a, b| b.entry.rates.messages_per_s().total_cmp(&a.entry.rates.messages_per_s()));
@@ -112,7 +112,7 @@ fn diagnose(members: &[MemberStatus]) -> Vec<DiagnosticFinding> {
             LOOKING => MemberQueryOutcome::NotServing,
             _ => MemberQueryOutcome::Reported(member.report.as_ref().unwrap_or(from_srvr)),
         };
-        MemberObservation { id: member.id, state, reports_damage: member.reports_damage }
+        MemberDiagnosisInput { id: member.id, state, reports_damage: member.reports_damage }
     });
     diagnosis::diagnose(&observations.collect::<Vec<_>>())
 }

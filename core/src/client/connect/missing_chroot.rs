@@ -50,8 +50,8 @@ pub(crate) async fn warn_until_created(client: WeakClient, first: Call<Option<St
     }
 }
 
-type ExistsCall = Call<(Option<Stat>, OneshotWatch)>;
+type WatchedExistsCall = Call<(Option<Stat>, OneshotWatch)>;
 
-fn check_chroot(client: &Client) -> (ExistsCall, Duration, String) {
+fn check_chroot(client: &Client) -> (WatchedExistsCall, Duration, String) {
     (client.exists_and_watch("/"), client.negotiated_timeout(), client.complete_path("/"))
 }

@@ -9,10 +9,10 @@ use crate::client::handle::RequestDefaults;
 use crate::client::net::connect_string;
 use crate::client::net::connector::ServerConnector;
 use crate::client::session::SessionConfig;
-use crate::client::settings::SessionSettings;
+use crate::client::settings::SessionConfigTemplate;
 use crate::client::task::chain::ClientSessionChain;
 use crate::client::task::executor::SessionExecutor;
-use crate::client::task::shared::NewSession;
+use crate::client::task::shared::UnstartedSession;
 use crate::client::task::transport::{self, SessionRenewalPolicy};
 use crate::client::{Client, ClientBuilder, Error, SessionCredentials, State};
 
@@ -145,8 +145,8 @@ impl ClientBuilder {
         #[expect(clippy::disallowed_methods, reason = "the client's only source of a random seed")]
         let seed = self.seed.unwrap_or_else(|| fastrand::u64(..));
         let ClientBuilder { auths, session_timeout, read_only, resume, acl, max_request_bytes, .. } = self;
-        let mut settings = SessionSettings { hosts, auths, session_timeout, read_only, seed };
-        let first = NewSession::new(SessionConfig { resume, ..settings.next_config() });
+        let mut settings = SessionConfigTemplate { hosts, auths, session_timeout, read_only, seed };
+        let first = UnstartedSession::new(SessionConfig { resume, ..settings.next_config() });
         let chain = Arc::new(ClientSessionChain::new(Arc::clone(&first.shared), settings, self.clock));
         let renewal = if self.single_session { SessionRenewalPolicy::Never } else { renewal };
         executor.spawn(transport::run(first, Arc::clone(&chain), connector.clone(), renewal));

@@ -5,7 +5,7 @@ use std::{fmt, io};
 use crate::wire::Zxid;
 
 #[cfg(feature = "tls")]
-use crate::security::tls::TlsFailure;
+use crate::security::tls::TlsHandshakeFailureReason;
 
 /// The reason a host did not establish a session. See
 /// [`SessionStatus::connect_failure`](crate::client::SessionStatus::connect_failure).
@@ -26,7 +26,7 @@ pub enum ConnectFailure {
     HandshakeTimedOut,
     /// The TLS handshake failed.
     #[cfg(feature = "tls")]
-    Tls(TlsFailure),
+    Tls(TlsHandshakeFailureReason),
     /// The server expects TLS on this port, but the client is not configured for it.
     TlsRequired,
     /// The client could not get a Kerberos ticket for the server. The reason is logged.
@@ -68,7 +68,7 @@ impl ConnectFailure {
     /// Classifies an error that occurred while opening a connection.
     pub(crate) fn from_connect_error(error: &io::Error) -> Self {
         #[cfg(feature = "tls")]
-        if let Some(failure) = TlsFailure::from_io_error(error) {
+        if let Some(failure) = TlsHandshakeFailureReason::from_io_error(error) {
             return Self::Tls(failure);
         }
         #[cfg(feature = "kerberos")]
@@ -93,7 +93,7 @@ impl ConnectFailure {
     pub(crate) fn from_handshake_error(error: &io::Error) -> Self {
         // The server's rejection of the client certificate may arrive only after the TLS handshake.
         #[cfg(feature = "tls")]
-        if let Some(failure) = TlsFailure::from_io_error(error) {
+        if let Some(failure) = TlsHandshakeFailureReason::from_io_error(error) {
             return Self::Tls(failure);
         }
         match error.kind() {

@@ -5,7 +5,7 @@ use std::sync::{Mutex, PoisonError};
 
 use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
 use crate::security::kerberos::{GssInitiator, KerberosError};
-use crate::security::sasl::{KerberosConfig, SaslService};
+use crate::security::sasl::{KerberosConfig, SaslServiceKind};
 use crate::wire::Secret;
 
 #[derive(Debug)]
@@ -24,7 +24,7 @@ impl KerberosMechanism {
 impl SaslMechanism for KerberosMechanism {
     fn begin<'a>(&'a self, host: &'a str) -> SaslBeginFuture<'a> {
         Box::pin(async move {
-            let begun = GssInitiator::begin(&self.settings, SaslService::Clients, host).await;
+            let begun = GssInitiator::begin(&self.settings, SaslServiceKind::Clients, host).await;
             let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
             let error = begun.as_ref().err();
             if let Some(error) = error.filter(|_| error != last_error.as_ref()) {

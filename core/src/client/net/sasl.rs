@@ -3,7 +3,7 @@
 use std::fmt::Write;
 
 use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
-use crate::security::sasl::{self, DigestMd5Response, SaslService};
+use crate::security::sasl::{self, DigestMd5Response, SaslServiceKind};
 use crate::wire::Secret;
 
 impl SaslMechanism for sasl::DigestLogin {
@@ -36,7 +36,7 @@ impl SaslExchange for DigestMd5Exchange {
             DigestMd5Step::Challenge => {
                 let nonce = nonce().map_err(|error| format!("cannot generate a random nonce: {error}"))?;
                 let response =
-                    self.login.respond(SaslService::Clients, token, &nonce).map_err(|error| error.to_string())?;
+                    self.login.respond(SaslServiceKind::Clients, token, &nonce).map_err(|error| error.to_string())?;
                 let token = response.token.clone();
                 self.step = DigestMd5Step::Confirmation(response);
                 Ok(Some(token))

@@ -2,7 +2,7 @@
 
 use crate::client::{Call, Client, Error};
 use crate::wire::OpCode;
-use crate::wire::proto::{ActionResponse, OperatorAction};
+use crate::wire::proto::{OperatorAction, OperatorActionResponse};
 
 impl Client {
     /// Asks the session's server to perform `action`. Returns `None` if that server runs ZooKeeper, which has no
@@ -15,11 +15,11 @@ impl Client {
     /// # Cancel safety
     /// An action that has been sent continues if the future is dropped.
     #[doc(hidden)]
-    pub async fn operator_action(&self, action: &OperatorAction) -> Result<Option<ActionResponse>, Error> {
+    pub async fn operator_action(&self, action: &OperatorAction) -> Result<Option<OperatorActionResponse>, Error> {
         if !self.is_menagerie_member().await? {
             return Ok(None);
         }
-        let call: Call<ActionResponse> =
+        let call: Call<OperatorActionResponse> =
             self.write(OpCode::OperatorAction, "", action, |meta, result| meta.decode(result));
         call.await.map(Some)
     }

@@ -20,7 +20,7 @@ use crate::wire::{ErrorCode, OpCode, Stat, path};
 #[must_use = "nothing is sent before `commit`"]
 pub struct MultiBuilder {
     client: Client,
-    operations: OperationsResult,
+    operations: MultiOpsOrError,
 }
 
 /// Builder for a batch of reads sent in one round trip. See [`Client::multi_read`].
@@ -28,11 +28,11 @@ pub struct MultiBuilder {
 #[must_use = "nothing is sent before `commit`"]
 pub struct MultiReadBuilder {
     client: Client,
-    operations: OperationsResult,
+    operations: MultiOpsOrError,
 }
 
 /// The operations added so far, or the error of the first invalid one.
-type OperationsResult = Result<MultiOpsToSend, Error>;
+type MultiOpsOrError = Result<MultiOpsToSend, Error>;
 
 /// The operations to send, including any that the client adds itself.
 #[derive(Debug, Default)]
@@ -197,7 +197,7 @@ impl MultiReadBuilder {
 }
 
 /// Queues the operations with `submit`, or returns a failed call if one of them was invalid.
-fn send<T>(operations: OperationsResult, submit: impl FnOnce(&MultiRequest) -> Call<T>) -> Call<T> {
+fn send<T>(operations: MultiOpsOrError, submit: impl FnOnce(&MultiRequest) -> Call<T>) -> Call<T> {
     let MultiOpsToSend { ops, hidden } = match operations {
         Ok(operations) => operations,
         Err(error) => return Call::failed(error),
@@ -223,10 +223,10 @@ fn opcode_and_path(operation: MultiOp) -> (OpCode, String) {
 
 fn add<S: IntoIterator<Item = MultiOp>>(
     client: &Client,
-    previous: OperationsResult,
+    previous: MultiOpsOrError,
     path: &str,
     steps: impl FnOnce(String) -> S,
-) -> OperationsResult {
+) -> MultiOpsOrError {
     let mut operations = previous?;
     let number = operations.ops.len() - operations.hidden.len();
     path::validate(path).map_err(|error| Error::invalid(format_args!("operation {number}, {path:?}: {error}")))?;

@@ -57,7 +57,7 @@ use request::{
     CallResponder, EmptyRecord, QueuedRequest, RawResult, SessionCommand, SessionControlRequestKind, SessionTime,
     WatchRequest, WatchSink, append_frame, encode_frame,
 };
-use watch_table::{ClientWatchTable, WatchRegistrationOutcome, WatchRemoval};
+use watch_table::{ClientWatchTable, UnneededServerWatch, WatchRegistrationOutcome};
 
 /// Target size of one write to the socket. A batch of this size takes one system call. The size is limited because
 /// requests in a batch can no longer be cancelled.
@@ -115,7 +115,7 @@ pub(super) enum SessionOutput<T, W> {
 
 /// A copy of the session's observable state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct ClientSessionStatus {
+pub(super) struct SessionStateMachineStatus {
     pub(super) credentials: Option<SessionCredentials>,
     pub(super) timeout: Duration,
     pub(super) last_zxid: Zxid,
@@ -131,7 +131,7 @@ pub(super) struct ClientSessionStatus {
     pub(super) expired_early: bool,
 }
 
-impl ClientSessionStatus {
+impl SessionStateMachineStatus {
     /// Returns the session ID, or 0 before a session is established.
     pub(super) fn id(&self) -> i64 {
         self.credentials.map_or(0, |credentials| credentials.id)
@@ -139,7 +139,7 @@ impl ClientSessionStatus {
 
     /// Returns the snapshot to use until the session task publishes one.
     pub(super) fn initial(config: &SessionConfig) -> Self {
-        ClientSessionStatus {
+        SessionStateMachineStatus {
             credentials: config.resume,
             timeout: config.session_timeout,
             last_zxid: config.resume.map_or(config.last_zxid, |resume| resume.last_zxid),
@@ -409,10 +409,10 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Returns a copy of the session's observable state.
-    pub(super) fn snapshot(&self) -> ClientSessionStatus {
+    pub(super) fn snapshot(&self) -> SessionStateMachineStatus {
         let credentials =
             SessionCredentials { id: self.id, password: self.password, last_zxid: self.newest_zxid_seen() };
-        ClientSessionStatus {
+        SessionStateMachineStatus {
             credentials: (self.id != 0).then_some(credentials),
             timeout: self.timeout,
             last_zxid: self.last_zxid,
@@ -504,8 +504,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Queues a `removeWatches` request, if the session is connected and not closing.
-    fn remove_from_server(&mut self, removal: Option<WatchRemoval>) {
-        if let Some(WatchRemoval { path, kind }) = removal
+    fn remove_from_server(&mut self, removal: Option<UnneededServerWatch>) {
+        if let Some(UnneededServerWatch { path, kind }) = removal
             && self.is_up()
             && self.closing.is_none()
         {

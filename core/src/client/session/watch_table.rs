@@ -58,7 +58,7 @@ pub(crate) enum WatchRegistrationOutcome {
 
 /// A server watch that is no longer needed.
 #[derive(Debug, PartialEq, Eq)]
-pub(crate) struct WatchRemoval {
+pub(crate) struct UnneededServerWatch {
     pub(crate) path: Arc<str>,
     pub(crate) kind: WatcherKind,
 }
@@ -94,7 +94,7 @@ impl<W: WatchSink> ClientWatchTable<W> {
         &mut self,
         request: WatchRequest<W>,
         outcome: WatchRegistrationOutcome,
-    ) -> Option<WatchRemoval> {
+    ) -> Option<UnneededServerWatch> {
         let WatchRequest { id, watcher } = request;
         let slot = &mut self.nodes.get_mut(&id.path)?.slots[slot_of(id.kind)];
         slot.pending = slot.pending.saturating_sub(1);
@@ -113,7 +113,7 @@ impl<W: WatchSink> ClientWatchTable<W> {
     }
 
     /// Removes a watch that the application dropped. Returns the server watch to remove, if any.
-    pub(crate) fn remove(&mut self, id: &WatchId) -> Option<WatchRemoval> {
+    pub(crate) fn remove(&mut self, id: &WatchId) -> Option<UnneededServerWatch> {
         let slot = &mut self.nodes.get_mut(&id.path)?.slots[slot_of(id.kind)];
         let before = slot.watches.len();
         slot.watches.retain(|watch| watch.serial != id.serial);
@@ -213,7 +213,7 @@ impl<W: WatchSink> ClientWatchTable<W> {
     }
 
     /// Frees a slot if it is unused. Returns the server watch to remove, if any.
-    fn release(&mut self, path: &Arc<str>, index: usize) -> Option<WatchRemoval> {
+    fn release(&mut self, path: &Arc<str>, index: usize) -> Option<UnneededServerWatch> {
         let node = self.nodes.get_mut(path)?;
         let slot = &mut node.slots[index];
         if slot.pending > 0 || !slot.watches.is_empty() {
@@ -234,7 +234,7 @@ impl<W: WatchSink> ClientWatchTable<W> {
             PERSISTENT => WatcherKind::Persistent,
             _ => WatcherKind::PersistentRecursive,
         };
-        armed.then(|| WatchRemoval { path: Arc::clone(path), kind })
+        armed.then(|| UnneededServerWatch { path: Arc::clone(path), kind })
     }
 
     fn remove_if_unused(&mut self, path: &Arc<str>) {
@@ -305,7 +305,7 @@ mod tests {
         path: &str,
         kind: WatchKind,
         serial: u64,
-    ) -> Option<WatchRemoval> {
+    ) -> Option<UnneededServerWatch> {
         let id = id(path, kind, serial);
         table.add_pending(&id);
         table.resolve_pending(WatchRequest { id, watcher: NumberedWatchSink(serial) }, WatchRegistrationOutcome::Set)
@@ -351,7 +351,7 @@ mod tests {
         set(&mut table, "/a", WatchKind::Data, 4);
         assert_eq!(table.remove(&id("/a", WatchKind::Data, 2)), None);
         let removal = table.remove(&id("/a", WatchKind::Data, 4));
-        assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Data }));
+        assert_eq!(removal, Some(UnneededServerWatch { path: "/a".into(), kind: WatcherKind::Data }));
         assert_eq!(table.remove(&id("/a", WatchKind::Data, 4)), None);
         assert!(table.nodes.is_empty());
     }
@@ -367,14 +367,14 @@ mod tests {
             WatchRequest { id: next, watcher: NumberedWatchSink(4) },
             WatchRegistrationOutcome::NotSet,
         );
-        assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Children }));
+        assert_eq!(removal, Some(UnneededServerWatch { path: "/a".into(), kind: WatcherKind::Children }));
     }
 
     #[test]
     fn a_watch_dropped_before_its_reply_is_removed_with_the_reply() {
         let mut table = ClientWatchTable::new();
         let removal = set(&mut table, "/a", WatchKind::Child, 1);
-        assert_eq!(removal, Some(WatchRemoval { path: "/a".into(), kind: WatcherKind::Children }));
+        assert_eq!(removal, Some(UnneededServerWatch { path: "/a".into(), kind: WatcherKind::Children }));
         assert!(table.nodes.is_empty());
     }
 

@@ -10,13 +10,13 @@ use tokio::sync::Semaphore;
 
 use super::clock::SleepClock;
 use super::completion::CallCompletion;
-use super::shared::{NewSession, SharedSessionState};
+use super::shared::{SharedSessionState, UnstartedSession};
 use crate::client::State;
 use crate::client::error::ErrorCause;
 use crate::client::error::unavailable::AwaitedResourceLabels;
 use crate::client::session::SessionConfig;
 use crate::client::session::request::SessionCommand;
-use crate::client::settings::SessionSettings;
+use crate::client::settings::SessionConfigTemplate;
 use crate::client::state::SessionStateSender;
 use crate::wire::{HostPort, Secret, Zxid};
 
@@ -42,7 +42,7 @@ pub(crate) struct ClientSessionChain {
 #[derive(Debug)]
 struct ClientSessionChainHead {
     session: Arc<SharedSessionState>,
-    settings: SessionSettings,
+    settings: SessionConfigTemplate,
     /// Whether the application has closed or dropped the client.
     is_closed: bool,
     /// The delay before the next session, if the current one expires within `MIN_STABLE_LIFETIME`.
@@ -50,7 +50,7 @@ struct ClientSessionChainHead {
 }
 
 impl ClientSessionChain {
-    pub(crate) fn new(first: Arc<SharedSessionState>, settings: SessionSettings, clock: SleepClock) -> Self {
+    pub(crate) fn new(first: Arc<SharedSessionState>, settings: SessionConfigTemplate, clock: SleepClock) -> Self {
         let head = ClientSessionChainHead { session: first, settings, is_closed: false, backoff: Duration::ZERO };
         let ended = Arc::new(Semaphore::new(0));
         ClientSessionChain {
@@ -127,11 +127,11 @@ impl ClientSessionChain {
     /// Installs and returns the successor of the current session, which has expired after `lifetime`.
     ///
     /// The successor inherits `last_zxid`, so that reads through one client never go back in time.
-    pub(crate) fn renew(&self, last_zxid: Zxid, lifetime: Duration) -> NewSession {
+    pub(crate) fn renew(&self, last_zxid: Zxid, lifetime: Duration) -> UnstartedSession {
         let mut head = self.write();
         let delay = if lifetime < MIN_STABLE_LIFETIME { head.backoff } else { Duration::ZERO };
         head.backoff = (delay * 2).clamp(MIN_RENEWAL_DELAY, MAX_RENEWAL_DELAY);
-        let successor = NewSession::new(SessionConfig { last_zxid, delay, ..head.settings.next_config() });
+        let successor = UnstartedSession::new(SessionConfig { last_zxid, delay, ..head.settings.next_config() });
         if head.is_closed {
             // The close went to the expired session. The successor ends before it connects, and reports `Closed`.
             let _cannot_fail = successor.shared.commands.send(SessionCommand::Close(None));

@@ -55,14 +55,14 @@ struct RuntimeThread {
 
 /// Guard held by a task in the runtime that created the client. When that runtime shuts down, dropping the guard stops
 /// a dedicated thread, so an exiting program closes its sessions.
-struct ShutdownGuard {
+struct RuntimeThreadStopGuard {
     /// Dropping this sender stops the thread.
     stop_tx: Option<oneshot::Sender<Infallible>>,
     /// Disconnects when the thread has finished.
     done_rx: mpsc::Receiver<Infallible>,
 }
 
-impl Drop for ShutdownGuard {
+impl Drop for RuntimeThreadStopGuard {
     fn drop(&mut self) {
         self.stop_tx = None;
         // Nothing is ever sent, so this returns when the thread has finished or the timeout elapses.
@@ -188,7 +188,7 @@ fn spawn_thread(name: &str, parent: &Handle, close_delays: ClientCloseDelayCount
         drop((done_tx, exited_tx));
     })?;
     let runtime = handle_rx.recv().map_err(io::Error::other)??;
-    let guard = ShutdownGuard { stop_tx: Some(stop_tx), done_rx };
+    let guard = RuntimeThreadStopGuard { stop_tx: Some(stop_tx), done_rx };
     drop(parent.spawn(async move {
         let _ended = exited_rx.await;
         drop(guard);

@@ -12,7 +12,7 @@ use super::published::SessionTaskStatus;
 use crate::client::HostFailure;
 use crate::client::error::ErrorCause;
 use crate::client::session::request::SessionCommand;
-use crate::client::session::{ClientSessionStatus, SessionConfig};
+use crate::client::session::{SessionConfig, SessionStateMachineStatus};
 use crate::client::state::SessionStateSender;
 
 /// The concrete command type that the session task receives.
@@ -20,16 +20,16 @@ pub(crate) type DriverCommand = SessionCommand<CallCompletion, Arc<WatchEventQue
 
 /// Sends commands to the session task. The channel is unbounded: callers apply backpressure by awaiting calls or
 /// limiting their number.
-pub(crate) type CommandSender = mpsc::UnboundedSender<DriverCommand>;
+pub(crate) type DriverCommandSender = mpsc::UnboundedSender<DriverCommand>;
 
-/// The session task's end of a [`CommandSender`].
-pub(crate) type CommandReceiver = mpsc::UnboundedReceiver<DriverCommand>;
+/// The session task's end of a [`DriverCommandSender`].
+pub(crate) type DriverCommandReceiver = mpsc::UnboundedReceiver<DriverCommand>;
 
 /// One session, as client handles see it.
 #[derive(Debug)]
 pub(crate) struct SharedSessionState {
     /// Each session has its own channel, so a command can never reach another session.
-    pub(crate) commands: CommandSender,
+    pub(crate) commands: DriverCommandSender,
     pub(crate) state: SessionStateSender,
     pub(crate) published: Mutex<SessionTaskStatus>,
     /// The last connection failure of each host.
@@ -40,17 +40,17 @@ pub(crate) struct SharedSessionState {
 }
 
 /// A session that accepts commands, but that the session task has not started yet.
-pub(crate) struct NewSession {
+pub(crate) struct UnstartedSession {
     pub(crate) config: SessionConfig,
     pub(crate) shared: Arc<SharedSessionState>,
-    pub(crate) commands: CommandReceiver,
+    pub(crate) commands: DriverCommandReceiver,
 }
 
-impl NewSession {
+impl UnstartedSession {
     pub(crate) fn new(config: SessionConfig) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
         let published = SessionTaskStatus {
-            session: ClientSessionStatus::initial(&config),
+            session: SessionStateMachineStatus::initial(&config),
             server: None,
             valid_until: None,
             disconnected_since: Some(Instant::now().into_std()),
@@ -63,7 +63,7 @@ impl NewSession {
             host: Mutex::default(),
             extensions: ClientExtensionMap::default(),
         };
-        NewSession { config, shared: Arc::new(shared), commands }
+        UnstartedSession { config, shared: Arc::new(shared), commands }
     }
 }
 

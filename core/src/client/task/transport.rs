@@ -17,13 +17,13 @@ use super::clock::SleepAwareInstant;
 use super::completion::CallCompletion;
 use super::event_queue::WatchEventQueue;
 use super::published::SessionTaskStatus;
-use super::shared::{CommandReceiver, NewSession, SharedSessionState};
+use super::shared::{DriverCommandReceiver, SharedSessionState, UnstartedSession};
 use crate::client::State;
 use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
 use crate::client::session::request::{CallResponder, SessionTime, WatchSink};
-use crate::client::session::{ClientSession, ClientSessionStatus, SessionOutput};
+use crate::client::session::{ClientSession, SessionOutput, SessionStateMachineStatus};
 use crate::wire::HostPort;
 
 /// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
@@ -50,7 +50,7 @@ pub(crate) enum SessionRenewalPolicy {
 ///
 /// The driver is created before the first poll, so that dropping the task ends the client even if it never ran.
 pub(crate) fn run(
-    first: NewSession,
+    first: UnstartedSession,
     chain: Arc<ClientSessionChain>,
     connector: ServerConnector,
     renewal: SessionRenewalPolicy,
@@ -68,7 +68,7 @@ pub(crate) fn run(
 struct SessionDriver {
     session: ClientSession<CallCompletion, Arc<WatchEventQueue>>,
     shared: Arc<SharedSessionState>,
-    commands: CommandReceiver,
+    commands: DriverCommandReceiver,
     chain: Arc<ClientSessionChain>,
     renewal: SessionRenewalPolicy,
     /// The driver of the next session, once this one has expired.
@@ -86,7 +86,7 @@ struct SessionDriver {
     probe: Option<ProbeFuture>,
     /// Address of the connected server.
     server: Option<SocketAddr>,
-    published: Option<(Option<SocketAddr>, ClientSessionStatus)>,
+    published: Option<(Option<SocketAddr>, SessionStateMachineStatus)>,
 }
 
 type ProbeFuture = Pin<Box<dyn Future<Output = ServerProbeResult> + Send>>;
@@ -99,11 +99,11 @@ enum ServerProbeResult {
 
 enum ClientStreamState {
     /// Not connected. Holds the attempts in progress, oldest first.
-    Down(Vec<ConnectAttempt>),
+    Down(Vec<ConnectAttemptFuture>),
     Open(ClientStream),
 }
 
-type ConnectAttempt = Pin<Box<dyn Future<Output = (HostPort, io::Result<OpenedStream>)> + Send>>;
+type ConnectAttemptFuture = Pin<Box<dyn Future<Output = (HostPort, io::Result<OpenedStream>)> + Send>>;
 
 /// The outcome of one I/O step on the connection.
 enum IoEvent {
@@ -116,12 +116,12 @@ enum IoEvent {
 
 impl SessionDriver {
     fn new(
-        session: NewSession,
+        session: UnstartedSession,
         chain: Arc<ClientSessionChain>,
         connector: ServerConnector,
         renewal: SessionRenewalPolicy,
     ) -> Self {
-        let NewSession { config, shared, commands } = session;
+        let UnstartedSession { config, shared, commands } = session;
         SessionDriver {
             slept: Duration::ZERO,
             connector,
@@ -247,7 +247,8 @@ impl SessionDriver {
     /// Starts a connection attempt in parallel with any others.
     fn open(&mut self, host: HostPort) {
         let connector = self.connector.clone();
-        let attempt: ConnectAttempt = Box::pin(async move { (host.clone(), connector.open_for_session(&host).await) });
+        let attempt: ConnectAttemptFuture =
+            Box::pin(async move { (host.clone(), connector.open_for_session(&host).await) });
         match &mut self.stream_state {
             ClientStreamState::Down(attempts) => {
                 if attempts.len() >= MAX_PARALLEL_ATTEMPTS {

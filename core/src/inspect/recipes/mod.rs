@@ -8,7 +8,7 @@ mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use names::{ContenderKind, ContenderName, QueuePosition, is_guid, item_framework};
+use names::{ContenderKind, ContenderName, ContenderQueuePosition, is_guid, item_framework};
 
 pub use names::{KAZOO_SEMAPHORE_SUFFIX, LockMode, RecipeLibrary, is_kazoo_lease, kazoo_semaphore_path};
 pub use scan::{DetectedRecipe, RecipeEntry, RecipeScanner, ZnodeSource};
@@ -227,7 +227,7 @@ impl RecipeRole {
 /// Returns whether `name` is a contender whose name does not give its position. Such contenders are ordered by their
 /// creation zxid.
 fn lacks_position(name: &str) -> bool {
-    ContenderName::parse(name).is_some_and(|contender| contender.position == QueuePosition::Unknown)
+    ContenderName::parse(name).is_some_and(|contender| contender.position == ContenderQueuePosition::Unknown)
 }
 
 /// Sorts the contenders into queue order and assigns each its role.
@@ -240,13 +240,13 @@ fn assign_roles<'a>(
     created: &BTreeMap<String, i64>,
 ) -> Vec<(RecipeRole, &'a str)> {
     let position = |name: &str, contender: ContenderName| match contender.position {
-        QueuePosition::Unknown => created.get(name).copied().map(QueuePosition::CreationZxid),
+        ContenderQueuePosition::Unknown => created.get(name).copied().map(ContenderQueuePosition::CreationZxid),
         known => Some(known),
     };
     let of = |name| {
         ContenderName::parse(name).and_then(|contender| Some((position(name, contender)?, (contender.kind, name))))
     };
-    let mut queue: Vec<(QueuePosition, (ContenderKind, &str))> = names.into_iter().filter_map(of).collect();
+    let mut queue: Vec<(ContenderQueuePosition, (ContenderKind, &str))> = names.into_iter().filter_map(of).collect();
     queue.sort_by_key(|(position, _)| *position);
     let mut only_readers = true;
     let roles = queue.into_iter().enumerate().map(|(position, (_, (kind, name)))| {

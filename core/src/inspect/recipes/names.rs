@@ -52,12 +52,12 @@ impl LockMode {
 pub(super) struct ContenderName {
     pub(super) framework: RecipeLibrary,
     pub(super) kind: ContenderKind,
-    pub(super) position: QueuePosition,
+    pub(super) position: ContenderQueuePosition,
 }
 
 /// A contender's position in the wait queue, as encoded in its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum QueuePosition {
+pub(super) enum ContenderQueuePosition {
     /// The sequence number that the server assigned.
     Sequence(i64),
     /// The zxid that created the znode, or that created the znode it replaces. Used after the sequence counter has
@@ -140,15 +140,17 @@ pub(super) fn is_guid(text: &str) -> bool {
 ///
 /// A server appends ten digits, with a minus sign after an overflow. Once the counter has overflowed, Menagerie's
 /// recipes write 24 digits instead: a 9, an 18-digit zxid, and five more digits.
-fn position(digits: &str) -> Option<QueuePosition> {
+fn position(digits: &str) -> Option<ContenderQueuePosition> {
     let positive = digits.strip_prefix('-').unwrap_or(digits);
     if !positive.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     match (positive.len(), digits.parse::<i64>()) {
-        (10, Ok(number)) if (0..i64::from(i32::MAX)).contains(&number) => Some(QueuePosition::Sequence(number)),
-        (10, _) => Some(QueuePosition::Unknown),
-        (24, _) => digits.strip_prefix('9')?.get(..18)?.parse().ok().map(QueuePosition::CreationZxid),
+        (10, Ok(number)) if (0..i64::from(i32::MAX)).contains(&number) => {
+            Some(ContenderQueuePosition::Sequence(number))
+        }
+        (10, _) => Some(ContenderQueuePosition::Unknown),
+        (24, _) => digits.strip_prefix('9')?.get(..18)?.parse().ok().map(ContenderQueuePosition::CreationZxid),
         _ => None,
     }
 }
@@ -176,7 +178,7 @@ mod tests {
         for (name, framework, kind) in table {
             assert_eq!(
                 ContenderName::parse(&name),
-                Some(ContenderName { framework, kind, position: QueuePosition::Sequence(42) }),
+                Some(ContenderName { framework, kind, position: ContenderQueuePosition::Sequence(42) }),
                 "{name}"
             );
         }
@@ -208,10 +210,10 @@ mod tests {
     #[test]
     fn overflowed_sequence_numbers_have_no_position() {
         let table = [
-            ("2147483646", Some(QueuePosition::Sequence(2_147_483_646))),
-            ("2147483647", Some(QueuePosition::Unknown)),
-            ("-2147483648", Some(QueuePosition::Unknown)),
-            ("900000000000000001700000", Some(QueuePosition::CreationZxid(17))),
+            ("2147483646", Some(ContenderQueuePosition::Sequence(2_147_483_646))),
+            ("2147483647", Some(ContenderQueuePosition::Unknown)),
+            ("-2147483648", Some(ContenderQueuePosition::Unknown)),
+            ("900000000000000001700000", Some(ContenderQueuePosition::CreationZxid(17))),
             ("42", None),
             ("", None),
         ];

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bytes::Bytes;
 
 use super::schedule::StoredSchedule;
-use super::tasks::{self, TaskRecordFields};
+use super::tasks::{self, MasterWorkerRecord};
 use super::{
     ChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, RecipeRole, assign_roles, detect_by_contents,
     detect_by_names, is_item, is_kazoo_lease, kazoo_semaphore_path, lacks_position,
@@ -251,7 +251,7 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         for entry in entries {
             let related = related_path(entry).map(|_| read.next().flatten().unwrap_or_default().0);
             let (record, related) =
-                (TaskRecordFields::parse(&entry.data), related.as_ref().map(TaskRecordFields::parse));
+                (MasterWorkerRecord::parse(&entry.data), related.as_ref().map(MasterWorkerRecord::parse));
             let age_ms = self.now_ms.saturating_sub(entry.stat.mtime);
             ((entry.role, entry.details), entry.data) = match (entry.role, related) {
                 (RecipeRole::Taken, Some(task)) => ((entry.role, tasks::assigned(&task, &record)), task.rest),

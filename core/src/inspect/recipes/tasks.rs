@@ -6,19 +6,19 @@ use super::RecipeRole;
 use crate::inspect::text::duration;
 
 /// The leading `name=value` words of a record, and the data that follows them.
-pub(super) struct TaskRecordFields {
+pub(super) struct MasterWorkerRecord {
     fields: Vec<(String, String)>,
     pub(super) rest: Bytes,
 }
 
-impl TaskRecordFields {
+impl MasterWorkerRecord {
     pub(super) fn parse(data: &Bytes) -> Self {
         let (mut fields, mut rest) = (Vec::new(), data.clone());
         loop {
             let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
             let word = &rest[..end];
             let Some(equals) = word.iter().position(|byte| *byte == b'=') else {
-                return TaskRecordFields { fields, rest };
+                return MasterWorkerRecord { fields, rest };
             };
             // Values use URL encoding, except that they may contain `&` and `=`.
             let value = String::from_utf8_lossy(&word[equals + 1..]).replace('&', "%26").replace('=', "%3D");
@@ -55,12 +55,12 @@ impl TaskRecordFields {
 }
 
 /// Returns the role of a worker.
-pub(super) fn worker(record: &TaskRecordFields) -> RecipeRole {
+pub(super) fn worker(record: &MasterWorkerRecord) -> RecipeRole {
     if record.text("draining") == Some("true") { RecipeRole::Draining } else { RecipeRole::Member }
 }
 
 /// Returns the role and the details of an unassigned task whose znode was last written `age_ms` ago.
-pub(super) fn waiting(task: &TaskRecordFields, age_ms: i64) -> (RecipeRole, String) {
+pub(super) fn waiting(task: &MasterWorkerRecord, age_ms: i64) -> (RecipeRole, String) {
     let remaining_ms = task.number("delay_ms").saturating_sub(age_ms.max(0));
     let role = match (task.attempts(), remaining_ms) {
         (1.., _) => RecipeRole::Retrying,
@@ -72,13 +72,13 @@ pub(super) fn waiting(task: &TaskRecordFields, age_ms: i64) -> (RecipeRole, Stri
 }
 
 /// Returns the details of an assigned task.
-pub(super) fn assigned(task: &TaskRecordFields, assignment: &TaskRecordFields) -> String {
+pub(super) fn assigned(task: &MasterWorkerRecord, assignment: &MasterWorkerRecord) -> String {
     let fraction = assignment.text("progress").and_then(|value| value.parse::<f64>().ok());
     join(fraction.map(|fraction| format!("{:.0} % done", fraction * 100.0)).into_iter().chain(task.history()))
 }
 
 /// Returns the role and the details of a finished task, given the data of its `status` znode.
-pub(super) fn finished(status: &TaskRecordFields) -> (RecipeRole, String) {
+pub(super) fn finished(status: &MasterWorkerRecord) -> (RecipeRole, String) {
     let text = String::from_utf8_lossy(&status.rest);
     let mut words = text.splitn(3, ' ');
     let role = match words.next() {
@@ -92,7 +92,7 @@ pub(super) fn finished(status: &TaskRecordFields) -> (RecipeRole, String) {
 }
 
 /// Returns the details of a dead letter.
-pub(super) fn dead_letter(task: &TaskRecordFields) -> String {
+pub(super) fn dead_letter(task: &MasterWorkerRecord) -> String {
     let attempts = match task.attempts() {
         1 => "1 attempt".to_owned(),
         attempts => format!("{attempts} attempts"),

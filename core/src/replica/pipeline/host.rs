@@ -11,7 +11,7 @@ use crate::wire::{ErrorCode, Id, OpCode, Zxid};
 
 /// A message from the replica to one connection. Frames include their length prefix.
 #[derive(Clone, Debug)]
-pub enum ReplicaMessage {
+pub enum ReplicaToConnectionMessage {
     /// One watch event frame.
     Event(Bytes),
     /// Replies to the oldest dispatched requests.
@@ -41,7 +41,7 @@ pub enum WriteAdmission {
 /// A past ordering bug that the simulator re-enables, to prove that it would find the bug.
 #[doc(hidden)]
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum PipelineBug {
+pub enum InjectedPipelineBug {
     /// In a pipelined `set`, `get`, `set`, the second write is dispatched while the read stays behind.
     ReadSeesLaterWrite,
     /// A read is served as soon as the write ahead of it is answered, before the watch events queued behind that reply.
@@ -70,7 +70,7 @@ pub trait PipelineHost {
     }
 
     /// Takes the oldest queued message from the replica.
-    fn next_message(&mut self) -> Option<ReplicaMessage>;
+    fn next_message(&mut self) -> Option<ReplicaToConnectionMessage>;
 
     /// Returns true if the pipeline has taken every message from the replica: none is queued, and none has ever been
     /// dropped.
@@ -141,7 +141,7 @@ pub trait PipelineHost {
     /// Returns the bug to re-enable. Only the simulator overrides this method. For the server's host it is a constant
     /// `None`, so no setting can enable a bug and the compiler removes the faulty branches.
     #[doc(hidden)]
-    fn planted_bug(&self) -> Option<PipelineBug> {
+    fn planted_bug(&self) -> Option<InjectedPipelineBug> {
         None
     }
 }

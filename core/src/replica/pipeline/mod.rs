@@ -1,6 +1,6 @@
 //! Request ordering for one client connection, without I/O.
 //!
-//! [`RequestPipeline`] takes request frames from the client and [`ReplicaMessage`]s from the replica. It produces bytes
+//! [`RequestPipeline`] takes request frames from the client and [`ReplicaToConnectionMessage`]s from the replica. It produces bytes
 //! for the client and [`ReplicaRequest`]s for the replica, and guarantees that:
 //!
 //! - replies leave in request order, except for authentication, which ZooKeeper also answers immediately;
@@ -31,7 +31,7 @@ use std::sync::{Arc, RwLockReadGuard};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-pub use host::{PipelineBug, PipelineHost, ReplicaMessage, WriteAdmission};
+pub use host::{InjectedPipelineBug, PipelineHost, ReplicaToConnectionMessage, WriteAdmission};
 pub use pending::PipelinedRequest;
 
 use super::read::{self, ReadOutcome, ReadRequest};
@@ -167,7 +167,7 @@ impl<T> RequestPipeline<T> {
                 return PipelineSubmitOutcome::Accepted;
             }
             (RequestRoute::Replica, Some(_)) => (RequestState::QueuedWrite, PipelineSubmitOutcome::Accepted),
-            _ if self.pending.is_empty() || host.planted_bug() == Some(PipelineBug::UnknownOpcodeOvertakes) => {
+            _ if self.pending.is_empty() || host.planted_bug() == Some(InjectedPipelineBug::UnknownOpcodeOvertakes) => {
                 self.reject_unknown(host, xid);
                 return PipelineSubmitOutcome::UnknownOpcode(code);
             }
@@ -192,25 +192,25 @@ impl<T> RequestPipeline<T> {
         {
             self.is_active = true;
             match message {
-                ReplicaMessage::Event(frame) => {
+                ReplicaToConnectionMessage::Event(frame) => {
                     self.output.extend_from_slice(&frame);
                     host.on_event(&frame);
                 }
-                ReplicaMessage::Replies { frames, close } => {
+                ReplicaToConnectionMessage::Replies { frames, close } => {
                     self.is_closing |= close;
-                    if host.planted_bug() == Some(PipelineBug::ReadSeesLaterWrite) {
+                    if host.planted_bug() == Some(InjectedPipelineBug::ReadSeesLaterWrite) {
                         self.complete_with_withheld_reads(host, view, &frames);
                     } else {
                         self.complete(host, &frames);
                     }
                     host.on_replies_end(close);
-                    if host.planted_bug() == Some(PipelineBug::ReadOvertakesEvent) {
+                    if host.planted_bug() == Some(InjectedPipelineBug::ReadOvertakesEvent) {
                         view.is_caught_up = true;
                         self.serve_local(host, view);
                         view.is_caught_up = false;
                     }
                 }
-                ReplicaMessage::Abort => self.is_closing = true,
+                ReplicaToConnectionMessage::Abort => self.is_closing = true,
             }
         }
     }
@@ -224,7 +224,7 @@ impl<T> RequestPipeline<T> {
         }
     }
 
-    /// Replaces [`Self::complete`] under [`PipelineBug::ReadSeesLaterWrite`], which withholds reads from the replica.
+    /// Replaces [`Self::complete`] under [`InjectedPipelineBug::ReadSeesLaterWrite`], which withholds reads from the replica.
     /// Serves these reads in reply order, from a tree that already contains the write behind them.
     fn complete_with_withheld_reads(
         &mut self,
@@ -318,7 +318,7 @@ impl<T> RequestPipeline<T> {
             if state == RequestState::Throttled {
                 return true;
             }
-            if host.planted_bug() == Some(PipelineBug::ReadSeesLaterWrite) && state.is_dispatched_read() {
+            if host.planted_bug() == Some(InjectedPipelineBug::ReadSeesLaterWrite) && state.is_dispatched_read() {
                 continue;
             }
             let read::ReadContext { conn, session, .. } = host.caller();

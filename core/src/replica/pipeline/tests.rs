@@ -14,7 +14,7 @@ use crate::wire::{Acl, Id, WatchEventType};
 struct TestPipelineHost {
     auth: AuthConfig,
     ids: Arc<[Id]>,
-    messages: VecDeque<ReplicaMessage>,
+    messages: VecDeque<ReplicaToConnectionMessage>,
     is_gate_closed: bool,
 }
 
@@ -29,7 +29,7 @@ impl PipelineHost for TestPipelineHost {
         &self.ids
     }
 
-    fn next_message(&mut self) -> Option<ReplicaMessage> {
+    fn next_message(&mut self) -> Option<ReplicaToConnectionMessage> {
         self.messages.pop_front()
     }
 
@@ -85,7 +85,7 @@ fn event_queued_just_before_the_tree_is_locked_precedes_the_read() {
     let (mut pipeline, mut host, shared) = setup();
     let mut view = LazyTreeGuard::new(&shared);
     pipeline.advance(&mut host, &mut view);
-    host.messages.push_back(ReplicaMessage::Event(reply_frame(-1)));
+    host.messages.push_back(ReplicaToConnectionMessage::Event(reply_frame(-1)));
     assert_eq!(pipeline.submit(&mut host, &mut view, request(1, OpCode::WhoAmI)), PipelineSubmitOutcome::Accepted);
     assert_eq!((output_xids(&mut pipeline), view.tree.is_some()), (vec![-1, 1], true));
 }
@@ -99,7 +99,7 @@ fn unknown_opcode_is_rejected_in_order_and_later_requests_are_discarded() {
         assert_eq!(outcome == PipelineSubmitOutcome::Accepted, op != OpCode::Check);
     }
     assert!(pipeline.output().is_empty() && !pipeline.is_closing());
-    host.messages.push_back(ReplicaMessage::Replies { frames: reply_frame(1), close: false });
+    host.messages.push_back(ReplicaToConnectionMessage::Replies { frames: reply_frame(1), close: false });
     pipeline.advance(&mut host, &mut view);
     assert_eq!((output_xids(&mut pipeline), pipeline.take_dispatched().len()), (vec![1, 2], 1));
     assert!(pipeline.is_closing());
@@ -118,7 +118,7 @@ fn queued_requests_keep_the_identities_that_they_arrived_with() {
     }
     assert_eq!(pipeline.take_dispatched().len(), 1);
     host.ids = [user("alice"), user("bob")].into();
-    host.messages.push_back(ReplicaMessage::Replies { frames: reply_frame(1), close: false });
+    host.messages.push_back(ReplicaToConnectionMessage::Replies { frames: reply_frame(1), close: false });
     pipeline.advance(&mut host, &mut LazyTreeGuard::new(&shared));
     let replies = String::from_utf8_lossy(pipeline.output()).into_owned();
     assert!(replies.contains("alice") && !replies.contains("bob"), "{replies:?}");
@@ -141,13 +141,13 @@ fn expensive_read_keeps_its_position_and_sets_its_watch_only_when_admitted() {
             );
         }
         if is_behind_a_write {
-            host.messages.push_back(ReplicaMessage::Replies { frames: reply_frame(1), close: false });
+            host.messages.push_back(ReplicaToConnectionMessage::Replies { frames: reply_frame(1), close: false });
         }
         pipeline.advance(&mut host, &mut LazyTreeGuard::new(&shared));
         assert_eq!(output_xids(&mut pipeline).len(), usize::from(is_behind_a_write));
         assert_eq!((pipeline.pending_count(), shared.watches().len()), (2, 0));
         host.is_gate_closed = false;
-        host.messages.push_back(ReplicaMessage::Event(reply_frame(-1)));
+        host.messages.push_back(ReplicaToConnectionMessage::Event(reply_frame(-1)));
         pipeline.advance(&mut host, &mut LazyTreeGuard::new(&shared));
         assert_eq!((output_xids(&mut pipeline), pipeline.must_yield(), shared.watches().len()), (vec![-1, 2], true, 1));
         pipeline.advance(&mut host, &mut LazyTreeGuard::new(&shared));

@@ -2,7 +2,7 @@
 
 use super::ensemble::TestEnsemble;
 use super::*;
-use crate::replica::session_identity::SessionIdentity;
+use crate::replica::session_identity::HashedSessionIdentity;
 use crate::wire::proto::RemoveRecursiveRequest;
 
 /// Returns a connected replica whose limit leaves room for `bytes` more bytes.
@@ -65,12 +65,12 @@ fn session_identity_is_recorded_above_the_limit() {
         let mut ensemble = TestEnsemble::with(|config| config.max_data_bytes = Some(1));
         let id = pick(&ensemble);
         let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
-        let identity = SessionIdentity::of(&Id::new("sasl", "alice"));
+        let identity = HashedSessionIdentity::of(&Id::new("sasl", "alice"));
         let body = identity.clone().into_body();
         let request = ReplicaRequest { conn: CONN, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
         ensemble.input(id, ReplicaInput::Request(request));
         ensemble.run_until_idle();
-        assert_eq!(SessionIdentity::recorded(&ensemble.member(id).shared, session), Some(identity));
+        assert_eq!(HashedSessionIdentity::recorded(&ensemble.member(id).shared, session), Some(identity));
         ensemble.assert_same_digest();
     }
 }

@@ -52,14 +52,14 @@ fn under_a_leader_that_cannot_compare_trees_only_lasting_mismatches_are_counted(
 #[test]
 fn tree_that_does_not_match_its_log_is_not_served_read_only() {
     for (digest, is_exact) in [(DataTree::new().digest().cast_signed(), true), (7, false)] {
-        let (zxid, now) = (Zxid::new(1, 1), Timestamp { monotonic_ms: 0, wall_ms: 0 });
+        let (zxid, now) = (Zxid::new(1, 1), MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 0 });
         let log = RecentLog::new(Zxid::ZERO, vec![LogEntry { zxid, payload: claim(zxid, digest) }], 9, 999);
         let recovered = RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
         let shared = SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(RecordingSink::default()));
         let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
         let config = ReplicaConfig { read_only_mode_enabled: true, ..config(1) };
         let mut replica = Replica::new_member(config, ensemble, recovered, Arc::new(shared), now).unwrap();
-        replica.handle(Timestamp { monotonic_ms: 10_000, ..now }, ReplicaInput::Tick);
+        replica.handle(MonotonicAndWallTime { monotonic_ms: 10_000, ..now }, ReplicaInput::Tick);
         assert_eq!(replica.serves_read_only(), is_exact);
         assert!(replica.poll_timeout() > 10_000);
     }

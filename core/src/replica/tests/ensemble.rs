@@ -15,7 +15,7 @@ pub(super) struct TestEnsemble {
     pub(super) echo_votes: bool,
     /// A member that receives nothing from the others, and the inputs that are withheld from it.
     pub(super) lagging: Option<(i64, Vec<zab::ZabInput>)>,
-    pub(super) now: Timestamp,
+    pub(super) now: MonotonicAndWallTime,
 }
 
 impl TestEnsemble {
@@ -26,7 +26,7 @@ impl TestEnsemble {
     /// Starts an ensemble after applying `change` to each member's configuration.
     pub(super) fn with(change: impl Fn(&mut ReplicaConfig)) -> Self {
         let text = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
-        let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
+        let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let member = |id: i64| {
             let recorded = RecordingSink::default();
             let shared =
@@ -425,7 +425,7 @@ fn undecodable_commit_is_fatal() {
     ensemble.call(leader, CONN, session, OpCode::Create, &create("/b", 0));
     ensemble.advance(10_000);
     let is_fatal = |(of, output): &&(i64, ReplicaOutput)| {
-        *of == leader && matches!(output, ReplicaOutput::FatalError(FatalError::Undecodable { .. }))
+        *of == leader && matches!(output, ReplicaOutput::FatalError(FatalTxnApplyError::Undecodable { .. }))
     };
     assert_eq!(ensemble.outputs.iter().filter(is_fatal).count(), 1);
     assert_eq!(ensemble.reply_codes(leader), [0], "only the write before the bad transaction should be answered");

@@ -65,7 +65,7 @@ struct TestReplica {
     replica: Replica,
     shared: Arc<SharedReplicaState>,
     recorded: RecordingSink,
-    now: Timestamp,
+    now: MonotonicAndWallTime,
     xid: i32,
 }
 
@@ -90,7 +90,7 @@ impl TestReplica {
     fn with_tree(tree: DataTree) -> Self {
         let recorded = RecordingSink::default();
         let shared = Arc::new(SharedReplicaState::new(tree, BTreeMap::new(), Box::new(recorded.clone())));
-        let now = Timestamp { monotonic_ms: 0, wall_ms: 1_000 };
+        let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let config = config(1);
         TestReplica { replica: Replica::new(config, Arc::clone(&shared), now), shared, recorded, now, xid: 0 }
     }
@@ -448,7 +448,7 @@ fn empty_containers_and_stale_ttl_znodes_are_reaped() {
     member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, 60_000)]));
     // The default rate of 10,000 per minute allows one deletion every 6 ms.
     for monotonic_ms in [60_000, 60_006] {
-        member.now = Timestamp { monotonic_ms, wall_ms: 61_000 };
+        member.now = MonotonicAndWallTime { monotonic_ms, wall_ms: 61_000 };
         member.replica.handle(member.now, ReplicaInput::Tick);
         member.run_until_idle();
     }
@@ -471,7 +471,7 @@ fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
     member.call(session, OpCode::CreateContainer, &create("/later", 4));
     let mut left = Vec::new();
     for at_ms in [59_999, 60_000, 89_999, 90_000, 119_999, 120_000, 149_999, 150_000] {
-        member.now = Timestamp { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
+        member.now = MonotonicAndWallTime { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
         member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, at_ms)]));
         while member.replica.poll_timeout() <= at_ms {
             member.replica.handle(member.now, ReplicaInput::Tick);
@@ -493,7 +493,7 @@ fn znode_written_after_the_scan_is_not_reaped() {
     member.replica.leading.reaper = ZnodeReaper::new(member.now, &member.replica.config);
     let session = member.connect(CONN, 0, None).session_id;
     let at = |member: &mut TestReplica, at_ms: u64| {
-        member.now = Timestamp { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
+        member.now = MonotonicAndWallTime { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };
         member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, at_ms)]));
         member.replica.handle(member.now, ReplicaInput::Tick);
         member.run_until_idle();

@@ -195,7 +195,7 @@ fn container_scan_is_spread_over_iterations() {
         member.run_until_idle();
     }
     member.replica.config.work_per_iteration = BUDGET;
-    member.now = Timestamp { monotonic_ms: 60_000, wall_ms: 61_000 };
+    member.now = MonotonicAndWallTime { monotonic_ms: 60_000, wall_ms: 61_000 };
     let mut iterations = 0;
     while iterations < 100 && member.shared.tree().node("/c499").is_some() {
         assert!(run_iteration(&mut member) < 3 * BUDGET);

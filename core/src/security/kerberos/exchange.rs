@@ -6,7 +6,7 @@ use tokio::sync::Semaphore;
 use super::environment::KerberosEnvironment;
 use super::error::KerberosError;
 use super::{GssContext, GssTargetName};
-use crate::security::sasl::{KerberosConfig, SaslService};
+use crate::security::sasl::{KerberosConfig, SaslServiceKind};
 use crate::wire::Secret;
 
 /// Security layer message (RFC 4752) that selects no security layer, the only option that ZooKeeper supports. The first
@@ -33,14 +33,14 @@ impl GssInitiator {
     /// Gets a ticket for the server at `host`, and returns the initiator with its first token.
     pub(crate) async fn begin(
         settings: &KerberosConfig,
-        service: SaslService,
+        service: SaslServiceKind,
         host: &str,
     ) -> Result<(Self, Secret), KerberosError> {
         KerberosEnvironment::default().with_initiator(settings).check()?;
         let (principal, name, host) = (settings.principal.clone(), &settings.server_principal, host.to_lowercase());
         // As in ZooKeeper, clients canonicalise the host name, and ensemble members use it as configured.
         let target = match (service, name.strip_suffix("/_HOST")) {
-            (SaslService::Clients, Some(name)) => GssTargetName::Service(format!("{name}@{host}")),
+            (SaslServiceKind::Clients, Some(name)) => GssTargetName::Service(format!("{name}@{host}")),
             _ => GssTargetName::Principal(name.replace("/_HOST", &format!("/{host}"))),
         };
         let (context, token) =

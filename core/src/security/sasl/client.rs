@@ -4,7 +4,7 @@ use std::fmt;
 
 use subtle::ConstantTimeEq;
 
-use super::SaslService;
+use super::SaslServiceKind;
 use super::digest::{DigestMd5Input, NONCE_COUNT};
 use super::directives::{DigestMd5Directives, quoted};
 use crate::wire::Secret;
@@ -60,7 +60,7 @@ impl DigestLogin {
     #[doc(hidden)]
     pub fn respond(
         &self,
-        service: SaslService,
+        service: SaslServiceKind,
         challenge: &[u8],
         cnonce: &str,
     ) -> Result<DigestMd5Response, BadChallenge> {

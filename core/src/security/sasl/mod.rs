@@ -36,26 +36,26 @@ pub use server::{AuthenticatedUser, DigestMd5Challenge, DigestMd5Error};
 /// is invalid for the other.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[doc(hidden)]
-pub enum SaslService {
+pub enum SaslServiceKind {
     /// The client port of a server.
     Clients,
     /// The quorum ports, on which ensemble members authenticate to each other.
     Members,
 }
 
-impl SaslService {
+impl SaslServiceKind {
     /// Returns the realm, which is also the SASL server name.
     fn realm(self) -> &'static str {
         match self {
-            SaslService::Clients => "zk-sasl-md5",
-            SaslService::Members => "zk-quorum-sasl-md5",
+            SaslServiceKind::Clients => "zk-sasl-md5",
+            SaslServiceKind::Members => "zk-quorum-sasl-md5",
         }
     }
 
     fn uri(self) -> &'static str {
         match self {
-            SaslService::Clients => "zookeeper/zk-sasl-md5",
-            SaslService::Members => "zookeeper-quorum/zk-quorum-sasl-md5",
+            SaslServiceKind::Clients => "zookeeper/zk-sasl-md5",
+            SaslServiceKind::Members => "zookeeper-quorum/zk-quorum-sasl-md5",
         }
     }
 }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use subtle::ConstantTimeEq;
 
-use super::SaslService;
+use super::SaslServiceKind;
 use super::digest::{DigestMd5Input, NONCE_COUNT};
 use super::directives::{DigestMd5Directives, quoted};
 use crate::wire::Secret;
@@ -51,7 +51,7 @@ impl fmt::Debug for SaslUsers {
 /// A single-use DIGEST-MD5 challenge.
 #[derive(Debug)]
 pub struct DigestMd5Challenge {
-    service: SaslService,
+    service: SaslServiceKind,
     nonce: String,
 }
 
@@ -82,7 +82,7 @@ pub enum DigestMd5Error {
 impl DigestMd5Challenge {
     /// Creates a challenge. `nonce` must be random and never reused, because an attacker could obtain the response to a
     /// predictable nonce in advance.
-    pub fn new(service: SaslService, nonce: impl Into<String>) -> Self {
+    pub fn new(service: SaslServiceKind, nonce: impl Into<String>) -> Self {
         DigestMd5Challenge { service, nonce: nonce.into() }
     }
 
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn correct_password_authenticates_both_sides() {
-        for service in [SaslService::Clients, SaslService::Members] {
+        for service in [SaslServiceKind::Clients, SaslServiceKind::Members] {
             for (user, password) in [("bob", "secret"), ("é€", "päss\"wörd\\"), ("empty", "")] {
                 let challenge = DigestMd5Challenge::new(service, "N1");
                 let answer = DigestLogin::new(user, password).respond(service, &challenge.token(), "C1").unwrap();
@@ -169,23 +169,24 @@ mod tests {
     #[test]
     fn invalid_responses_are_rejected() {
         let rejection = |login: DigestLogin, service, nonce| {
-            let issued = DigestMd5Challenge::new(SaslService::Clients, "N1");
-            let answer =
-                login.respond(service, &DigestMd5Challenge::new(SaslService::Clients, nonce).token(), "C1").unwrap();
+            let issued = DigestMd5Challenge::new(SaslServiceKind::Clients, "N1");
+            let answer = login
+                .respond(service, &DigestMd5Challenge::new(SaslServiceKind::Clients, nonce).token(), "C1")
+                .unwrap();
             issued.verify(&answer.token, &users()).unwrap_err()
         };
         let bob = || DigestLogin::new("bob", "secret");
         assert_eq!(
-            rejection(DigestLogin::new("bob", "x"), SaslService::Clients, "N1"),
+            rejection(DigestLogin::new("bob", "x"), SaslServiceKind::Clients, "N1"),
             DigestMd5Error::WrongPassword("bob".into())
         );
         assert_eq!(
-            rejection(DigestLogin::new("eve", ""), SaslService::Clients, "N1"),
+            rejection(DigestLogin::new("eve", ""), SaslServiceKind::Clients, "N1"),
             DigestMd5Error::UnknownUser("eve".into())
         );
-        assert_eq!(rejection(bob(), SaslService::Clients, "N2"), DigestMd5Error::Malformed("wrong nonce"));
-        assert_eq!(rejection(bob(), SaslService::Members, "N1"), DigestMd5Error::Malformed("wrong digest-uri"));
-        let verify = |answer: &[u8]| DigestMd5Challenge::new(SaslService::Clients, "N1").verify(answer, &users());
+        assert_eq!(rejection(bob(), SaslServiceKind::Clients, "N2"), DigestMd5Error::Malformed("wrong nonce"));
+        assert_eq!(rejection(bob(), SaslServiceKind::Members, "N1"), DigestMd5Error::Malformed("wrong digest-uri"));
+        let verify = |answer: &[u8]| DigestMd5Challenge::new(SaslServiceKind::Clients, "N1").verify(answer, &users());
         assert!(verify(b"").is_err() && verify(b"username=\"bob\"").is_err());
     }
 
@@ -194,12 +195,12 @@ mod tests {
     fn authzid_does_not_change_the_identity() {
         let digest = DigestMd5Input {
             user: "bob",
-            realm: SaslService::Clients.realm(),
+            realm: SaslServiceKind::Clients.realm(),
             password: b"secret",
             nonce: "N1",
             cnonce: "C1",
             authzid: Some("super"),
-            uri: SaslService::Clients.uri(),
+            uri: SaslServiceKind::Clients.uri(),
         };
         let answer = format!(
             "username=\"bob\",realm=\"zk-sasl-md5\",nonce=\"N1\",nc=00000001,cnonce=\"C1\",\
@@ -207,7 +208,7 @@ mod tests {
             digest.client_response()
         );
         assert_eq!(
-            DigestMd5Challenge::new(SaslService::Clients, "N1").verify(answer.as_bytes(), &users()).unwrap().user,
+            DigestMd5Challenge::new(SaslServiceKind::Clients, "N1").verify(answer.as_bytes(), &users()).unwrap().user,
             "bob"
         );
     }
@@ -216,7 +217,7 @@ mod tests {
     #[test]
     fn accepts_a_recorded_java_exchange() {
         let nonce = "E2aY43GDU9ifdxSyNhcLfuiZZR84ajIsaZYOI0dz";
-        let challenge = DigestMd5Challenge::new(SaslService::Clients, nonce);
+        let challenge = DigestMd5Challenge::new(SaslServiceKind::Clients, nonce);
         let issued = format!("realm=\"zk-sasl-md5\",nonce=\"{nonce}\",charset=utf-8,algorithm=md5-sess");
         assert_eq!(*challenge.token(), *issued.as_bytes());
         let answer = format!(
@@ -233,7 +234,7 @@ mod tests {
 
     #[test]
     fn no_secret_is_printed() {
-        let shown = format!("{:?}{:?}", users(), DigestMd5Challenge::new(SaslService::Clients, "N1").token());
+        let shown = format!("{:?}{:?}", users(), DigestMd5Challenge::new(SaslServiceKind::Clients, "N1").token());
         assert!(shown.contains("bob") && !shown.contains("secret") && !shown.contains("N1"), "{shown}");
     }
 }

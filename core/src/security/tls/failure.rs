@@ -8,7 +8,7 @@ use rustls::{AlertDescription, CertificateError, Error};
 /// The reason why a TLS handshake failed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum TlsFailure {
+pub enum TlsHandshakeFailureReason {
     /// Any other failure. The log has the underlying error.
     Other,
     /// The peer closed the connection without an alert, as a peer that does not use TLS does.
@@ -33,7 +33,7 @@ pub enum TlsFailure {
     Refused,
 }
 
-impl TlsFailure {
+impl TlsHandshakeFailureReason {
     /// Classifies an I/O error from a TLS stream. Returns `None` if it is not a TLS error.
     pub(crate) fn from_io_error(error: &io::Error) -> Option<Self> {
         let error = error.get_ref()?;
@@ -85,9 +85,9 @@ impl TlsFailure {
     }
 }
 
-impl std::error::Error for TlsFailure {}
+impl std::error::Error for TlsHandshakeFailureReason {}
 
-impl fmt::Display for TlsFailure {
+impl fmt::Display for TlsHandshakeFailureReason {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
             Self::Other => "the TLS handshake failed",

@@ -51,7 +51,7 @@ pub use settings::{CertificateStore, CertificateStoreSource, ClientAuth, TlsConf
 #[cfg(feature = "tls")]
 pub(crate) use expiry::{CertificateExpiry, CertificateExpiryTracker};
 #[cfg(feature = "tls")]
-pub use failure::TlsFailure;
+pub use failure::TlsHandshakeFailureReason;
 #[cfg(feature = "tls")]
 pub(crate) use socket::TlsSocket;
 #[cfg(feature = "tls")]

@@ -16,11 +16,11 @@ use super::settings::TlsConfig;
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A function from [`build`] that creates a rustls configuration from the settings.
-pub(super) type BuildFn<T> = fn(&TlsConfig) -> Result<T, TlsError>;
+pub(super) type RustlsConfigFactory<T> = fn(&TlsConfig) -> Result<T, TlsError>;
 
 pub(super) struct ReloadingTlsConfig<T> {
     config: TlsConfig,
-    build_fn: BuildFn<T>,
+    build_fn: RustlsConfigFactory<T>,
     state: Mutex<TlsReloadState<T>>,
 }
 
@@ -38,7 +38,7 @@ pub(super) type FileStamp = Option<(u64, u64, Option<SystemTime>)>;
 
 impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
     /// Builds the initial configuration. Blocks on file I/O.
-    pub(super) fn new(config: &TlsConfig, build_fn: BuildFn<T>) -> Result<Arc<Self>, TlsError> {
+    pub(super) fn new(config: &TlsConfig, build_fn: RustlsConfigFactory<T>) -> Result<Arc<Self>, TlsError> {
         // Take the stamps before reading, so that a concurrent write is detected as a change later.
         let file_stamps = stamps(config);
         let state = TlsReloadState {

@@ -13,7 +13,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use super::build;
 use super::certificate::{CertificateNames, ParsedCertificate};
 use super::error::TlsError;
-use super::failure::TlsFailure;
+use super::failure::TlsHandshakeFailureReason;
 use super::reload::ReloadingTlsConfig;
 use super::settings::TlsConfig;
 use super::socket::TlsSocket;
@@ -69,7 +69,7 @@ impl ReloadingConnector {
         let connector = TlsConnector::from(self.0.current().await);
         connector.connect(name, stream).await.map_err(|error| match error.kind() {
             kind @ (io::ErrorKind::UnexpectedEof | io::ErrorKind::ConnectionReset) => {
-                io::Error::new(kind, TlsFailure::Closed)
+                io::Error::new(kind, TlsHandshakeFailureReason::Closed)
             }
             _ => error,
         })

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
 use crate::security::tls::{
-    ClientAuth, ReloadingAcceptor, TlsConfig, TlsError, TlsFailure, TlsStream, peer_certificate,
+    ClientAuth, ReloadingAcceptor, TlsConfig, TlsError, TlsHandshakeFailureReason, TlsStream, peer_certificate,
 };
 use crate::server::context::client_tls;
 use crate::server::{ServerConfig, ServerContext};
@@ -42,7 +42,7 @@ impl HttpsAcceptor {
         remote: SocketAddr,
     ) -> io::Result<(TlsStream, Vec<Id>)> {
         let stream = self.acceptor.accept(stream).await.inspect_err(|error| {
-            let reason = TlsFailure::describe(error);
+            let reason = TlsHandshakeFailureReason::describe(error);
             tracing::warn!(%remote, error = %reason, "TLS handshake failed on the HTTP port");
         })?;
         let ids = client_tls::ids(context, peer_certificate(&stream));

@@ -19,7 +19,7 @@ mod router;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
-use super::quorum::PeerReportExchange;
+use super::quorum::PeerDiagnosticsExchange;
 use super::{ServerConfig, ServerContext, ServerError};
 use commands::AdminCommandRunner;
 use console::WebConsole;
@@ -63,7 +63,11 @@ impl HttpPorts {
     }
 
     /// Spawns tasks that serve requests until shutdown. Returns the address of the admin port, if it is open.
-    pub(super) fn serve(self, context: &Arc<ServerContext>, peers: Option<PeerReportExchange>) -> Option<SocketAddr> {
+    pub(super) fn serve(
+        self,
+        context: &Arc<ServerContext>,
+        peers: Option<PeerDiagnosticsExchange>,
+    ) -> Option<SocketAddr> {
         let address = self.admin.as_ref().map(|listener| listener.address);
         let admin = Arc::new(AdminState {
             context: Arc::clone(context),

@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use super::snapshotter::{Snapshotter, log_outcome};
-use super::space::{DiskSpaceGauge, DiskSpaceMonitor, MEASUREMENT_TTL, file_sizes};
+use super::space::{DiskSpaceMonitor, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes};
 use crate::replica::SharedReplicaState;
 use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
@@ -49,7 +49,7 @@ pub(crate) struct SpaceReclaimer {
 }
 
 struct ReclaimJob {
-    gauge: DiskSpaceGauge,
+    gauge: FreeDiskSpaceProbe,
     shared: Arc<SharedReplicaState>,
     metrics: Arc<ServerMetrics>,
     max_entry_bytes: usize,
@@ -176,7 +176,7 @@ impl ReclaimJob {
 
     /// Purges with fewer and fewer retained snapshots, until space is no longer low.
     fn purge(&self, snapshotter: &Snapshotter, events: &LoopEventSender, log_end: Zxid) -> Result<(), storage::Error> {
-        let (disk, DiskSpaceGauge { snapshot_dir, log_dir, .. }) = (disk(), &self.gauge);
+        let (disk, FreeDiskSpaceProbe { snapshot_dir, log_dir, .. }) = (disk(), &self.gauge);
         let Some(configured) = snapshotter.retained_snapshots() else { return Ok(()) };
         storage::purge_superseded(disk.as_ref(), snapshot_dir, log_dir)?;
         let snapshots = storage::snapshot_files(disk.as_ref(), snapshot_dir)?;
@@ -222,7 +222,7 @@ impl ReclaimJob {
     /// Measures the free space of the data directories. Returns `None` if there is enough, if the check is disabled, or
     /// if a file system reports no size.
     fn shortage(&self, snapshot_bytes: u64) -> Option<SpaceShortage> {
-        let DiskSpaceGauge { snapshot_dir, log_dir, .. } = &self.gauge;
+        let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.gauge;
         let (snapshots, logs) = (self.gauge.measure(snapshot_dir)?, self.gauge.measure(log_dir)?);
         // Count the log entries that wait for space too, because a sync with the leader can queue more bytes at once
         // than `MARGIN_IN_RESERVES` allows for.

@@ -54,7 +54,7 @@ pub(crate) struct Scrubber {
 
 /// The reason why damage has not been repaired yet.
 #[derive(Debug, thiserror::Error)]
-enum RepairError {
+enum ScrubRepairError {
     #[error("the server is not serving, or its tree may be wrong")]
     Interrupted,
     #[error("no snapshot was written; check the free disk space")]
@@ -120,7 +120,7 @@ impl Scrubber {
     }
 
     /// Replaces the damaged files with a snapshot. Returns the directories that now hold them.
-    fn repair(&self, damage: &FileDamage, version: u64) -> Result<Vec<PathBuf>, RepairError> {
+    fn repair(&self, damage: &FileDamage, version: u64) -> Result<Vec<PathBuf>, ScrubRepairError> {
         let snapshotter = &self.server.snapshotter;
         let rolled = self.checkpoint(false)?;
         // The snapshot must contain every transaction of the closed log files.
@@ -137,25 +137,25 @@ impl Scrubber {
         self.checkpoint(true)?;
         self.wait_until(|| !snapshotter.is_busy())?;
         let fresh = self.files.scrub_replacement(self.compression, &mut self.pacer()).map_err(|damage| damage.error)?;
-        let fresh = fresh.filter(|fresh| fresh.zxid >= rolled).ok_or(RepairError::NoSnapshot)?;
+        let fresh = fresh.filter(|fresh| fresh.zxid >= rolled).ok_or(ScrubRepairError::NoSnapshot)?;
         let retired = snapshotter.if_files_unchanged(version, || self.files.retire(damage, rolled, &fresh, &name));
-        directories.extend(retired.ok_or(RepairError::Interrupted)??);
+        directories.extend(retired.ok_or(ScrubRepairError::Interrupted)??);
         Ok(directories)
     }
 
     /// Has the disk thread roll the log, and start a snapshot if `snapshot` is set. Returns the last logged zxid.
-    fn checkpoint(&self, snapshot: bool) -> Result<Zxid, RepairError> {
+    fn checkpoint(&self, snapshot: bool) -> Result<Zxid, ScrubRepairError> {
         self.wait_until(|| true)?;
         let (done, rolled) = mpsc::channel();
         // A failed send means that the server is stopping. It drops `done`, so `recv` below fails.
         let _ = self.server.events.send(LoopEvent::Checkpoint(LogRollRequest { snapshot, done }));
-        rolled.recv().map_err(|_| RepairError::Interrupted)
+        rolled.recv().map_err(|_| ScrubRepairError::Interrupted)
     }
 
     /// Waits for `condition`. Fails if the server stops, has no leader, or has a tree that may be wrong, because a
     /// snapshot must then not replace the files. A serving member's tree contains only committed transactions, so no
     /// later truncation needs the files that are moved aside.
-    fn wait_until(&self, condition: impl Fn() -> bool) -> Result<(), RepairError> {
+    fn wait_until(&self, condition: impl Fn() -> bool) -> Result<(), ScrubRepairError> {
         while self.is_serving() && self.server.shared.tree_status() == TreeIntegrityStatus::Exact {
             if condition() {
                 return Ok(());
@@ -164,7 +164,7 @@ impl Scrubber {
                 break;
             }
         }
-        Err(RepairError::Interrupted)
+        Err(ScrubRepairError::Interrupted)
     }
 
     fn is_serving(&self) -> bool {

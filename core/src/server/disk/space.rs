@@ -18,7 +18,7 @@ pub(super) const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
 
 /// The disk thread's cached view of the free disk space.
 pub(crate) struct DiskSpaceMonitor {
-    pub(super) gauge: DiskSpaceGauge,
+    pub(super) gauge: FreeDiskSpaceProbe,
     /// Bytes that may be written before measuring again. Expires at `valid_until`.
     allowance: u64,
     valid_until: Instant,
@@ -27,7 +27,7 @@ pub(crate) struct DiskSpaceMonitor {
 
 /// Measures the file systems of the data directories.
 #[derive(Clone)]
-pub(super) struct DiskSpaceGauge {
+pub(super) struct FreeDiskSpaceProbe {
     pub(super) snapshot_dir: PathBuf,
     pub(super) log_dir: PathBuf,
     /// `minFreeDiskInKb`, in bytes.
@@ -49,7 +49,7 @@ pub(super) struct FileSystemSpace<'a> {
 
 impl DiskSpaceMonitor {
     pub(crate) fn new(config: &ServerConfig, metrics: Arc<ServerMetrics>) -> Self {
-        let gauge = DiskSpaceGauge {
+        let gauge = FreeDiskSpaceProbe {
             snapshot_dir: version_dir(&config.data_dir),
             log_dir: version_dir(&config.data_log_dir),
             reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
@@ -141,7 +141,7 @@ impl DiskSpaceMonitor {
 
     fn fullest(&self) -> Option<FileSystemSpace<'_>> {
         self.gauge.publish(&self.metrics);
-        let DiskSpaceGauge { snapshot_dir, log_dir, urgent_snapshot_bytes, .. } = &self.gauge;
+        let FreeDiskSpaceProbe { snapshot_dir, log_dir, urgent_snapshot_bytes, .. } = &self.gauge;
         let mut snapshots = self.gauge.measure(snapshot_dir);
         if let (Some(space), expected @ 1..) = (&mut snapshots, urgent_snapshot_bytes.load(Ordering::Relaxed)) {
             let written = file_sizes(snapshot_dir, "tmp.snapshot.").sum();
@@ -151,7 +151,7 @@ impl DiskSpaceMonitor {
     }
 }
 
-impl DiskSpaceGauge {
+impl FreeDiskSpaceProbe {
     /// Measures the file system of `directory`. Returns `None` if the check is disabled or no size is reported.
     pub(super) fn measure<'a>(&self, directory: &'a Path) -> Option<FileSystemSpace<'a>> {
         let [free, size] = free_and_total_bytes(directory)?;

@@ -18,7 +18,7 @@ use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotLineage};
-use crate::storage::{DirLock, DiscardRetention, DurableStore, Error, SnapshotAction, SnapshotTrigger};
+use crate::storage::{DirLock, DiscardRetention, DurableStore, Error, RollOrSnapshotDecision, SnapshotTrigger};
 
 /// Maximum size of a group that the log task writes, in bytes. For a larger one the hand-off to the disk thread is
 /// cheap in comparison, and lets the next group be prepared meanwhile.
@@ -37,7 +37,7 @@ pub(crate) struct DiskWorker {
     /// the disk thread performs the fsyncs instead of the log task.
     pub(crate) is_concurrent: bool,
     /// The roll or snapshot that the last fsync has made due.
-    pub(crate) due: SnapshotAction,
+    pub(crate) due: RollOrSnapshotDecision,
     /// The time from which the log task wakes the disk thread for the periodic work.
     pub(crate) next_maintenance: Instant,
     /// The failure of a write by the log task, for the disk thread to report.
@@ -75,7 +75,7 @@ impl DiskWorker {
     /// Appends and fsyncs the queued entries on the calling thread, if that is likely to be quick. Returns false if the
     /// disk thread must run, either for these entries or for follow-up work.
     pub(super) fn log_inline(&mut self) -> bool {
-        if self.needs_thread() || self.due != SnapshotAction::No || self.inline_exit.is_some() {
+        if self.needs_thread() || self.due != RollOrSnapshotDecision::No || self.inline_exit.is_some() {
             return false;
         }
         let limit = self.space.inline_allowance().min(MAX_INLINE_BYTES);
@@ -85,7 +85,7 @@ impl DiskWorker {
         let Some(tasks) = self.queue.take_if(is_short) else { return false };
         self.space.consume(bytes(&tasks));
         self.inline_exit = self.execute(tasks).err();
-        self.inline_exit.is_none() && self.due == SnapshotAction::No && Instant::now() < self.next_maintenance
+        self.inline_exit.is_none() && self.due == RollOrSnapshotDecision::No && Instant::now() < self.next_maintenance
     }
 
     /// Returns true if the next group of entries is unlikely to suit [`DiskWorker::log_inline`].
@@ -355,11 +355,11 @@ impl DiskWorker {
     }
 
     fn roll_if_due(&mut self) -> Result<(), Error> {
-        let due = std::mem::replace(&mut self.due, SnapshotAction::No);
-        if due != SnapshotAction::No {
+        let due = std::mem::replace(&mut self.due, RollOrSnapshotDecision::No);
+        if due != RollOrSnapshotDecision::No {
             self.store.roll()?;
         }
-        if due == SnapshotAction::RollAndSnapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
+        if due == RollOrSnapshotDecision::RollAndSnapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
             self.snapshotter.start();
         }
         Ok(())

@@ -9,9 +9,9 @@ use std::time::Instant;
 use tokio::sync::{oneshot, watch};
 
 use super::event_queues::EventQueues;
-use super::group_commit::{GroupCommit, ProposalCounts};
+use super::group_commit::{GroupCommit, UncommittedProposalCounts};
 use super::held_proposals::HeldProposals;
-use super::peers::PeerDriver;
+use super::peers::ZabNetworkOutputExecutor;
 use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
 use crate::server::context::damage::DataLossReporter;
 use crate::server::context::registry::{ConnectionRegistry, OutgoingMessage};
@@ -34,7 +34,7 @@ pub(crate) struct EventLoop {
     pub(crate) snapshotter: Arc<Snapshotter>,
     pub(crate) damage: DataLossReporter,
     /// Access to the other members. `None` for a standalone server.
-    pub(crate) peers: Option<PeerDriver>,
+    pub(crate) peers: Option<ZabNetworkOutputExecutor>,
     /// Publishes this member's current role.
     pub(crate) role: watch::Sender<ZabRole>,
     pub(crate) disk: DiskTaskSender,
@@ -333,7 +333,7 @@ impl EventLoop {
         // released because another packet had to follow them.
         let must_release = self.tasks.len() > 1 || held != self.held.count();
         let in_flight = self.replica.outstanding().saturating_sub(held);
-        let counts = ProposalCounts { new, held, in_flight, must_release };
+        let counts = UncommittedProposalCounts { new, held, in_flight, must_release };
         let now = Instant::now();
         let deadline = policy.hold_until(counts, self.disk.0.fsync_time.get(), now)?;
         self.metrics.held_proposals.add(new as u64);

@@ -24,7 +24,7 @@ use crate::wire::{HostPort, Zxid};
 use crate::zab::{self, DiskWrite, LinkId, ServerId};
 
 /// This server's own ID, and the local resources that a reconfiguration updates.
-pub(crate) struct ReconfigResources {
+pub(crate) struct LocalReconfigTargets {
     pub(crate) id: Option<ServerId>,
     /// The configuration files to rewrite. `None` if there is no configuration file or reconfiguration is disabled.
     pub(crate) files: Option<DynamicConfigFiles>,
@@ -33,23 +33,23 @@ pub(crate) struct ReconfigResources {
 }
 
 /// The connections to the other members, and the resources for syncing with them.
-pub(crate) struct PeerDriver {
+pub(crate) struct ZabNetworkOutputExecutor {
     quorum: Arc<QuorumTransport>,
     received: Arc<ReceivedSnapshots>,
     history: LogHistoryReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
-    own: ReconfigResources,
+    own: LocalReconfigTargets,
 }
 
-impl PeerDriver {
+impl ZabNetworkOutputExecutor {
     pub(crate) fn new(
         quorum: Arc<QuorumTransport>,
         received: Arc<ReceivedSnapshots>,
         (history, snapshot_size_factor): (LogHistoryReaders, f64),
-        own: ReconfigResources,
+        own: LocalReconfigTargets,
     ) -> Self {
-        PeerDriver { quorum, received, history, snapshot_size_factor, own }
+        ZabNetworkOutputExecutor { quorum, received, history, snapshot_size_factor, own }
     }
 
     /// Returns the quorum transport.
@@ -62,7 +62,7 @@ impl PeerDriver {
         self.received.shared.get_or_init(|| Arc::clone(shared));
     }
 
-    /// Wakes the tasks that send the packets queued by [`PeerDriver::execute`].
+    /// Wakes the tasks that send the packets queued by [`ZabNetworkOutputExecutor::execute`].
     pub(crate) fn wake(&self) {
         self.quorum.wake();
     }
@@ -229,11 +229,11 @@ pub(crate) struct ReceivedSnapshots {
     options: RecoverOptions,
     events: LoopEventSender,
     shared: OnceLock<Arc<SharedReplicaState>>,
-    waiting: Mutex<BTreeMap<LinkId, Option<ComparedSnapshot>>>,
+    waiting: Mutex<BTreeMap<LinkId, Option<ReceivedSnapshotWithLineage>>>,
 }
 
 /// A received snapshot, and how it relates to the state that it would replace.
-type ComparedSnapshot = (ReceivedSnapshot, SnapshotLineage);
+type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotLineage);
 
 impl ReceivedSnapshots {
     pub(crate) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: LoopEventSender) -> Self {
@@ -253,11 +253,11 @@ impl ReceivedSnapshots {
         }
     }
 
-    fn take(&self, link: LinkId) -> Option<ComparedSnapshot> {
+    fn take(&self, link: LinkId) -> Option<ReceivedSnapshotWithLineage> {
         self.waiting().get_mut(&link)?.take()
     }
 
-    fn waiting(&self) -> MutexGuard<'_, BTreeMap<LinkId, Option<ComparedSnapshot>>> {
+    fn waiting(&self) -> MutexGuard<'_, BTreeMap<LinkId, Option<ReceivedSnapshotWithLineage>>> {
         self.waiting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

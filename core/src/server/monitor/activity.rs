@@ -13,7 +13,7 @@ use super::namespaces;
 use crate::inspect::activity::{
     ClientDetails, LatencySplit, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, SlowRequest,
 };
-use crate::replica::Timestamp;
+use crate::replica::MonotonicAndWallTime;
 use crate::server::telemetry::heavy_hitters::{ActivityWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded};
 use crate::server::telemetry::metrics::{
     ActivitySampleClient, ActivitySamplingClass, SlowSample, TrackedOperation, nth_sample,
@@ -196,7 +196,7 @@ fn latency_since(buckets: &[u64], earlier: &[u64], units_per_ms: f64) -> Latency
 
 fn history_point(
     context: &ServerContext,
-    now: Timestamp,
+    now: MonotonicAndWallTime,
     load: &MemberLoad,
     learners: &[LearnerLag],
 ) -> LoadHistoryPoint {
@@ -217,7 +217,7 @@ fn history_point(
 
 /// Logs the slowest request of the last second, with its latency split into stages where they are known. Returns the
 /// request's entry for the member report.
-fn log_slow_request(context: &ServerContext, now: Timestamp, slow: SlowSample) -> SlowRequest {
+fn log_slow_request(context: &ServerContext, now: MonotonicAndWallTime, slow: SlowSample) -> SlowRequest {
     let SlowSample { request, zxid, received_ms, replied_ms } = slow;
     let total_ms = replied_ms - received_ms;
     let split = match (request.op, request.op.class()) {

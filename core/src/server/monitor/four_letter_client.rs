@@ -11,7 +11,7 @@ use crate::security::tls::{TlsConfig, TlsError};
 use crate::wire::{HostPort, frame};
 
 #[cfg(feature = "tls")]
-use crate::security::tls::{ReloadingConnector, TlsFailure};
+use crate::security::tls::{ReloadingConnector, TlsHandshakeFailureReason};
 
 /// Maximum response size in bytes. Enough for the `cons` output of about 40,000 connections.
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
@@ -63,7 +63,7 @@ impl FourLetterClient {
             FourLetterClient::Tls(connector) => {
                 let response =
                     async { query_stream(connector.connect(stream, &address.host).await?, address, word).await };
-                Box::pin(response).await.map_err(|error| io::Error::other(TlsFailure::describe(&error)))
+                Box::pin(response).await.map_err(|error| io::Error::other(TlsHandshakeFailureReason::describe(&error)))
             }
         }
     }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::inspect::activity::{
-    ClientDetails, ClientVisibility, DiskStatus, HeavyHitters, LearnerLag, MemberAddress, MemberReport, PathActivity,
+    ClientDetails, ClientVisibility, DiskStatus, LearnerLag, MemberAddress, MemberReport, PathActivity, TrafficRankings,
 };
 use crate::server::context::stored_membership;
 use crate::server::{ServerContext, ZabRole};
@@ -69,7 +69,7 @@ pub(crate) fn build(context: &ServerContext, tree: &DataTree, ids: &[Id], with_h
 /// Removes from `report` everything that a caller with the identities `ids` may not see. The report may come from
 /// another member.
 pub(crate) fn restrict(report: &mut MemberReport, context: &ServerContext, tree: &DataTree, ids: &[Id]) {
-    let viewer = MemberReportPermissions::new(context, tree, ids);
+    let viewer = DiagnosticsViewerPermissions::new(context, tree, ids);
     report.visibility.addresses &= viewer.visibility.addresses;
     report.visibility.sessions &= viewer.visibility.sessions;
     report.visibility.identities &= viewer.visibility.identities;
@@ -86,7 +86,7 @@ pub(crate) fn restrict(report: &mut MemberReport, context: &ServerContext, tree:
 }
 
 /// A caller's permissions on a report.
-struct MemberReportPermissions<'a> {
+struct DiagnosticsViewerPermissions<'a> {
     context: &'a ServerContext,
     tree: &'a DataTree,
     ids: &'a [Id],
@@ -95,7 +95,7 @@ struct MemberReportPermissions<'a> {
     visibility: ClientVisibility,
 }
 
-impl<'a> MemberReportPermissions<'a> {
+impl<'a> DiagnosticsViewerPermissions<'a> {
     fn new(context: &'a ServerContext, tree: &'a DataTree, ids: &'a [Id]) -> Self {
         let config = &context.config;
         let is_super = ids.iter().any(|id| id.scheme == "super");
@@ -111,10 +111,10 @@ impl<'a> MemberReportPermissions<'a> {
             sessions: may_list_connections || (is_root_admin && tree.session_passwords().is_protecting()),
             identities: is_super || (is_root_admin && !has_super_user),
         };
-        MemberReportPermissions { context, tree, ids, is_super, may_list_connections, visibility }
+        DiagnosticsViewerPermissions { context, tree, ids, is_super, may_list_connections, visibility }
     }
 
-    fn restrict_heavy_hitters(&self, hitters: &mut HeavyHitters) {
+    fn restrict_heavy_hitters(&self, hitters: &mut TrafficRankings) {
         for client in &mut hitters.clients {
             self.restrict_client(&mut client.client);
             self.fold_optional(&mut client.path);

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use super::security::{PeerStream, tcp};
 use crate::security::kerberos::{GssAcceptStep, GssAcceptor, GssInitiator};
-use crate::security::sasl::{DigestLogin, DigestMd5Challenge, KerberosConfig, SaslService, SaslUsers};
+use crate::security::sasl::{DigestLogin, DigestMd5Challenge, KerberosConfig, SaslServiceKind, SaslUsers};
 use crate::server::config::principal_names::host_of;
 use crate::server::config::sasl::nonce;
 use crate::server::config::{QuorumAuthConfig, QuorumAuthMechanism};
@@ -101,7 +101,7 @@ async fn send_password(stream: &mut PeerStream, input: &mut BytesMut, login: &Di
     );
     let challenge = exchange(stream, input, Secret::default(), QuorumAuthStatus::InProgress, &refused).await?;
     let cnonce = nonce().map_err(io::Error::other)?;
-    let answer = login.respond(SaslService::Members, &challenge, &cnonce).map_err(io::Error::other)?;
+    let answer = login.respond(SaslServiceKind::Members, &challenge, &cnonce).map_err(io::Error::other)?;
     let confirmation = exchange(stream, input, answer.token.clone(), QuorumAuthStatus::Success, &refused).await?;
     if !answer.is_confirmed_by(&confirmation) {
         return Err(io::Error::other("the other member failed to prove that it knows the password"));
@@ -118,7 +118,7 @@ async fn check_password(
     let remote = tcp(stream).peer_addr()?;
     // The first token is empty and is ignored.
     receive(stream, input).await?;
-    let challenge = DigestMd5Challenge::new(SaslService::Members, nonce().map_err(io::Error::other)?);
+    let challenge = DigestMd5Challenge::new(SaslServiceKind::Members, nonce().map_err(io::Error::other)?);
     send(stream, QuorumAuthStatus::InProgress, Some(challenge.token())).await?;
     let answer = receive(stream, input).await?.token.unwrap_or_default();
     let refused =
@@ -139,7 +139,7 @@ async fn send_ticket(
     let refused = "the Kerberos login was refused: check quorum.auth.kerberos.servicePrincipal, and that the other \
         member has a server.N line with the host of the QuorumLearner principal";
     let (mut initiator, mut token) =
-        GssInitiator::begin(settings, SaslService::Members, host).await.map_err(io::Error::other)?;
+        GssInitiator::begin(settings, SaslServiceKind::Members, host).await.map_err(io::Error::other)?;
     while !initiator.is_done() {
         let reply = exchange(stream, input, token, QuorumAuthStatus::InProgress, refused).await?;
         token = initiator.respond(&reply).map_err(io::Error::other)?;

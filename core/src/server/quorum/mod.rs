@@ -69,7 +69,7 @@ use listen::PeerListeners;
 use security::PeerSecurity;
 
 pub(crate) use input::{PeerInputBatch, PeerInputSink};
-pub(crate) use reports::PeerReportExchange;
+pub(crate) use reports::PeerDiagnosticsExchange;
 pub(crate) use settings::{MemberSettings, QuorumTransportSettings};
 pub(crate) use snapshots::{ReceivedSnapshotStore, SnapshotSource};
 
@@ -85,7 +85,7 @@ struct QuorumTransportState {
     addresses: PeerAddresses,
     security: Arc<PeerSecurity>,
     failed_logins: FailedLogins,
-    reports: reports::PeerReportExchangeState,
+    reports: reports::PeerDiagnosticsExchangeState,
     inputs: PeerInputSink,
     snapshots: Arc<dyn ReceivedSnapshotStore>,
     executor: TaskSpawner,
@@ -148,7 +148,7 @@ impl QuorumTransport {
             inputs,
             snapshots,
             failed_logins: FailedLogins::default(),
-            reports: reports::PeerReportExchangeState::new(),
+            reports: reports::PeerDiagnosticsExchangeState::new(),
             executor,
             tasks: TaskTracker::new(),
             stop: CancellationToken::new(),
@@ -164,8 +164,8 @@ impl QuorumTransport {
     }
 
     /// Returns a handle for exchanging diagnostic reports with the other members.
-    pub(crate) fn reports(&self) -> PeerReportExchange {
-        PeerReportExchange(Arc::clone(&self.shared))
+    pub(crate) fn reports(&self) -> PeerDiagnosticsExchange {
+        PeerDiagnosticsExchange(Arc::clone(&self.shared))
     }
 
     /// Sends an election notification to a peer. Executes [`crate::zab::ZabOutput::Notify`].

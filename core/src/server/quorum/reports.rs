@@ -43,17 +43,17 @@ const MAX_REPORT_BYTES: usize = 8 << 20;
 const MAX_CONCURRENT_REPLIES: usize = 4;
 
 /// Starts building the report on a topic in another task. Returns `None` if the topic is unknown.
-pub(crate) type ReportSource = Box<dyn Fn(&str) -> Option<JoinHandle<Vec<u8>>> + Send + Sync>;
+pub(crate) type DiagnosticReportCallback = Box<dyn Fn(&str) -> Option<JoinHandle<Vec<u8>>> + Send + Sync>;
 
 /// The transport's state for report exchanges.
-pub(super) struct PeerReportExchangeState {
-    source: OnceLock<ReportSource>,
+pub(super) struct PeerDiagnosticsExchangeState {
+    source: OnceLock<DiagnosticReportCallback>,
     replies: Semaphore,
-    tables: Mutex<PeerReportTables>,
+    tables: Mutex<PeerDiagnosticsExchangeTables>,
 }
 
 #[derive(Default)]
-struct PeerReportTables {
+struct PeerDiagnosticsExchangeTables {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
     /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because
@@ -63,28 +63,28 @@ struct PeerReportTables {
     pending: BTreeMap<String, oneshot::Sender<Bytes>>,
 }
 
-impl PeerReportExchangeState {
+impl PeerDiagnosticsExchangeState {
     pub(super) fn new() -> Self {
-        PeerReportExchangeState {
+        PeerDiagnosticsExchangeState {
             source: OnceLock::new(),
             replies: Semaphore::new(MAX_CONCURRENT_REPLIES),
             tables: Mutex::default(),
         }
     }
 
-    fn tables(&self) -> MutexGuard<'_, PeerReportTables> {
+    fn tables(&self) -> MutexGuard<'_, PeerDiagnosticsExchangeTables> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// A handle for requesting reports from other members, and for answering their requests.
 #[derive(Clone)]
-pub(crate) struct PeerReportExchange(pub(super) Arc<QuorumTransportState>);
+pub(crate) struct PeerDiagnosticsExchange(pub(super) Arc<QuorumTransportState>);
 
 #[cfg_attr(not(feature = "admin"), allow(dead_code, reason = "only the console uses reports"))]
-impl PeerReportExchange {
+impl PeerDiagnosticsExchange {
     /// Starts answering requests. Only the first call has an effect.
-    pub(crate) fn serve(&self, source: ReportSource) {
+    pub(crate) fn serve(&self, source: DiagnosticReportCallback) {
         drop(self.0.reports.source.set(source));
     }
 

@@ -14,7 +14,8 @@ use crate::wire::frame;
 
 #[cfg(feature = "tls")]
 use crate::security::tls::{
-    ReloadingAcceptor, ReloadingConnector, TlsConfig, TlsFailure, TlsStream, certificate_matches_peer, peer_certificate,
+    ReloadingAcceptor, ReloadingConnector, TlsConfig, TlsHandshakeFailureReason, TlsStream, certificate_matches_peer,
+    peer_certificate,
 };
 
 /// A plaintext or TLS connection between members.
@@ -164,7 +165,7 @@ impl PeerTls {
 /// Rewrites a TLS error as a message that an operator can act on.
 pub(super) fn describe_error(error: &io::Error) -> io::Error {
     #[cfg(feature = "tls")]
-    let message = TlsFailure::describe(error);
+    let message = TlsHandshakeFailureReason::describe(error);
     #[cfg(not(feature = "tls"))]
     let message = error.to_string();
     io::Error::new(error.kind(), message)

@@ -2,7 +2,7 @@
 
 use std::time::{Instant, SystemTime, UNIX_EPOCH};
 
-use crate::replica::Timestamp;
+use crate::replica::MonotonicAndWallTime;
 
 /// A monotonic clock that counts from server start, paired with the wall clock.
 #[derive(Debug, Clone, Copy)]
@@ -20,9 +20,9 @@ impl UptimeClock {
         u64::try_from(self.started.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    pub(crate) fn now(&self) -> Timestamp {
+    pub(crate) fn now(&self) -> MonotonicAndWallTime {
         let since_epoch = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
-        Timestamp {
+        MonotonicAndWallTime {
             monotonic_ms: self.monotonic_ms(),
             wall_ms: i64::try_from(since_epoch.as_millis()).unwrap_or(i64::MAX),
         }

@@ -12,12 +12,12 @@ use std::sync::Arc;
 
 use super::metrics::{ActivitySampleBuffer, ActivitySamplingClass, ClientMessageSample, TrackedOperation, TrackedPath};
 use crate::inspect::activity::{
-    ClientActivity, ClientDetails, HeavyHitters, IdentityActivity, PathActivity, TrafficRates,
+    ClientActivity, ClientDetails, IdentityActivity, PathActivity, TrafficRankings, TrafficRates,
 };
 use crate::wire::path;
 
 /// The four measures of traffic, in this order: requests, writes, bytes and watch events.
-type Measures = [u64; MEASURES];
+type TrafficCounts = [u64; MEASURES];
 const MEASURES: usize = 4;
 /// The number of entries per measure that a sketch keeps, and that a report shows.
 const KEPT_ENTRIES: usize = 32;
@@ -58,7 +58,7 @@ impl ActivityWindows {
 
     /// Returns the heavy hitters of the last five seconds and of the last five minutes. `find_writer` supplies the
     /// client details of a path's main writer if that session is not among the sketch's clients.
-    pub(crate) fn report(&self, mut find_writer: impl FnMut(i64) -> ClientDetails) -> [HeavyHitters; 2] {
+    pub(crate) fn report(&self, mut find_writer: impl FnMut(i64) -> ClientDetails) -> [TrafficRankings; 2] {
         [ActivitySketch::sum(&self.seconds), ActivitySketch::sum([&self.closed, &self.open])]
             .map(|sketch| sketch.report(&mut find_writer))
     }
@@ -76,7 +76,7 @@ pub(crate) fn push_bounded<T>(items: &mut VecDeque<T>, item: T, limit: usize) {
 #[derive(Debug, Default)]
 struct ActivitySketch {
     duration_ms: u64,
-    total: Measures,
+    total: TrafficCounts,
     clients: BTreeMap<i64, SketchEntry>,
     identities: BTreeMap<String, SketchEntry>,
     paths: BTreeMap<Arc<str>, SketchEntry>,
@@ -86,7 +86,7 @@ struct ActivitySketch {
 /// Pruning reduces each list to one element: the main operation, path or writer.
 #[derive(Debug, Default)]
 struct SketchEntry {
-    measures: Measures,
+    measures: TrafficCounts,
     ops: Vec<(TrackedOperation, u64)>,
     /// For a client or an identity, the paths of its messages.
     paths: Vec<(Arc<str>, u64)>,
@@ -192,11 +192,11 @@ impl ActivitySketch {
         }
     }
 
-    fn report(self, find_writer: &mut impl FnMut(i64) -> ClientDetails) -> HeavyHitters {
+    fn report(self, find_writer: &mut impl FnMut(i64) -> ClientDetails) -> TrafficRankings {
         let known: BTreeMap<i64, Arc<ClientDetails>> =
             self.clients.iter().filter_map(|(session, entry)| Some((*session, entry.client.clone()?))).collect();
         let ActivitySketch { duration_ms, total, clients, identities, paths } = self.pruned(REPORTED_ENTRIES);
-        let rates = |measures: Measures| {
+        let rates = |measures: TrafficCounts| {
             let [requests_per_s, writes_per_s, bytes_per_s, watch_events_per_s] =
                 measures.map(|count| per_second(count, duration_ms));
             TrafficRates { requests_per_s, writes_per_s, bytes_per_s, watch_events_per_s }
@@ -221,7 +221,7 @@ impl ActivitySketch {
             op: entry.op(),
             writer: entry.writers.first().map(|(session, _)| describe(*session)),
         });
-        HeavyHitters {
+        TrafficRankings {
             window_ms: duration_ms,
             total: rates(total),
             clients: clients.collect(),
@@ -261,7 +261,7 @@ pub(crate) fn per_second(count: u64, duration_ms: u64) -> f64 {
     (count as f64 * 100_000.0 / duration_ms.max(1) as f64).round() / 100.0
 }
 
-fn add(sum: &mut Measures, more: Measures) {
+fn add(sum: &mut TrafficCounts, more: TrafficCounts) {
     for (sum, more) in sum.iter_mut().zip(more) {
         *sum += more;
     }
@@ -325,7 +325,7 @@ mod tests {
 
     use super::*;
     use crate::server::telemetry::metrics::{
-        ActivityBatch, ActivitySampleClient, ActivityTracker, TrackedClientMessage,
+        ActivitySampleClient, ActivityTracker, ConnectionActivityCounts, TrackedClientMessage,
     };
     use crate::wire::jute::Encode;
     use crate::wire::proto::PathRecord;
@@ -333,7 +333,7 @@ mod tests {
 
     struct Fixture {
         tracker: ActivityTracker,
-        batch: ActivityBatch,
+        batch: ConnectionActivityCounts,
         windows: ActivityWindows,
     }
 
@@ -341,7 +341,7 @@ mod tests {
         fn new() -> Self {
             Fixture {
                 tracker: ActivityTracker::new(true, 0),
-                batch: ActivityBatch::default(),
+                batch: ConnectionActivityCounts::default(),
                 windows: ActivityWindows::default(),
             }
         }
@@ -361,7 +361,7 @@ mod tests {
             self.windows.push(&self.tracker.take_samples(), 1000);
         }
 
-        fn report(&self) -> [HeavyHitters; 2] {
+        fn report(&self) -> [TrafficRankings; 2] {
             self.windows
                 .report(|session| ClientDetails { session: Some(session.to_string()), ..ClientDetails::default() })
         }
@@ -384,7 +384,7 @@ mod tests {
     }
 
     /// Returns the paths that have more than a tenth of the requests.
-    fn hot_paths(hitters: &HeavyHitters) -> Vec<(&str, bool)> {
+    fn hot_paths(hitters: &TrafficRankings) -> Vec<(&str, bool)> {
         let hot = hitters.paths.iter().filter(|entry| entry.rates.requests_per_s > hitters.total.requests_per_s / 10.0);
         hot.map(|entry| (entry.path.as_str(), entry.is_subtree)).collect()
     }

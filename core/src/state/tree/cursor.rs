@@ -54,7 +54,7 @@ pub struct SnapshotNode<'a> {
 
 /// The state of a snapshot traversal after a batch.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum SnapshotProgress {
+pub enum SnapshotTraversalStatus {
     /// The traversal is not finished. Visit another batch.
     More,
     /// All nodes were visited.
@@ -116,14 +116,14 @@ impl SnapshotCursor {
         tree: &DataTree,
         max_nodes: usize,
         mut visit: impl FnMut(SnapshotNode<'_>) -> bool,
-    ) -> SnapshotProgress {
+    ) -> SnapshotTraversalStatus {
         if !self.is_same_tree(tree) {
-            return SnapshotProgress::TreeReplaced;
+            return SnapshotTraversalStatus::TreeReplaced;
         }
         // Skipped nodes count towards the limit, because its purpose is to bound how long the lock is held.
         for _ in 0..max_nodes {
             let Some(slot) = self.next_slot() else {
-                return SnapshotProgress::Done;
+                return SnapshotTraversalStatus::Done;
             };
             let Some(node) = tree.arena.get(slot).filter(|node| node.czxid() <= self.start) else {
                 continue;
@@ -146,7 +146,7 @@ impl SnapshotCursor {
                 break;
             }
         }
-        SnapshotProgress::More
+        SnapshotTraversalStatus::More
     }
 
     /// Returns the next slot to visit, and truncates `path` to the path of that node's parent.

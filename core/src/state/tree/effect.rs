@@ -9,7 +9,7 @@ use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, ErrorCode, StatPersisted, Zxid, path};
 
 /// A set of znodes that transactions can modify.
-pub(super) trait ZnodeStore {
+pub(super) trait TxnApplyTarget {
     /// A reference to a znode, valid until the znode is removed.
     type NodeHandle: Copy;
 
@@ -66,7 +66,7 @@ pub(super) enum OpEffect<'a, P> {
 /// # Errors
 /// The code in an error transaction, or the code for a transaction that does not match the current znodes, which can
 /// happen during replay.
-pub(super) fn execute<'a, Z: ZnodeStore>(
+pub(super) fn execute<'a, Z: TxnApplyTarget>(
     znodes: &mut Z,
     header: &TxnHeader,
     txn: &'a Txn,
@@ -101,11 +101,11 @@ pub(super) fn execute<'a, Z: ZnodeStore>(
     }
 }
 
-fn find<'a, Z: ZnodeStore>(znodes: &Z, path: &'a str) -> Result<LocatedNode<'a, Z::NodeHandle>, ErrorCode> {
+fn find<'a, Z: TxnApplyTarget>(znodes: &Z, path: &'a str) -> Result<LocatedNode<'a, Z::NodeHandle>, ErrorCode> {
     znodes.find(path).map(|handle| LocatedNode { handle, path }).ok_or(ErrorCode::NoNode)
 }
 
-fn create<'a, Z: ZnodeStore>(
+fn create<'a, Z: TxnApplyTarget>(
     znodes: &mut Z,
     header: &TxnHeader,
     new: &'a CreateTxn,
@@ -140,7 +140,7 @@ fn create<'a, Z: ZnodeStore>(
 
 /// Updates the parent's `pzxid` for a deletion, and returns the znode for the caller to remove. If the znode is
 /// missing, fails with `NONODE` but still updates the parent.
-pub(super) fn delete<'a, Z: ZnodeStore>(
+pub(super) fn delete<'a, Z: TxnApplyTarget>(
     znodes: &mut Z,
     zxid: Zxid,
     path: &'a str,

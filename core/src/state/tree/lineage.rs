@@ -139,7 +139,7 @@ mod tests {
     use rand_pcg::rand_core::Rng;
 
     use super::*;
-    use crate::state::tree::{SnapshotCursor, SnapshotProgress, TreeLoader};
+    use crate::state::tree::{SnapshotCursor, SnapshotTraversalStatus, TreeLoader};
     use crate::wire::Acl;
     use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 
@@ -211,8 +211,8 @@ mod tests {
             let own = tree(1, &format!("{known} {common} {}", steps(6).join(" ")));
             let mut leader = tree(1, &format!("{known} {common} | {}", steps(12).join(" ")));
             let (mut cursor, mut loader) = (SnapshotCursor::new(&leader), TreeLoader::new(0));
-            let mut progress = SnapshotProgress::More;
-            while progress == SnapshotProgress::More {
+            let mut progress = SnapshotTraversalStatus::More;
+            while progress == SnapshotTraversalStatus::More {
                 progress = cursor.next_batch(&leader, 1, |visited| {
                     loader.node(visited.path, None, -1, visited.node.persisted()).is_ok()
                 });

@@ -25,14 +25,14 @@ mod quota;
 mod wait_queues;
 
 pub use change::{TreeChange, TxnOutcome};
-pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotProgress};
+pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotTraversalStatus};
 pub use digest::node_digest;
 pub use lineage::SnapshotLineage;
 pub use loader::{TreeLoadError, TreeLoader};
 pub use node::{NodeKind, NodeRef};
 pub use owners::ReaperCursor;
 pub use pending::{PendingNode, PendingTree};
-pub use quota::QuotaStatus;
+pub use quota::QuotaLimitsAndUsage;
 
 use std::sync::Arc;
 

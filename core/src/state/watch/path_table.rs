@@ -77,16 +77,16 @@ impl<V> WatchPathTable<V> {
     }
 
     /// Consumes the table and returns each hash and path, in unspecified order.
-    pub(super) fn into_paths(self) -> IntoPaths<V> {
-        IntoPaths(self.0.into_iter())
+    pub(super) fn into_paths(self) -> WatchPathsIntoIter<V> {
+        WatchPathsIntoIter(self.0.into_iter())
     }
 }
 
 /// The iterator of [`WatchPathTable::into_paths`].
 #[derive(Debug)]
-pub(super) struct IntoPaths<V>(hashbrown::hash_table::IntoIter<WatchPathTableEntry<V>>);
+pub(super) struct WatchPathsIntoIter<V>(hashbrown::hash_table::IntoIter<WatchPathTableEntry<V>>);
 
-impl<V> Iterator for IntoPaths<V> {
+impl<V> Iterator for WatchPathsIntoIter<V> {
     type Item = (u64, Arc<str>);
 
     fn next(&mut self) -> Option<Self::Item> {

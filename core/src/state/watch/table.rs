@@ -10,7 +10,7 @@ use std::sync::Arc;
 use foldhash::fast::FixedState;
 
 use super::budget::{WatchBudget, cost};
-use super::path_table::{HashedPath, IntoPaths, WatchPathTable};
+use super::path_table::{HashedPath, WatchPathTable, WatchPathsIntoIter};
 use super::watchers::PathWatchers;
 use super::{WatchBudgetKey, WatchEvent, WatchLimitExceeded, WatcherId};
 use crate::wire::{AddWatchMode, WatchEventType, WatcherKind, path};
@@ -46,7 +46,7 @@ pub struct WatchTable {
     hasher: FixedState,
     watchers: BTreeMap<WatcherId, WatcherState>,
     /// Closed connections, each with the paths that it still has watches on.
-    detached: Vec<(WatcherId, IntoPaths<()>)>,
+    detached: Vec<(WatcherId, WatchPathsIntoIter<()>)>,
     budget: WatchBudget,
     recursive: usize,
     /// The cached result of [`WatchTable::len`], which monitoring may request every second.

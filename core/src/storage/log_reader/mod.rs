@@ -54,7 +54,7 @@ impl LogFileTxn {
 
 /// How a log file ends.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum LogEnd {
+pub enum LogFileEndState {
     /// The last record is complete, and is followed by nothing or by zeros.
     Clean,
     /// The file ends with a partial write left by a crash.
@@ -80,7 +80,7 @@ pub struct LogReader {
     offset: u64,
     last: Zxid,
     max_entry: usize,
-    end: Option<LogEnd>,
+    end: Option<LogFileEndState>,
     /// A second reader at an earlier position in the same file, used to compare duplicate records with their originals.
     originals: Option<Box<LogReader>>,
 }
@@ -168,7 +168,7 @@ impl LogReader {
     /// Returns [`Error::Io`] if the file cannot be read.
     pub fn skip_corruption(&mut self) -> Result<Option<u64>, Error> {
         let RecordScanResult::RecordAt(next) = self.search(self.offset + 1)? else {
-            self.end = Some(LogEnd::Clean);
+            self.end = Some(LogFileEndState::Clean);
             return Ok(None);
         };
         self.seek(next)?;
@@ -200,7 +200,7 @@ impl LogReader {
     }
 
     /// Returns how the file ended, or `None` if the end has not been reached.
-    pub fn end(&self) -> Option<&LogEnd> {
+    pub fn end(&self) -> Option<&LogFileEndState> {
         self.end.as_ref()
     }
 
@@ -240,7 +240,7 @@ impl LogReader {
         }
         let invalid = loop {
             if self.offset >= self.file_len {
-                self.end = Some(LogEnd::Clean);
+                self.end = Some(LogFileEndState::Clean);
                 return Ok(None);
             }
             let record = match self.read_record() {
@@ -315,7 +315,7 @@ impl LogReader {
                 let reason = format!("the file header is missing, but there is a transaction at byte {offset}");
                 return Err(Error::corrupt(&self.path, 0, reason));
             }
-            self.end = Some(LogEnd::NoHeader);
+            self.end = Some(LogFileEndState::NoHeader);
             return Ok(());
         }
         Err(Error::corrupt(&self.path, 0, "it is not a transaction log"))
@@ -360,20 +360,20 @@ impl LogReader {
 
     /// Decides how the file ends at an invalid record. The record is corruption if a torn write cannot explain it, or
     /// if a valid record follows it. Otherwise it is a torn tail, or a clean end if only zeros remain.
-    fn classify_invalid(&self, invalid: InvalidRecord) -> Result<LogEnd, Error> {
+    fn classify_invalid(&self, invalid: InvalidRecord) -> Result<LogFileEndState, Error> {
         let offset = self.offset;
         let (reason, end) = match invalid {
             InvalidRecord::Corrupt(reason) => return Err(Error::corrupt(&self.path, offset, reason)),
-            InvalidRecord::Zeros => ("the record header is all zeros", LogEnd::Clean),
-            InvalidRecord::MaybeTorn(reason) => (reason, LogEnd::Torn { offset, reason }),
+            InvalidRecord::Zeros => ("the record header is all zeros", LogFileEndState::Clean),
+            InvalidRecord::MaybeTorn(reason) => (reason, LogFileEndState::Torn { offset, reason }),
         };
         match self.search(offset + 1)? {
             RecordScanResult::RecordAt(next) => {
                 let reason = format!("{reason}, yet a transaction follows at byte {next}");
                 Err(Error::corrupt(&self.path, offset, reason))
             }
-            RecordScanResult::Garbage if end == LogEnd::Clean => {
-                Ok(LogEnd::Torn { offset, reason: "invalid data follows the zero padding" })
+            RecordScanResult::Garbage if end == LogFileEndState::Clean => {
+                Ok(LogFileEndState::Torn { offset, reason: "invalid data follows the zero padding" })
             }
             RecordScanResult::Garbage if self.is_complete_record()? => {
                 Err(Error::corrupt(&self.path, offset, format!("{reason}, yet the record was written completely")))

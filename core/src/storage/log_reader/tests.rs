@@ -44,7 +44,7 @@ fn open(bytes: &[u8]) -> Result<LogReader, Error> {
     LogReader::open(&disk, path, LIMIT)
 }
 
-fn read(bytes: &[u8]) -> Result<(Vec<i64>, LogEnd), Error> {
+fn read(bytes: &[u8]) -> Result<(Vec<i64>, LogFileEndState), Error> {
     let mut reader = open(bytes)?;
     let mut zxids = Vec::new();
     while let Some(entry) = reader.next_entry()? {
@@ -57,9 +57,9 @@ fn read(bytes: &[u8]) -> Result<(Vec<i64>, LogEnd), Error> {
 #[test]
 fn trailing_zeros_are_ignored() {
     let (mut bytes, _) = file();
-    assert_eq!(read(&bytes).unwrap(), (vec![1, 2, 3], LogEnd::Clean));
+    assert_eq!(read(&bytes).unwrap(), (vec![1, 2, 3], LogFileEndState::Clean));
     bytes.resize(bytes.len() + 50_000, 0);
-    assert_eq!(read(&bytes).unwrap(), (vec![1, 2, 3], LogEnd::Clean));
+    assert_eq!(read(&bytes).unwrap(), (vec![1, 2, 3], LogFileEndState::Clean));
 }
 
 /// Regression test: with `preAllocSize` mistakenly given in bytes, a restart after `kill -9` read 64 GiB of zeros.
@@ -73,7 +73,7 @@ fn preallocated_space_is_not_read() {
     let disk: Arc<dyn Disk> = Arc::new(mem.clone());
     let mut reader = LogReader::open(&disk, path, LIMIT).unwrap();
     while reader.next_entry().unwrap().is_some() {}
-    assert_eq!((reader.last, reader.end()), (Zxid(3), Some(&LogEnd::Clean)));
+    assert_eq!((reader.last, reader.end()), (Zxid(3), Some(&LogFileEndState::Clean)));
     assert!(mem.bytes_read() < 1 << 20, "{} bytes were read", mem.bytes_read());
 }
 
@@ -89,8 +89,8 @@ fn write_torn_at_any_byte_ends_the_file() {
             let (zxids, end) = read(&torn).unwrap();
             assert_eq!(zxids.len(), whole, "cut at {cut}");
             if starts.contains(&cut) {
-                assert_eq!(end, LogEnd::Clean, "cut at {cut}");
-            } else if let LogEnd::Torn { offset, .. } = end {
+                assert_eq!(end, LogFileEndState::Clean, "cut at {cut}");
+            } else if let LogFileEndState::Torn { offset, .. } = end {
                 assert_eq!(offset as usize, starts[whole], "cut at {cut}");
             } else {
                 // The first four bytes of a checksum are zeros, so a tear there looks like a clean end.
@@ -99,12 +99,12 @@ fn write_torn_at_any_byte_ends_the_file() {
         }
     }
     for cut in 0..FILE_HEADER_BYTES {
-        assert_eq!(read(&bytes[..cut]).unwrap(), (vec![], LogEnd::NoHeader));
+        assert_eq!(read(&bytes[..cut]).unwrap(), (vec![], LogFileEndState::NoHeader));
         let mut grown = bytes[..cut].to_vec();
         grown.resize(20_000, 0);
         assert_eq!(read(&grown).unwrap().0, [] as [i64; 0], "cut at {cut}");
     }
-    assert_eq!(read(&vec![0; 30_000]).unwrap(), (vec![], LogEnd::NoHeader));
+    assert_eq!(read(&vec![0; 30_000]).unwrap(), (vec![], LogFileEndState::NoHeader));
 }
 
 #[test]
@@ -186,7 +186,7 @@ fn transactions_that_are_logged_twice_are_read_once() {
         bytes.extend(more.iter().flat_map(|zxid| record(&entry(*zxid, 100))));
         read(&bytes)
     };
-    assert_eq!(with(&[1, 2, 3, 4, 5, 4, 5, 2]).unwrap(), (vec![1, 2, 3, 4, 5], LogEnd::Clean));
+    assert_eq!(with(&[1, 2, 3, 4, 5, 4, 5, 2]).unwrap(), (vec![1, 2, 3, 4, 5], LogFileEndState::Clean));
     assert!(with(&[5, 4]).unwrap_err().is_corruption(), "an out-of-order transaction is not a duplicate");
 }
 
@@ -222,7 +222,7 @@ fn skip_corruption_resumes_at_the_next_valid_record() {
     assert_eq!(reader.skip_corruption().unwrap(), Some(starts[2] as u64));
     assert_eq!(reader.next_entry().unwrap().unwrap().zxid, Zxid(3));
     assert!(reader.next_entry().unwrap().is_none());
-    assert_eq!(reader.end(), Some(&LogEnd::Clean));
+    assert_eq!(reader.end(), Some(&LogFileEndState::Clean));
     assert_eq!(reader.skip_corruption().unwrap(), None);
 }
 

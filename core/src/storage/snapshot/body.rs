@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use bytes::BytesMut;
 
-use crate::state::tree::{DataTree, SnapshotCursor, SnapshotNode, SnapshotProgress};
+use crate::state::tree::{DataTree, SnapshotCursor, SnapshotNode, SnapshotTraversalStatus};
 use crate::storage::Error;
 use crate::wire::Acl;
 use crate::wire::jute::{Encode, JuteWrite};
@@ -27,7 +27,7 @@ pub(super) fn write_body(
     let mut chunk = BytesMut::new();
     let mut progress = next_batch(cursor, batch_nodes, with_tree, &mut chunk)?;
     write(&encode_sessions_and_acls(cursor, sessions, progress))?;
-    while progress == SnapshotProgress::More {
+    while progress == SnapshotTraversalStatus::More {
         write(&chunk)?;
         chunk.clear();
         progress = next_batch(cursor, batch_nodes, with_tree, &mut chunk)?;
@@ -41,8 +41,8 @@ fn next_batch(
     batch_nodes: usize,
     with_tree: &mut impl FnMut(&mut dyn FnMut(&DataTree)),
     chunk: &mut BytesMut,
-) -> Result<SnapshotProgress, Error> {
-    let mut progress = SnapshotProgress::TreeReplaced;
+) -> Result<SnapshotTraversalStatus, Error> {
+    let mut progress = SnapshotTraversalStatus::TreeReplaced;
     with_tree(&mut |tree| {
         progress = cursor.next_batch(tree, batch_nodes.max(1), |node| {
             encode_node(&node, chunk);
@@ -50,15 +50,15 @@ fn next_batch(
         });
     });
     match progress {
-        SnapshotProgress::TreeReplaced => Err(Error::TreeReplaced),
-        SnapshotProgress::More | SnapshotProgress::Done => Ok(progress),
+        SnapshotTraversalStatus::TreeReplaced => Err(Error::TreeReplaced),
+        SnapshotTraversalStatus::More | SnapshotTraversalStatus::Done => Ok(progress),
     }
 }
 
 fn encode_sessions_and_acls(
     cursor: &SnapshotCursor,
     sessions: &BTreeMap<i64, i32>,
-    progress: SnapshotProgress,
+    progress: SnapshotTraversalStatus,
 ) -> BytesMut {
     let mut out = BytesMut::new();
     out.put_int(sessions.len() as i32);
@@ -69,7 +69,7 @@ fn encode_sessions_and_acls(
     // A znode may have an ACL created after the table was captured. Add a deny-all ACL for such znodes, unless the
     // first batch finished the walk without finding one.
     let placeholder =
-        (progress == SnapshotProgress::More || cursor.used_placeholder_acl()).then(|| cursor.placeholder_acl());
+        (progress == SnapshotTraversalStatus::More || cursor.used_placeholder_acl()).then(|| cursor.placeholder_acl());
     let passwords = cursor.session_passwords().to_acls();
     out.put_int((cursor.acls().len() + usize::from(placeholder.is_some()) + passwords.len()) as i32);
     // Session passwords are stored as ACL table entries with keys from -2 downwards. The ACLs of znodes have positive

@@ -46,7 +46,7 @@ records! {
 
     /// The response record of `operatorAction`. A failure is reported here and the reply header says `OK`, because a
     /// reply with an error code could not carry a message.
-    pub struct ActionResponse {
+    pub struct OperatorActionResponse {
         /// The error code, or 0 on success.
         pub err: i32,
         /// Text for the operator: the result, or the cause of the failure and the next step.

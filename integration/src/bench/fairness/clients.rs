@@ -42,14 +42,14 @@ pub fn create_znodes(port: u16, children: usize) -> TestResult {
 
 /// The write latencies of a polite client, which has one small write outstanding at a time.
 #[derive(Debug)]
-pub struct PoliteWrites {
+pub struct LightClientWriteLatencies {
     /// The latencies in ascending order. The last write may have failed.
     latencies: Vec<Duration>,
     /// Whether the last write failed, because the connection was lost or the server returned an error.
     pub has_failed: bool,
 }
 
-impl PoliteWrites {
+impl LightClientWriteLatencies {
     /// Writes until `is_done` returns true or a write fails, and sleeps for `think_time` after each write.
     pub fn measure(port: u16, think_time: Duration, mut is_done: impl FnMut() -> bool) -> io::Result<Self> {
         let mut connection = RawConnection::with_session(port, SESSION_TIMEOUT_MS)?;
@@ -63,7 +63,7 @@ impl PoliteWrites {
             thread::sleep(think_time);
         }
         latencies.sort_unstable();
-        Ok(PoliteWrites { latencies, has_failed })
+        Ok(LightClientWriteLatencies { latencies, has_failed })
     }
 
     /// Returns the latency at `percentile`, in milliseconds.

@@ -4,7 +4,7 @@ use std::io;
 use std::process::Command;
 
 use super::counters::ServerCounters;
-use super::stats::HandoverStats;
+use super::stats::LockHandoverStats;
 use crate::TestResult;
 use crate::harness::interactive::InteractiveProcess;
 use crate::harness::server::ServerProcess;
@@ -38,7 +38,7 @@ impl ContenderProcess {
     }
 
     /// Passes the lock at `path` once through all contenders. No other client may use the server meanwhile.
-    pub fn round(&mut self, server: &ServerProcess, path: &str) -> TestResult<HandoverStats> {
+    pub fn round(&mut self, server: &ServerProcess, path: &str) -> TestResult<LockHandoverStats> {
         let baseline_watches = ServerCounters::read(server.port())?.watches;
         self.process.send_and_expect(&format!("round {path}"), "queued\n")?;
         let before = ServerCounters::wait_for_watches(server.port(), baseline_watches + self.watches)?;
@@ -53,6 +53,6 @@ impl ContenderProcess {
         }
         // Subtract the `mntr` command that read `after`, which the server counts as a request.
         let requests = after.requests - before.requests - 1;
-        Ok(HandoverStats { times, events: after.events - before.events, requests })
+        Ok(LockHandoverStats { times, events: after.events - before.events, requests })
     }
 }

@@ -4,7 +4,7 @@ use std::fmt;
 
 /// The measurements of one or more benchmark rounds.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct HandoverStats {
+pub struct LockHandoverStats {
     /// Duration of each handover, in nanoseconds.
     pub times: Vec<u64>,
     /// Number of watch events that the server sent.
@@ -13,9 +13,9 @@ pub struct HandoverStats {
     pub requests: usize,
 }
 
-impl HandoverStats {
+impl LockHandoverStats {
     /// Adds the measurements of another round.
-    pub fn add(&mut self, other: &HandoverStats) {
+    pub fn add(&mut self, other: &LockHandoverStats) {
         self.times.extend(&other.times);
         self.events += other.events;
         self.requests += other.requests;
@@ -23,7 +23,7 @@ impl HandoverStats {
 }
 
 /// Prints the minimum, median and maximum handover time in milliseconds, then the events and requests per handover.
-impl fmt::Display for HandoverStats {
+impl fmt::Display for LockHandoverStats {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut sorted = self.times.clone();
         sorted.sort_unstable();
@@ -41,8 +41,8 @@ mod tests {
 
     #[test]
     fn rounds_are_summed_and_printed_per_handover() {
-        let mut sum = HandoverStats { times: vec![3_000_000, 1_000_000], events: 3, requests: 4 };
-        sum.add(&HandoverStats { times: vec![2_500_000, 9_000_000], events: 5, requests: 5 });
+        let mut sum = LockHandoverStats { times: vec![3_000_000, 1_000_000], events: 3, requests: 4 };
+        sum.add(&LockHandoverStats { times: vec![2_500_000, 9_000_000], events: 5, requests: 5 });
         assert_eq!(sum.to_string(), "    1.000     3.000     9.000      2.00      2.25");
     }
 }

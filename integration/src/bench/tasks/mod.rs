@@ -9,7 +9,7 @@ pub mod system;
 use std::fmt;
 use std::path::PathBuf;
 
-use self::system::{BacklogRound, JobSystem, WORKERS};
+use self::system::{BacklogRound, TaskQueueUnderTest, WORKERS};
 use crate::TestResult;
 use crate::harness::binary::{CargoProfile, MenagerieBinary, binary};
 
@@ -47,9 +47,9 @@ pub struct TaskRateOptions {
 }
 
 /// One system, and its measurements in the order of the rounds.
-struct MeasuredSystem {
+struct TaskQueueMeasurements {
     name: &'static str,
-    system: JobSystem,
+    system: TaskQueueUnderTest,
     /// Each backlog size, in tasks, with one measurement per round.
     backlogs: Vec<(usize, Vec<BacklogRound>)>,
     /// The median idle latency of each round, in milliseconds.
@@ -67,18 +67,19 @@ struct BenchRoundValues(Vec<f64>);
 pub fn run(options: &TaskRateOptions) -> TestResult {
     // Build the server with the same profile as this program.
     let profile = if cfg!(debug_assertions) { CargoProfile::Dev } else { CargoProfile::Release };
-    let menagerie = JobSystem::menagerie(binary(profile)?, &std::env::current_exe()?)?;
-    let mut menagerie = MeasuredSystem::new("Menagerie", menagerie, &options.backlogs)?;
+    let menagerie = TaskQueueUnderTest::menagerie(binary(profile)?, &std::env::current_exe()?)?;
+    let mut menagerie = TaskQueueMeasurements::new("Menagerie", menagerie, &options.backlogs)?;
     let mut celery = None;
     if !options.no_celery {
-        let system = JobSystem::celery(options.python.as_deref())?;
-        celery = Some(MeasuredSystem::new("Celery", system, options.backlogs.get(..1).unwrap_or_default())?);
+        let system = TaskQueueUnderTest::celery(options.python.as_deref())?;
+        celery = Some(TaskQueueMeasurements::new("Celery", system, options.backlogs.get(..1).unwrap_or_default())?);
     }
     let mut baseline = None;
     if let Some(folder) = &options.baseline {
         let folder = folder.canonicalize()?;
-        let system = JobSystem::menagerie(MenagerieBinary::at(folder.join("menagerie")), &folder.join("harness"))?;
-        baseline = Some(MeasuredSystem::new("baseline", system, &[])?);
+        let system =
+            TaskQueueUnderTest::menagerie(MenagerieBinary::at(folder.join("menagerie")), &folder.join("harness"))?;
+        baseline = Some(TaskQueueMeasurements::new("baseline", system, &[])?);
     }
     let mut all: Vec<_> = [Some(&mut menagerie), baseline.as_mut(), celery.as_mut()].into_iter().flatten().collect();
     for round in 1..=options.rounds {
@@ -99,9 +100,9 @@ pub fn run(options: &TaskRateOptions) -> TestResult {
 
 /// Prints one line for each target, and returns the number of missed targets.
 fn check_targets(
-    menagerie: &MeasuredSystem,
-    celery: Option<&MeasuredSystem>,
-    baseline: Option<&MeasuredSystem>,
+    menagerie: &TaskQueueMeasurements,
+    celery: Option<&TaskQueueMeasurements>,
+    baseline: Option<&TaskQueueMeasurements>,
 ) -> usize {
     let mut missed = 0;
     let mut check = |name: String, samples: BenchRoundValues, target: &str, limit: f64| {
@@ -110,7 +111,7 @@ fn check_targets(
         missed += usize::from(!is_met);
     };
     for (index, (tasks, _)) in menagerie.backlogs.iter().enumerate() {
-        for (span, rate) in [("drain", drain_rate as Metric), ("submit and drain", total_rate)] {
+        for (span, rate) in [("drain", drain_rate as BacklogMetricFn), ("submit and drain", total_rate)] {
             let rates = menagerie.samples(index, rate);
             if index > 0 {
                 let name = format!("{tasks} / first backlog, {span}");
@@ -137,7 +138,7 @@ fn check_targets(
 
 /// A function that computes one figure, such as tasks per second, from a backlog's size and its measurements in one
 /// round.
-type Metric = fn(f64, &BacklogRound) -> f64;
+type BacklogMetricFn = fn(f64, &BacklogRound) -> f64;
 
 fn submit_rate(tasks: f64, round: &BacklogRound) -> f64 {
     tasks / round.submit.as_secs_f64()
@@ -159,15 +160,15 @@ fn reply_bytes(tasks: f64, round: &BacklogRound) -> f64 {
     round.reply_bytes as f64 / tasks
 }
 
-impl MeasuredSystem {
+impl TaskQueueMeasurements {
     /// Warms up `system` with some unmeasured tasks, and prepares to measure it with each size in `backlogs`.
-    fn new(name: &'static str, mut system: JobSystem, backlogs: &[usize]) -> TestResult<Self> {
+    fn new(name: &'static str, mut system: TaskQueueUnderTest, backlogs: &[usize]) -> TestResult<Self> {
         system.idle_latencies(10)?;
         if !backlogs.is_empty() {
             system.run_backlog(WARM_UP_TASKS)?;
         }
         let backlogs = backlogs.iter().map(|tasks| (*tasks, Vec::new())).collect();
-        Ok(MeasuredSystem { name, system, backlogs, latencies: BenchRoundValues::default() })
+        Ok(TaskQueueMeasurements { name, system, backlogs, latencies: BenchRoundValues::default() })
     }
 
     fn measure_latency(&mut self, tasks: usize) -> TestResult {
@@ -182,7 +183,7 @@ impl MeasuredSystem {
         Ok(())
     }
 
-    fn samples(&self, backlog: usize, metric: Metric) -> BenchRoundValues {
+    fn samples(&self, backlog: usize, metric: BacklogMetricFn) -> BenchRoundValues {
         let (tasks, rounds) = &self.backlogs[backlog];
         BenchRoundValues(rounds.iter().map(|round| metric(*tasks as f64, round)).collect())
     }
@@ -190,7 +191,8 @@ impl MeasuredSystem {
     fn print(&self) {
         println!("\n{}\n  {:<44}{:.2}", self.name, "idle, submit to result, ms", self.latencies);
         for (index, (tasks, _)) in self.backlogs.iter().enumerate() {
-            let spans = [("submit", submit_rate as Metric), ("drain", drain_rate), ("submit and drain", total_rate)];
+            let spans =
+                [("submit", submit_rate as BacklogMetricFn), ("drain", drain_rate), ("submit and drain", total_rate)];
             for (span, rate) in spans {
                 println!("  {:<44}{:.0}", format!("backlog {tasks}, {span}, tasks/s"), self.samples(index, rate));
             }

@@ -30,7 +30,7 @@ const IDLE_PAUSE_MS: u64 = 10;
 
 /// A running job system. Its processes are killed on drop.
 #[derive(Debug)]
-pub struct JobSystem {
+pub struct TaskQueueUnderTest {
     client: InteractiveProcess,
     workers: Vec<InteractiveProcess>,
     store: BenchTaskBackend,
@@ -55,7 +55,7 @@ pub struct BacklogRound {
     pub reply_bytes: u64,
 }
 
-impl JobSystem {
+impl TaskQueueUnderTest {
     /// Starts three servers from `server`, and a master, the workers and a client from the program `harness`.
     pub fn menagerie(server: MenagerieBinary, harness: &Path) -> TestResult<Self> {
         let mut ensemble =
@@ -69,7 +69,7 @@ impl JobSystem {
         };
         let (master, client) = (start("master", 0)?, start("client", 1)?);
         let workers = (0..WORKERS).map(|worker| start("worker", worker)).collect::<TestResult<_>>()?;
-        Ok(JobSystem {
+        Ok(TaskQueueUnderTest {
             client,
             workers,
             store: BenchTaskBackend::Menagerie { _master: master, ensemble: Box::new(ensemble) },
@@ -103,7 +103,7 @@ impl JobSystem {
             start_peer(command)
         };
         let workers = (0..WORKERS).map(|_| start("worker")).collect::<TestResult<_>>()?;
-        Ok(JobSystem {
+        Ok(TaskQueueUnderTest {
             client: start("client")?,
             workers,
             store: BenchTaskBackend::Redis { _server: server, _home: home },

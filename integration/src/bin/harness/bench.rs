@@ -31,7 +31,7 @@ impl BinaryArg {
 pub(crate) struct LoadGeneratorProcess(Child);
 
 /// The JSON output of `menagerie bench`.
-pub(crate) struct BenchOutput(Value);
+pub(crate) struct BenchJsonReport(Value);
 
 impl LoadGeneratorProcess {
     /// Starts the space-separated `workload` against `hosts`. `extra` holds further arguments.
@@ -42,17 +42,17 @@ impl LoadGeneratorProcess {
     }
 
     /// Waits for the result. Fails if any request failed.
-    pub(crate) fn finish(self) -> TestResult<BenchOutput> {
+    pub(crate) fn finish(self) -> TestResult<BenchJsonReport> {
         let output = self.0.wait_with_output()?;
         if !output.status.success() {
             let text = String::from_utf8_lossy(&output.stdout);
             return Err(format!("menagerie bench failed with {}\n{text}", output.status).into());
         }
-        Ok(BenchOutput(serde_json::from_slice(&output.stdout)?))
+        Ok(BenchJsonReport(serde_json::from_slice(&output.stdout)?))
     }
 }
 
-impl BenchOutput {
+impl BenchJsonReport {
     /// Returns the number at a JSON pointer, such as `/server/rss_kib`.
     pub(crate) fn number(&self, pointer: &str) -> TestResult<f64> {
         let value = self.0.pointer(pointer).and_then(Value::as_f64);

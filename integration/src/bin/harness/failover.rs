@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::binary::{self, CargoProfile};
-use menagerie_integration::harness::ensemble::failover::{FailoverTest, LeaderChange};
+use menagerie_integration::harness::ensemble::failover::{FailoverTest, FailoverTrigger};
 use menagerie_integration::harness::software::ServerSoftware;
 
 /// Targets for Menagerie's median failover time: in milliseconds, and as a fraction of ZooKeeper's.
@@ -41,7 +41,7 @@ pub(crate) async fn run(args: &FailoverArgs) -> TestResult {
         for (test, pauses) in tests.iter_mut().zip(&mut pauses) {
             // Vary the time of the kill, so that rounds do not all hit the same server state.
             let after = Duration::from_millis(200 + fastrand::u64(..800));
-            let result = test.round(LeaderChange::Kill, after).await?;
+            let result = test.round(FailoverTrigger::Kill, after).await?;
             println!(
                 "round {round:>2}  {:<10} leader {} killed, {} elected: {:>7.1} ms; {} acknowledged writes verified",
                 test.name(),
@@ -81,7 +81,7 @@ pub(crate) async fn run(args: &FailoverArgs) -> TestResult {
 }
 
 async fn compare_graceful(test: &mut FailoverTest, args: &FailoverArgs) -> TestResult {
-    let mut sides = [(LeaderChange::Move, "move", Vec::new()), (LeaderChange::Restart, "restart", Vec::new())];
+    let mut sides = [(FailoverTrigger::Move, "move", Vec::new()), (FailoverTrigger::Restart, "restart", Vec::new())];
     for round in 1..=args.rounds {
         for (change, name, pauses) in &mut sides {
             let result = test.round(*change, Duration::from_millis(200 + fastrand::u64(..800))).await?;

@@ -8,7 +8,7 @@ use std::process::Command;
 use menagerie_core::client::Client;
 use menagerie_integration::bench::handover::contenders::{self, Contender, SESSION_TIMEOUT};
 use menagerie_integration::bench::handover::driver::ContenderProcess;
-use menagerie_integration::bench::handover::stats::HandoverStats;
+use menagerie_integration::bench::handover::stats::LockHandoverStats;
 use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::cargo;
 use menagerie_integration::harness::server::ServerProcess;
@@ -22,7 +22,7 @@ use menagerie_recipes::lock::LockGuard;
 const WARM_UP_ROUNDS: usize = 5;
 
 #[derive(clap::Args)]
-pub(crate) struct HandoverArgs {
+pub(crate) struct LockHandoverArgs {
     /// The number of measured rounds
     #[arg(long, default_value_t = 10)]
     rounds: usize,
@@ -31,7 +31,7 @@ pub(crate) struct HandoverArgs {
     contenders: usize,
 }
 
-pub(crate) fn run(&HandoverArgs { rounds, contenders }: &HandoverArgs) -> TestResult {
+pub(crate) fn run(&LockHandoverArgs { rounds, contenders }: &LockHandoverArgs) -> TestResult {
     let server =
         ServerProcess::start_with(ServerSoftware::Menagerie(binary(CargoProfile::Release)?), &[("tickTime", "10000")])?;
     let hosts = server.connect_string();
@@ -49,7 +49,7 @@ pub(crate) fn run(&HandoverArgs { rounds, contenders }: &HandoverArgs) -> TestRe
     let mut libraries = Vec::new();
     for (name, program, watches) in programs {
         libraries
-            .push((ContenderProcess::start(name, program, &hosts, contenders, watches)?, HandoverStats::default()));
+            .push((ContenderProcess::start(name, program, &hosts, contenders, watches)?, LockHandoverStats::default()));
     }
 
     println!("{:<28} {:>9} {:>9} {:>9} {:>9} {:>9}", "", "min", "median", "max", "events", "requests");

@@ -48,7 +48,7 @@ enum HarnessCommand {
     /// Measure how much heavy clients delay a light one, and pipelining through a follower with a high-latency link
     Fairness(fairness::FairnessArgs),
     /// Measure lock handover among many contenders, for Menagerie, zookeeper-client and Curator
-    Handover(handover::HandoverArgs),
+    Handover(handover::LockHandoverArgs),
     /// Send malformed input to a server while healthy clients use it
     Hostile(hostile::HostileArgs),
     /// Start three servers with a known cause of slowness, and keep them running until Ctrl-C
@@ -60,7 +60,7 @@ enum HarnessCommand {
     /// Let members rejoin by snapshot while the tree changes, and fail on any digest mismatch
     Rejoin(rejoin::RejoinArgs),
     /// Increment a file under `menagerie-run lock` while servers and lock holders fail (needs network namespaces)
-    RunChaos(run_chaos::RunnerChaosArgs),
+    RunChaos(run_chaos::LockRunnerChaosArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
     SideBySide(side_by_side::SideBySideArgs),
     /// Run steady load on three servers with a fault every 20 seconds, and write a report

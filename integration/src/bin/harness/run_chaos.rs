@@ -44,7 +44,7 @@ fi
 "#;
 
 #[derive(clap::Args)]
-pub(crate) struct RunnerChaosArgs {
+pub(crate) struct LockRunnerChaosArgs {
     /// The minimum duration; each kind of fault is injected at least once
     #[arg(long, default_value_t = 120)]
     seconds: u64,
@@ -60,7 +60,7 @@ pub(crate) struct RunnerChaosArgs {
 }
 
 #[derive(Clone, Copy, Debug)]
-enum RunnerChaosFault {
+enum LockRunnerChaosFault {
     KillRunner,
     PauseRunner,
     KillServer,
@@ -68,15 +68,15 @@ enum RunnerChaosFault {
     PartitionServer,
 }
 
-const FAULTS: [RunnerChaosFault; 5] = [
-    RunnerChaosFault::KillRunner,
-    RunnerChaosFault::PauseRunner,
-    RunnerChaosFault::KillServer,
-    RunnerChaosFault::PauseServer,
-    RunnerChaosFault::PartitionServer,
+const FAULTS: [LockRunnerChaosFault; 5] = [
+    LockRunnerChaosFault::KillRunner,
+    LockRunnerChaosFault::PauseRunner,
+    LockRunnerChaosFault::KillServer,
+    LockRunnerChaosFault::PauseServer,
+    LockRunnerChaosFault::PartitionServer,
 ];
 
-pub(crate) fn run(args: &RunnerChaosArgs) -> TestResult {
+pub(crate) fn run(args: &LockRunnerChaosArgs) -> TestResult {
     let software = if args.zookeeper { ServerSoftware::zookeeper()? } else { Some(ServerSoftware::menagerie()?) };
     let Some(software) = software else { return Ok(()) };
     let program = binary::menagerie_run()?;
@@ -166,19 +166,19 @@ fn inject_faults(ensemble: &mut ProcessEnsemble, home: &Path, duration: Duration
         let id = i64::from(member);
         match fault {
             // On a slow machine, the runner may already have given up.
-            RunnerChaosFault::KillRunner => drop(process::signal(runner, "KILL")),
-            RunnerChaosFault::PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
-            RunnerChaosFault::KillServer => ensemble.member_mut(id).kill9()?,
-            RunnerChaosFault::PauseServer => ensemble.member(id).pause()?,
-            RunnerChaosFault::PartitionServer => network::isolate(member, MEMBERS)?,
+            LockRunnerChaosFault::KillRunner => drop(process::signal(runner, "KILL")),
+            LockRunnerChaosFault::PauseRunner => paused.extend(process::signal(runner, "STOP").ok().map(|()| runner)),
+            LockRunnerChaosFault::KillServer => ensemble.member_mut(id).kill9()?,
+            LockRunnerChaosFault::PauseServer => ensemble.member(id).pause()?,
+            LockRunnerChaosFault::PartitionServer => network::isolate(member, MEMBERS)?,
         }
         thread::sleep(FAULT_DURATION);
         match fault {
-            RunnerChaosFault::KillRunner => {}
-            RunnerChaosFault::PauseRunner => drop(process::signal(runner, "CONT")),
-            RunnerChaosFault::KillServer => ensemble.member_mut(id).start()?,
-            RunnerChaosFault::PauseServer => ensemble.member(id).resume()?,
-            RunnerChaosFault::PartitionServer => network::heal()?,
+            LockRunnerChaosFault::KillRunner => {}
+            LockRunnerChaosFault::PauseRunner => drop(process::signal(runner, "CONT")),
+            LockRunnerChaosFault::KillServer => ensemble.member_mut(id).start()?,
+            LockRunnerChaosFault::PauseServer => ensemble.member(id).resume()?,
+            LockRunnerChaosFault::PartitionServer => network::heal()?,
         }
         fs::remove_file(home.join("holder"))?;
         ensemble.wait_until_all_serve()?;
@@ -188,16 +188,16 @@ fn inject_faults(ensemble: &mut ProcessEnsemble, home: &Path, duration: Duration
 }
 
 /// A line of the log: the fencing token, the runner's process id, and the event.
-type LogEntry<'a> = (i64, u32, &'a str);
+type FencingTokenLogLine<'a> = (i64, u32, &'a str);
 
-fn parse_entry(line: &str) -> TestResult<LogEntry<'_>> {
+fn parse_entry(line: &str) -> TestResult<FencingTokenLogLine<'_>> {
     let words: Vec<&str> = line.split(' ').collect();
     let [token, runner, event] = words[..] else { return Err(format!("malformed log line {line:?}").into()) };
     Ok((token.parse()?, runner.parse()?, event))
 }
 
 /// Returns the runners that stalled while their command ran, or whose command started late after a stall.
-fn stalled_holders(log: &[LogEntry<'_>]) -> BTreeSet<u32> {
+fn stalled_holders(log: &[FencingTokenLogLine<'_>]) -> BTreeSet<u32> {
     let (mut started, mut stalled_early, mut stalled) = (BTreeSet::new(), BTreeSet::new(), BTreeSet::new());
     let mut newest = 0_i64;
     for &(token, runner, event) in log {

@@ -12,7 +12,7 @@ use menagerie_integration::harness::process;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
-use crate::bench::{BenchOutput, BinaryArg, LoadGeneratorProcess};
+use crate::bench::{BenchJsonReport, BinaryArg, LoadGeneratorProcess};
 
 const LOAD: &str = "--connections 32 --depth 16 --size 100";
 const FILL: &str = "--znodes 200000 --size 100";
@@ -76,7 +76,7 @@ fn standalone(
     sides: &[ServerSoftware; 2],
 ) -> TestResult<Vec<RatioRow>> {
     let start = |side: usize| ServerProcess::start_with(sides[side].clone(), &[("tickTime", "2000")]);
-    let bench = |server: &ServerProcess, workload: &str| -> TestResult<BenchOutput> {
+    let bench = |server: &ServerProcess, workload: &str| -> TestResult<BenchJsonReport> {
         let pid = server.pid().ok_or("the server is not running")?.to_string();
         LoadGeneratorProcess::start(binary, &server.connect_string(), workload, &["--server-pid", &pid])?.finish()
     };

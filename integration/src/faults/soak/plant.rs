@@ -6,7 +6,7 @@ use menagerie_core::wire::txn::Txn;
 
 use super::history::SoakHistory;
 use super::recipe_clients::LONG_LOCK;
-use crate::check::{ClientEvent, ClientLogEntry, ClientResponse, ConsistencyCheckHistory};
+use crate::check::{ClientEvent, ClientLogEntry, ConsistencyCheckHistory, ModelResponse};
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// A kind of violation to plant in a history.
@@ -44,7 +44,7 @@ impl PlantedViolation {
 /// Returns the zxid of `entry` if it is the reply to a successful create or to a multi.
 fn write_zxid(entry: &ClientLogEntry) -> Option<Zxid> {
     match entry.event {
-        ClientEvent::Response { zxid, response: ClientResponse::Created { .. } | ClientResponse::Multi(_), .. } => {
+        ClientEvent::Response { zxid, response: ModelResponse::Created { .. } | ModelResponse::Multi(_), .. } => {
             Some(zxid)
         }
         _ => None,
@@ -72,7 +72,7 @@ fn reorder_write(entries: &mut [ClientLogEntry]) -> Option<()> {
 fn make_read_stale(entries: &mut [ClientLogEntry]) -> Option<()> {
     let mut earlier = Vec::new();
     for entry in entries {
-        let ClientEvent::Response { response: ClientResponse::Data { data, stat }, .. } = &mut entry.event else {
+        let ClientEvent::Response { response: ModelResponse::Data { data, stat }, .. } = &mut entry.event else {
             continue;
         };
         earlier.push((data.clone(), stat.clone()));

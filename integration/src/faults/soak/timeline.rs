@@ -10,13 +10,13 @@ use crate::check::{ClientEvent, ClientLog};
 #[derive(Clone, Debug)]
 pub struct LatencyTimeline {
     /// The replies, sorted by arrival time.
-    replies: Vec<ReplyTiming>,
+    replies: Vec<LatencySample>,
     /// Number of requests that got no reply because they timed out or lost their connection.
     pub unanswered: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct ReplyTiming {
+struct LatencySample {
     at: Duration,
     latency: Duration,
     is_write: bool,
@@ -40,7 +40,7 @@ impl LatencyTimeline {
                         pending.insert(xid, (at, request.is_write()));
                     }
                     ClientEvent::Response { xid, .. } => {
-                        let reply = |(sent, is_write)| ReplyTiming { at, latency: at.saturating_sub(sent), is_write };
+                        let reply = |(sent, is_write)| LatencySample { at, latency: at.saturating_sub(sent), is_write };
                         replies.extend(pending.remove(xid).map(reply));
                     }
                     _ => {}
@@ -65,7 +65,7 @@ impl LatencyTimeline {
         starts.zip(writes.chain([time.end])).map(|(start, end)| end.saturating_sub(start)).max().unwrap_or_default()
     }
 
-    fn within(&self, time: &Range<Duration>) -> &[ReplyTiming] {
+    fn within(&self, time: &Range<Duration>) -> &[LatencySample] {
         let index = |at| self.replies.partition_point(|reply| reply.at < at);
         &self.replies[index(time.start)..index(time.end)]
     }

@@ -39,7 +39,7 @@ const RUNTIME_LIFETIME_MS: std::ops::Range<u64> = 2_000..20_000;
 
 /// The parameters of a client process.
 #[derive(Clone, Debug)]
-pub struct ClientProcessConfig {
+pub struct StormClientProcessConfig {
     /// The ensemble's connect string.
     pub hosts: String,
     /// The directory that contains the history and the signal files.
@@ -54,13 +54,13 @@ pub struct ClientProcessConfig {
     pub seed: u64,
 }
 
-type SharedScenarios = Arc<Vec<Box<dyn RecipeScenario>>>;
+type SharedRecipeScenarios = Arc<Vec<Box<dyn RecipeScenario>>>;
 
 /// Runs the clients of this process until all have finished the final pass.
 ///
 /// # Errors
 /// Fails if a thread or file cannot be created, or if a client panics or cannot open or close its final session.
-pub fn run(config: &ClientProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>) -> TestResult {
+pub fn run(config: &StormClientProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>) -> TestResult {
     let journal = RecipeHistoryRecorder::open(&config.folder, &format!("process-{}", config.process), config.process)?;
     let (scenarios, panic_journal) = (Arc::new(scenarios), journal.clone());
     let default_hook = std::panic::take_hook();
@@ -83,9 +83,9 @@ pub fn run(config: &ClientProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>
 /// and drops the runtime at a random time. It then uses each recipe once on a fresh session, to check that the recipe
 /// still works.
 fn run_client(
-    config: &ClientProcessConfig,
+    config: &StormClientProcessConfig,
     number: usize,
-    scenarios: &SharedScenarios,
+    scenarios: &SharedRecipeScenarios,
     journal: &RecipeHistoryRecorder,
 ) -> TestResult {
     let mut rng = fastrand::Rng::with_seed(config.seed ^ (u64::from(config.process) << 32) ^ number as u64);
@@ -127,9 +127,9 @@ fn runtime(rng: &mut fastrand::Rng) -> std::io::Result<Runtime> {
 /// Opens a session and runs the scenarios on it in several tasks, until the final phases begin or the future is
 /// dropped.
 async fn run_session(
-    config: ClientProcessConfig,
+    config: StormClientProcessConfig,
     number: usize,
-    scenarios: SharedScenarios,
+    scenarios: SharedRecipeScenarios,
     journal: RecipeHistoryRecorder,
     mut rng: fastrand::Rng,
 ) {
@@ -155,7 +155,7 @@ async fn run_session(
 }
 
 /// Completes after `time`, unless the `calm` file exists by then, in which case it never completes.
-async fn shutdown_timer(time: Duration, config: &ClientProcessConfig) {
+async fn shutdown_timer(time: Duration, config: &StormClientProcessConfig) {
     tokio::time::sleep(time).await;
     if config.file_exists(CANCEL_FILE) {
         std::future::pending::<()>().await;
@@ -163,7 +163,7 @@ async fn shutdown_timer(time: Duration, config: &ClientProcessConfig) {
 }
 
 /// Runs random scenarios in a loop.
-async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios) {
+async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedRecipeScenarios) {
     loop {
         if let Err(error) = actor.begin_step() {
             return actor
@@ -179,7 +179,7 @@ async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedScenarios) {
 }
 
 /// Uses each recipe once. All clients go through the recipes in the same order.
-async fn final_pass(actor: &RecipeActor, scenarios: &SharedScenarios) {
+async fn final_pass(actor: &RecipeActor, scenarios: &SharedRecipeScenarios) {
     for scenario in scenarios.iter() {
         actor.journal.record(scenario.name(), RecipeHistoryEvent::StepStarted);
         if let Err(error) = scenario.settle(actor).await {
@@ -189,7 +189,7 @@ async fn final_pass(actor: &RecipeActor, scenarios: &SharedScenarios) {
     actor.journal.record("client", RecipeHistoryEvent::Note("finished the final pass".to_owned()));
 }
 
-impl ClientProcessConfig {
+impl StormClientProcessConfig {
     /// Returns true if the parent has created the signal file `file`.
     fn file_exists(&self, file: &str) -> bool {
         self.folder.join(file).exists()

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 
-use super::client::{CANCEL_FILE, ClientProcessConfig, FINAL_PASS_FILE, FINAL_PASS_SUFFIX};
+use super::client::{CANCEL_FILE, FINAL_PASS_FILE, FINAL_PASS_SUFFIX, StormClientProcessConfig};
 use super::faults::{self, StopFlag};
 use super::leaks;
-use super::processes::ClientProcesses;
+use super::processes::StormClientProcesses;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
 use crate::scenarios::actor::RecipeActor;
@@ -67,7 +67,7 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
     let (hosts, actors) = (ensemble.connect_string(), options.clients);
     runtime.block_on(prepare(&hosts, &scenarios, actors))?;
 
-    let config = ClientProcessConfig {
+    let config = StormClientProcessConfig {
         hosts: hosts.clone(),
         folder: folder.path().to_owned(),
         process: 0,
@@ -75,7 +75,7 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
         actors,
         seed: options.seed,
     };
-    let mut processes = ClientProcesses::start(config, options.recipes.clone())?;
+    let mut processes = StormClientProcesses::start(config, options.recipes.clone())?;
     let mut progress = RecipeStormProgress::new(RecipeHistoryFileReader::open(folder.path())?);
     inject_faults(options, &mut ensemble, &mut processes, &journal, &mut progress)?;
 
@@ -116,7 +116,7 @@ pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn RecipeScenario>], 
 fn inject_faults(
     options: &RecipeStormOptions,
     ensemble: &mut ProcessEnsemble,
-    processes: &mut ClientProcesses,
+    processes: &mut StormClientProcesses,
     journal: &RecipeHistoryRecorder,
     progress: &mut RecipeStormProgress,
 ) -> TestResult {

@@ -33,7 +33,7 @@ const FOREVER: Duration = Duration::from_hours(24);
 /// The task that is deleted right after its submit with `--plant-bugs`.
 const PLANTED_LOSS: u32 = 3;
 
-type Output = (u64, u32);
+type ChaosTaskOutput = (u64, u32);
 
 pub(super) struct TaskChaosClient {
     client: Client,
@@ -145,7 +145,7 @@ impl TaskChaosClient {
         self.collect(&[task], self.tasks.attach_all::<ChaosTask>([handle.name()]).await?, is_observed).await
     }
 
-    async fn submit(&self, task: ChaosTask) -> TestResult<TaskHandle<Output>> {
+    async fn submit(&self, task: ChaosTask) -> TestResult<TaskHandle<ChaosTaskOutput>> {
         // A flaky task gets an extra attempt for its planned failure, so that it survives as many worker deaths as a
         // task that never fails.
         let max_attempts = MAX_ATTEMPTS + u32::from(task.1 == TaskBehavior::Flaky);
@@ -166,7 +166,12 @@ impl TaskChaosClient {
 
     /// Records the outcomes of `tasks` in the journal. If `is_observed`, a killed client process has already read them
     /// and may have deleted the tasks.
-    async fn collect(&self, tasks: &[ChaosTask], mut results: TaskResults<Output>, is_observed: bool) -> TestResult {
+    async fn collect(
+        &self,
+        tasks: &[ChaosTask],
+        mut results: TaskResults<ChaosTaskOutput>,
+        is_observed: bool,
+    ) -> TestResult {
         loop {
             let next = poll_fn(|context| {
                 // The stream deletes a task once it has yielded its outcome. The lock keeps the parent from killing

@@ -30,7 +30,7 @@ pub struct FailoverTest {
 
 /// The way in which a round replaces the leader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum LeaderChange {
+pub enum FailoverTrigger {
     /// `SIGKILL`.
     Kill,
     /// `SIGTERM`, as in a graceful restart.
@@ -78,7 +78,7 @@ impl FailoverTest {
     ///
     /// # Errors
     /// Fails if an acknowledged write is missing or duplicated, or if the ensemble does not recover.
-    pub async fn round(&mut self, change: LeaderChange, after: Duration) -> TestResult<FailoverRound> {
+    pub async fn round(&mut self, change: FailoverTrigger, after: Duration) -> TestResult<FailoverRound> {
         self.meter.reset_pause();
         self.writers.start_round().await?;
         let changed = self.change_under_load(change, after).await;
@@ -87,7 +87,7 @@ impl FailoverTest {
         expect_no_violations(&self.writers.check(&self.reader).await?, || self.ensemble.log_tails())?;
         let successor = block_in_place(|| {
             let successor = self.ensemble.wait_for_leader()?;
-            if change == LeaderChange::Move {
+            if change == FailoverTrigger::Move {
                 self.ensemble.wait_until_all_serve()?
             } else {
                 self.ensemble.rejoin(leader)?
@@ -99,7 +99,7 @@ impl FailoverTest {
 
     /// Waits for the writers to make progress, replaces the leader, and waits until writes resume. Returns the old
     /// leader's id and the pause.
-    async fn change_under_load(&mut self, change: LeaderChange, after: Duration) -> TestResult<(i64, Duration)> {
+    async fn change_under_load(&mut self, change: FailoverTrigger, after: Duration) -> TestResult<(i64, Duration)> {
         let operator = self.ensemble.connect().await?;
         operator.add_auth("digest", SUPER_USER).await?;
         let goal = self.meter.count() + 100;
@@ -111,24 +111,24 @@ impl FailoverTest {
         self.meter.reset_longest();
         self.meter.mark_fault();
         match change {
-            LeaderChange::Kill => self.ensemble.member_mut(leader).kill9()?,
-            LeaderChange::Restart => {
+            FailoverTrigger::Kill => self.ensemble.member_mut(leader).kill9()?,
+            FailoverTrigger::Restart => {
                 block_in_place(|| self.ensemble.member_mut(leader).terminate())?;
             }
-            LeaderChange::Move => {
+            FailoverTrigger::Move => {
                 let response = operator.operator_action(&OperatorAction::MoveLeader { to: None }).await?;
                 if response.as_ref().is_none_or(|response| response.err != 0) {
                     return Err(format!("the leader did not move: {response:?}").into());
                 }
             }
         }
-        if change != LeaderChange::Kill {
+        if change != FailoverTrigger::Kill {
             // After a graceful change, the old leader may have committed writes until now, so count from here.
             self.meter.mark_fault();
         }
         let failure = format!("no write was acknowledged after leader {leader} was replaced");
         let downtime = block_in_place(|| self.ensemble.wait(&failure, |_| self.meter.recovered_after()))?;
-        let pause = if change == LeaderChange::Kill { downtime } else { self.meter.longest_pause() };
+        let pause = if change == FailoverTrigger::Kill { downtime } else { self.meter.longest_pause() };
         // Keep writing briefly, so that the check also covers writes acknowledged by the new leader.
         sleep(Duration::from_millis(200)).await;
         Ok((leader, pause))

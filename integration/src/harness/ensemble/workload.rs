@@ -14,7 +14,7 @@ use bytes::Bytes;
 use menagerie_core::wire::CreateMode;
 
 use crate::check::model_client::ReceivedFrame;
-use crate::check::{ClientLog, ClientRequest, ClientResponse, SansIoRecordingClient};
+use crate::check::{ClientLog, ModelRequest, ModelResponse, SansIoRecordingClient};
 use crate::harness::raw::RawConnection;
 
 /// Socket timeout, after which a client reconnects to a random member.
@@ -133,7 +133,7 @@ impl WorkloadClient {
     /// Pipelines a few random requests, or occasionally closes the session, and waits for all replies.
     fn run_batch(&mut self, connection: &mut RawConnection) -> io::Result<()> {
         if self.rng.u8(..200) == 0 {
-            self.send(connection, ClientRequest::Close)?;
+            self.send(connection, ModelRequest::Close)?;
         } else {
             for _ in 0..self.rng.u8(1..5) {
                 let request = self.random_request();
@@ -142,14 +142,14 @@ impl WorkloadClient {
         }
         while self.model.in_flight() > 0 {
             match self.receive(connection)? {
-                ReceivedFrame::Response(ClientRequest::Close, ClientResponse::Done) => {
+                ReceivedFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
                     self.model.reset_session();
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
                 ReceivedFrame::Response(request, _) if request.is_write() => {
                     self.shared.write_replies.fetch_add(1, Ordering::Relaxed);
                 }
-                ReceivedFrame::Response(ClientRequest::GetChildren { path, .. }, ClientResponse::Children(names)) => {
+                ReceivedFrame::Response(ModelRequest::GetChildren { path, .. }, ModelResponse::Children(names)) => {
                     self.surplus = names.iter().skip(MAX_CHILDREN).map(|name| format!("{path}/{name}")).collect();
                     self.rng.shuffle(&mut self.surplus);
                 }
@@ -159,7 +159,7 @@ impl WorkloadClient {
         Ok(())
     }
 
-    fn send(&mut self, connection: &mut RawConnection, request: ClientRequest) -> io::Result<()> {
+    fn send(&mut self, connection: &mut RawConnection, request: ModelRequest) -> io::Result<()> {
         let now = self.now();
         let frame = self.model.encode_request(now, request);
         connection.send_frame(&frame)
@@ -173,40 +173,40 @@ impl WorkloadClient {
         self.model.on_frame(now, &content).map_err(decode_error)
     }
 
-    fn random_request(&mut self) -> ClientRequest {
+    fn random_request(&mut self) -> ModelRequest {
         let (path, watch) = (self.random_path(), self.rng.u8(..3) == 0);
         match self.rng.u8(..100) {
-            0..20 => ClientRequest::GetData { path, watch },
-            20..30 => ClientRequest::Exists { path, watch },
-            30..38 => ClientRequest::GetChildren { path: self.random_parent().to_owned(), watch },
-            38..44 => ClientRequest::Sync { path },
+            0..20 => ModelRequest::GetData { path, watch },
+            20..30 => ModelRequest::Exists { path, watch },
+            30..38 => ModelRequest::GetChildren { path: self.random_parent().to_owned(), watch },
+            38..44 => ModelRequest::Sync { path },
             44..92 => self.random_write(),
-            _ => ClientRequest::Multi((0..self.rng.usize(1..4)).map(|_| self.random_multi_op()).collect()),
+            _ => ModelRequest::Multi((0..self.rng.usize(1..4)).map(|_| self.random_multi_op()).collect()),
         }
     }
 
-    fn random_multi_op(&mut self) -> ClientRequest {
+    fn random_multi_op(&mut self) -> ModelRequest {
         match self.rng.u8(..4) {
-            0 => ClientRequest::Check { path: self.random_path(), version: self.rng.i32(-1..4) },
+            0 => ModelRequest::Check { path: self.random_path(), version: self.rng.i32(-1..4) },
             _ => self.random_write(),
         }
     }
 
-    fn random_write(&mut self) -> ClientRequest {
+    fn random_write(&mut self) -> ModelRequest {
         self.write_counter += 1;
         let data = Bytes::from(format!("{}.{}", self.number, self.write_counter));
         let path = self.random_path();
         match self.rng.u8(..100) {
             0..45 => {
-                ClientRequest::SetData { path, data, version: if self.rng.bool() { -1 } else { self.rng.i32(0..6) } }
+                ModelRequest::SetData { path, data, version: if self.rng.bool() { -1 } else { self.rng.i32(0..6) } }
             }
-            45..65 => ClientRequest::Create { path, data, mode: CreateMode::Persistent },
-            65..75 => ClientRequest::Create { path, data, mode: CreateMode::Ephemeral },
+            45..65 => ModelRequest::Create { path, data, mode: CreateMode::Persistent },
+            65..75 => ModelRequest::Create { path, data, mode: CreateMode::Ephemeral },
             75..82 => {
                 let mode = [CreateMode::PersistentSequential, CreateMode::EphemeralSequential][self.rng.usize(..2)];
-                ClientRequest::Create { path: format!("{}/s-", self.random_parent()), data, mode }
+                ModelRequest::Create { path: format!("{}/s-", self.random_parent()), data, mode }
             }
-            _ => ClientRequest::Delete {
+            _ => ModelRequest::Delete {
                 path: self.surplus.pop().unwrap_or(path),
                 version: if self.rng.bool() { -1 } else { self.rng.i32(0..3) },
             },

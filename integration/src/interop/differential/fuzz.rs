@@ -58,7 +58,7 @@ pub fn find_mismatch(
             break;
         }
         let seed = seed.wrapping_mul(1_000_003).wrapping_add(episode);
-        let root = EpisodeRoot { seed, attempt: 0 };
+        let root = FuzzEpisodeRootZnode { seed, attempt: 0 };
         let count = EPISODE_STEPS.min(steps - report.steps);
         let script = generate::episode(seed, &root.path(), count);
         let found = attempt(ports, &script, &mut report.outcome_counts)?;
@@ -83,12 +83,12 @@ pub fn servers(implementations: &[ServerSoftware; 2]) -> io::Result<[ServerProce
 /// The root znode of an episode. Its path is not a substring of any other root's, even one from another run on the same
 /// servers.
 #[derive(Debug, Clone, Copy)]
-struct EpisodeRoot {
+struct FuzzEpisodeRootZnode {
     seed: u64,
     attempt: usize,
 }
 
-impl EpisodeRoot {
+impl FuzzEpisodeRootZnode {
     fn path(self) -> String {
         format!("/e{}x{}z", self.seed, self.attempt)
     }
@@ -153,7 +153,7 @@ fn affects_other_clients(step: &ScriptStep) -> bool {
 
 fn minimize(
     ports: [u16; 2],
-    root: EpisodeRoot,
+    root: FuzzEpisodeRootZnode,
     steps: &[ScriptStep],
     mismatch: StepMismatch,
     fresh: &mut impl FnMut() -> io::Result<[ServerProcess; 2]>,
@@ -162,7 +162,7 @@ fn minimize(
     let mut attempts = root.attempt;
     let mut below_fresh_root = |steps: &[ScriptStep]| {
         attempts += 1;
-        let other = EpisodeRoot { attempt: attempts, ..root };
+        let other = FuzzEpisodeRootZnode { attempt: attempts, ..root };
         attempt(ports, &with_root(steps, root, other)?, &mut BTreeMap::new())
     };
     let mut tries = 0;
@@ -187,7 +187,11 @@ fn minimize(
 }
 
 /// Rewrites the steps to use another root.
-fn with_root(steps: &[ScriptStep], from: EpisodeRoot, to: EpisodeRoot) -> io::Result<Vec<ScriptStep>> {
+fn with_root(
+    steps: &[ScriptStep],
+    from: FuzzEpisodeRootZnode,
+    to: FuzzEpisodeRootZnode,
+) -> io::Result<Vec<ScriptStep>> {
     let script = DifferentialScript { settings: Vec::new(), steps: steps.to_vec() };
     let with_root = script.to_string().replace(&from.path(), &to.path());
     parse::script(&with_root).map(|script| script.steps).map_err(io::Error::other)

@@ -15,10 +15,10 @@ const ROUND: i64 = 8_000 * MS;
 /// The `migration` scenario: actors run programs of different versions, and each migration step must be applied once
 /// and in order. The version of a program is the number of steps that it knows.
 #[derive(Debug)]
-pub struct MigrationScenario;
+pub struct MigrationRecipeScenario;
 
 #[async_trait]
-impl RecipeScenario for MigrationScenario {
+impl RecipeScenario for MigrationRecipeScenario {
     fn name(&self) -> &'static str {
         NAME
     }

@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use menagerie_recipes::partition::{PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream};
-use menagerie_recipes::{OnConflict, Partition};
+use menagerie_recipes::{NodeConflictPolicy, Partition};
 use tokio::time::Instant;
 
 use super::prelude::*;
@@ -20,7 +20,7 @@ const NAME: &str = "partition";
 pub struct PartitionRecipeScenario;
 
 /// One future for each item that the actor holds. Each returns the name of its item after releasing it.
-type ShareFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
+type HeldPartitionItemFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
 
 fn items(actors: usize) -> Vec<String> {
     (0..actors.max(6)).map(|item| format!("item-{item}")).collect()
@@ -42,7 +42,7 @@ impl RecipeScenario for PartitionRecipeScenario {
             .weight(actor.random_below(3) as u32)
             .timeout(actor.random_duration(800));
         let join = join
-            .on_conflict(actor.choose(&[OnConflict::Replace, OnConflict::Wait]))
+            .on_conflict(actor.choose(&[NodeConflictPolicy::Replace, NodeConflictPolicy::Wait]))
             .rebalance_delay(actor.random_duration(100));
         let join = join.release_within(actor.one_in(2).then(|| actor.random_duration(200)));
         let mut shares = actor.maybe_cancel(500, join.into_future()).await?;
@@ -117,8 +117,8 @@ async fn hold_shares<'a>(
     actor: &'a RecipeActor,
     shares: &mut PartitionShareStream,
     mut is_done: impl FnMut(&[String]) -> bool,
-) -> ScenarioResult<ShareFutures<'a>> {
-    let (mut holds, mut held) = (ShareFutures::new(), Vec::new());
+) -> ScenarioResult<HeldPartitionItemFutures<'a>> {
+    let (mut holds, mut held) = (HeldPartitionItemFutures::new(), Vec::new());
     while !is_done(&held) {
         tokio::select! {
             biased;

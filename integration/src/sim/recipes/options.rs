@@ -39,8 +39,8 @@ impl RecipeSimOptions {
 
     /// Returns the options for the simulated ensemble. With `has_accurate_clocks`, the members' wall clocks are not
     /// skewed.
-    pub fn service(&self, has_accurate_clocks: bool) -> service::ServiceOptions {
-        service::ServiceOptions {
+    pub fn service(&self, has_accurate_clocks: bool) -> service::ServerSimOptions {
+        service::ServerSimOptions {
             seed: self.seed,
             voters: self.voters,
             observers: self.observers,
@@ -57,7 +57,7 @@ impl RecipeSimOptions {
             recovery_ms: SETTLE_TIMEOUT_MS,
             planted_bug: self.planted.and_then(RecipeSimBug::server_bug),
             trace: self.trace,
-            ..service::ServiceOptions::for_seed(self.seed)
+            ..service::ServerSimOptions::for_seed(self.seed)
         }
     }
 }

@@ -38,8 +38,8 @@ impl RecipeSimBug {
     ];
 
     /// Returns the corresponding server bug, or `None` for the variants that use the hand-written lock.
-    pub fn server_bug(self) -> Option<service::ServiceBug> {
-        (self == RecipeSimBug::WatchLost).then_some(service::ServiceBug::WatchLost)
+    pub fn server_bug(self) -> Option<service::ServerSimBug> {
+        (self == RecipeSimBug::WatchLost).then_some(service::ServerSimBug::WatchLost)
     }
 }
 

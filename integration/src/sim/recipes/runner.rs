@@ -27,7 +27,7 @@ use crate::scenarios::recipes;
 use crate::scenarios::scenario::RecipeScenario;
 use crate::sim::SimViolation;
 use crate::sim::service::oracle::violated;
-use crate::sim::service::{ConnectionMessage, ServiceWorld};
+use crate::sim::service::{ConnectionMessage, ServerSimWorld};
 
 /// How long background cleanup may take after the actors have finished, in milliseconds of virtual time.
 const CLEANUP_TIMEOUT_MS: u64 = 15_000;
@@ -62,7 +62,7 @@ struct RecipeSimRun {
 
 /// The mutable state of a run.
 struct RecipeSimState {
-    world: ServiceWorld,
+    world: ServerSimWorld,
     faults: ClientFaultSchedule,
     /// The id of the client stream of each connection.
     conns: BTreeMap<ConnId, u64>,
@@ -117,7 +117,7 @@ fn play(name: &str, options: &RecipeSimOptions) -> (Result<RecipeSimReport, SimV
 
 impl RecipeSimRun {
     fn new(options: &RecipeSimOptions, has_accurate_clocks: bool) -> Self {
-        let mut world = ServiceWorld::new(options.service(has_accurate_clocks));
+        let mut world = ServerSimWorld::new(options.service(has_accurate_clocks));
         world.schedule_initial_events();
         let faults = ClientFaultSchedule::new(options.seed, options.actors);
         let (conns, delayed, trace_hasher, sessions) = Default::default();
@@ -143,7 +143,7 @@ impl RecipeSimRun {
         u64::try_from(self.start.elapsed().as_millis()).unwrap_or(u64::MAX)
     }
 
-    fn world(&self) -> RefMut<'_, ServiceWorld> {
+    fn world(&self) -> RefMut<'_, ServerSimWorld> {
         RefMut::map(self.state.borrow_mut(), |state| &mut state.world)
     }
 

@@ -13,9 +13,9 @@ use menagerie_core::zab::ZabRole;
 
 use super::host::SimConnection;
 use super::oracle::violated;
-use super::{ConnectionMessage, QUIET_MS, ServiceBug, ServiceEvent, ServiceWorld, SimViolation};
+use super::{ConnectionMessage, QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimViolation};
 use crate::check::model_client::ReceivedFrame;
-use crate::check::{ClientLog, ClientRequest, ClientResponse, SansIoRecordingClient};
+use crate::check::{ClientLog, ModelRequest, ModelResponse, SansIoRecordingClient};
 use crate::sim::network::MemberIndex;
 use crate::sim::world::SimEvent;
 
@@ -63,7 +63,7 @@ struct SimClient {
 
 impl SimClient {
     /// Checks the reply to a regular request against the ordering rules that the history checker does not cover.
-    fn check_reply_order(&mut self, now_ms: u64, request: &ClientRequest, zxid: Zxid) -> Result<(), SimViolation> {
+    fn check_reply_order(&mut self, now_ms: u64, request: &ModelRequest, zxid: Zxid) -> Result<(), SimViolation> {
         let previous = std::mem::replace(&mut self.last_reply_zxid, zxid);
         if request.is_write() && zxid <= previous {
             let detail = format!("{request:?} was committed as {zxid}, but an earlier request already saw {previous}");
@@ -122,7 +122,7 @@ impl SimClients {
 
 /// The interface for external clients, such as the real clients of the recipe simulation. The caller relays their
 /// messages.
-impl ServiceWorld {
+impl ServerSimWorld {
     /// Opens a connection from an external client to `member`.
     pub fn connect_external(&mut self, member: MemberIndex) -> ConnId {
         self.model.clients.add_link(None, member)
@@ -134,7 +134,7 @@ impl ServiceWorld {
     }
 }
 
-impl ServiceWorld {
+impl ServerSimWorld {
     /// Adds a client, which starts after a random delay of less than `within_ms`.
     pub fn new_client(&mut self, within_ms: u64) {
         let index = self.model.clients.all.len();
@@ -156,7 +156,7 @@ impl ServiceWorld {
             ahead_of_unknown: None,
         });
         let delay = self.rng.u64(..within_ms);
-        self.schedule(delay, SimEvent::Model(ServiceEvent::ClientTimer(index)));
+        self.schedule(delay, SimEvent::Model(ServerSimEvent::ClientTimer(index)));
     }
 
     /// Runs one step of a client, which connects, times out, pings, sends a request or crashes. Also schedules the next
@@ -167,7 +167,7 @@ impl ServiceWorld {
         if self.model.clients.all[index].has_crashed {
             return;
         }
-        self.schedule(pause, SimEvent::Model(ServiceEvent::ClientTimer(index)));
+        self.schedule(pause, SimEvent::Model(ServerSimEvent::ClientTimer(index)));
         let client = &self.model.clients.all[index];
         if client.conn.is_none() {
             self.connect_client(index);
@@ -197,9 +197,9 @@ impl ServiceWorld {
         if std::mem::replace(&mut self.model.clients.all[index].sent_final_reads, true) {
             return;
         }
-        self.send_request(index, ClientRequest::Sync { path: "/a".into() });
+        self.send_request(index, ModelRequest::Sync { path: "/a".into() });
         for path in ["/a", "/b"] {
-            self.send_request(index, ClientRequest::GetData { path: path.into(), watch: false });
+            self.send_request(index, ModelRequest::GetData { path: path.into(), watch: false });
         }
     }
 
@@ -216,7 +216,7 @@ impl ServiceWorld {
             }
             1..6 if injects_faults => self.disconnect_client(index),
             6 if injects_faults && self.model.clients.all[index].protocol.in_flight() == 0 => {
-                self.send_request(index, ClientRequest::Close);
+                self.send_request(index, ModelRequest::Close);
             }
             7 | 8 if injects_faults => {
                 let client = &mut self.model.clients.all[index];
@@ -227,8 +227,8 @@ impl ServiceWorld {
             // syncs on a deposed leader.
             _ if index % 3 == 2 && !self.faults_have_ended() => {
                 let path = self.draw_path();
-                self.send_request(index, ClientRequest::Sync { path: path.clone() });
-                self.send_request(index, ClientRequest::GetData { path, watch: false });
+                self.send_request(index, ModelRequest::Sync { path: path.clone() });
+                self.send_request(index, ModelRequest::GetData { path, watch: false });
             }
             _ => {
                 let request = self.draw_request();
@@ -237,7 +237,7 @@ impl ServiceWorld {
         }
     }
 
-    fn send_request(&mut self, index: usize, request: ClientRequest) {
+    fn send_request(&mut self, index: usize, request: ModelRequest) {
         let now_ms = self.now_ms;
         let frame = self.model.clients.all[index].protocol.encode_request(now_ms, request);
         self.send_frame(index, frame);
@@ -278,7 +278,7 @@ impl ServiceWorld {
         let Some(link) = self.model.clients.links.get_mut(&conn) else { return };
         link.to_member_ms = link.to_member_ms.max(self.now_ms + delay);
         let (delay, member) = (link.to_member_ms - self.now_ms, link.member);
-        self.schedule(delay, SimEvent::Model(ServiceEvent::ToMember(member, conn, message)));
+        self.schedule(delay, SimEvent::Model(ServerSimEvent::ToMember(member, conn, message)));
     }
 
     /// Sends a message from a member to a client.
@@ -287,7 +287,7 @@ impl ServiceWorld {
         let Some(link) = self.model.clients.links.get_mut(&conn) else { return };
         link.to_client_ms = link.to_client_ms.max(self.now_ms + delay);
         let delay = link.to_client_ms - self.now_ms;
-        self.schedule(delay, SimEvent::Model(ServiceEvent::ToClient(conn, message)));
+        self.schedule(delay, SimEvent::Model(ServerSimEvent::ToClient(conn, message)));
     }
 
     /// Closes all client connections of a member.
@@ -327,7 +327,7 @@ impl ServiceWorld {
         connection.push_frame(frame);
         if !std::mem::replace(&mut connection.is_scheduled, true) {
             let delay = self.rng.u64(..2);
-            self.schedule(delay, SimEvent::Model(ServiceEvent::RunConnection(at, incarnation, conn)));
+            self.schedule(delay, SimEvent::Model(ServerSimEvent::RunConnection(at, incarnation, conn)));
         }
         Ok(())
     }
@@ -358,7 +358,7 @@ impl ServiceWorld {
         // The two planted bugs below also cause lag. Skip the lag check for them, so that they are found by the checks
         // that they are meant to test.
         if running.role != ZabRole::Looking
-            && !matches!(self.options.planted_bug, Some(ServiceBug::SyncNotConfirmed | ServiceBug::FuzzyTreeServed))
+            && !matches!(self.options.planted_bug, Some(ServerSimBug::SyncNotConfirmed | ServerSimBug::FuzzyTreeServed))
         {
             self.oracle.check_lag(self.now_ms, at, running.applied().len())?;
         }
@@ -436,7 +436,7 @@ impl ServiceWorld {
                 }
             }
             ReceivedFrame::SessionExpired => client.conn = None,
-            ReceivedFrame::Response(ClientRequest::Close, ClientResponse::Done) => {
+            ReceivedFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
                 client.conn = None;
                 client.protocol.on_disconnect(now_ms);
                 client.protocol.reset_session();
@@ -495,21 +495,21 @@ impl ServiceWorld {
     }
 
     /// Draws a client's next request.
-    fn draw_request(&mut self) -> ClientRequest {
+    fn draw_request(&mut self) -> ModelRequest {
         let watch = self.rng.u8(..3) == 0;
         let path = self.draw_path();
         match self.rng.u8(..100) {
-            0..18 => ClientRequest::GetData { path, watch },
-            18..28 => ClientRequest::Exists { path, watch },
+            0..18 => ModelRequest::GetData { path, watch },
+            18..28 => ModelRequest::Exists { path, watch },
             28..38 => {
                 let path = ["/a", "/b", "/c"][self.rng.usize(..3)].to_owned();
-                ClientRequest::GetChildren { path, watch }
+                ModelRequest::GetChildren { path, watch }
             }
-            38..44 => ClientRequest::Sync { path },
+            38..44 => ModelRequest::Sync { path },
             44..92 => self.draw_write(),
             _ => {
                 let count = self.rng.usize(1..4);
-                ClientRequest::Multi(
+                ModelRequest::Multi(
                     (0..count)
                         .map(|_| if self.rng.u8(..4) == 0 { self.draw_check() } else { self.draw_write() })
                         .collect(),
@@ -518,26 +518,26 @@ impl ServiceWorld {
         }
     }
 
-    fn draw_check(&mut self) -> ClientRequest {
-        ClientRequest::Check { path: self.draw_path(), version: self.rng.i32(-1..4) }
+    fn draw_check(&mut self) -> ModelRequest {
+        ModelRequest::Check { path: self.draw_path(), version: self.rng.i32(-1..4) }
     }
 
-    fn draw_write(&mut self) -> ClientRequest {
+    fn draw_write(&mut self) -> ModelRequest {
         self.model.clients.write_counter += 1;
         let data = Bytes::from(self.model.clients.write_counter.to_string());
         let path = self.draw_path();
         match self.rng.u8(..100) {
             0..40 => {
-                ClientRequest::SetData { path, data, version: if self.rng.bool() { -1 } else { self.rng.i32(0..6) } }
+                ModelRequest::SetData { path, data, version: if self.rng.bool() { -1 } else { self.rng.i32(0..6) } }
             }
-            40..62 => ClientRequest::Create { path, data, mode: CreateMode::Persistent },
-            62..74 => ClientRequest::Create { path, data, mode: CreateMode::Ephemeral },
+            40..62 => ModelRequest::Create { path, data, mode: CreateMode::Persistent },
+            62..74 => ModelRequest::Create { path, data, mode: CreateMode::Ephemeral },
             74..82 => {
                 let mode = [CreateMode::PersistentSequential, CreateMode::EphemeralSequential][self.rng.usize(..2)];
                 let path = ["/a/s-", "/b/s-"][self.rng.usize(..2)].to_owned();
-                ClientRequest::Create { path, data, mode }
+                ModelRequest::Create { path, data, mode }
             }
-            _ => ClientRequest::Delete { path, version: if self.rng.bool() { -1 } else { self.rng.i32(0..3) } },
+            _ => ModelRequest::Delete { path, version: if self.rng.bool() { -1 } else { self.rng.i32(0..3) } },
         }
     }
 
@@ -551,10 +551,10 @@ impl ServiceWorld {
 }
 
 /// Returns true if a request has failed. A failed multi reports its errors in the results of its operations.
-fn is_failure(response: &ClientResponse) -> bool {
+fn is_failure(response: &ModelResponse) -> bool {
     match response {
-        ClientResponse::Error(_) => true,
-        ClientResponse::Multi(results) => results.iter().any(is_failure),
+        ModelResponse::Error(_) => true,
+        ModelResponse::Multi(results) => results.iter().any(is_failure),
         _ => false,
     }
 }
@@ -563,19 +563,19 @@ fn is_failure(response: &ClientResponse) -> bool {
 mod tests {
     use menagerie_core::wire::proto::{MultiResponse, MultiResult};
 
-    use super::super::ServiceOptions;
+    use super::super::ServerSimOptions;
     use super::*;
 
     /// Returns whether a multi with this result, after the faults, satisfies the liveness check.
     fn is_served_after_multi(result: MultiResult) -> bool {
-        let mut world = ServiceWorld::new(ServiceOptions::for_seed(1));
+        let mut world = ServerSimWorld::new(ServerSimOptions::for_seed(1));
         world.now_ms = world.options.faults_ms + 1;
         world.new_client(1);
         world.connect_client(0);
         let conn = world.model.clients.next_conn;
         let connected = ConnectResponse { timeout_ms: 1_000, session_id: 7, ..ConnectResponse::default() };
         assert!(world.on_member_message(conn, ConnectionMessage::Frame(connected.to_bytes())).is_ok());
-        world.send_request(0, ClientRequest::Multi(vec![ClientRequest::Delete { path: "/a".into(), version: -1 }]));
+        world.send_request(0, ModelRequest::Multi(vec![ModelRequest::Delete { path: "/a".into(), version: -1 }]));
         let header = ReplyHeader { xid: 1, zxid: Zxid(1), err: 0 };
         let reply = [header.to_bytes(), MultiResponse { results: vec![result] }.to_bytes()].concat();
         assert!(world.on_member_message(conn, ConnectionMessage::Frame(reply.into())).is_ok());

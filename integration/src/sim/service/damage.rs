@@ -8,9 +8,9 @@ use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{QuorumVerifier, ZabInput};
 
 use super::file_damage::FileDamage;
-use super::member::ServiceMember;
+use super::member::ServerSimMember;
 use super::txns::last_config;
-use super::{ServiceEvent, ServiceWorld, SimViolation};
+use super::{ServerSimEvent, ServerSimWorld, SimViolation};
 use crate::sim::network::MemberIndex;
 use crate::sim::world::{SimDriver, SimEvent};
 
@@ -29,9 +29,9 @@ pub enum DamageStep {
     Interrupt(MemberIndex),
 }
 
-impl ServiceWorld {
+impl ServerSimWorld {
     pub(super) fn schedule_damage_step(&mut self, delay_ms: u64, step: DamageStep) {
-        self.schedule(delay_ms, SimEvent::Model(ServiceEvent::Damage(step)));
+        self.schedule(delay_ms, SimEvent::Model(ServerSimEvent::Damage(step)));
     }
 
     pub(super) fn run_damage_step(&mut self, step: DamageStep) -> Result<(), SimViolation> {
@@ -57,7 +57,8 @@ impl ServiceWorld {
 
     fn damage_member(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
         let id = self.members[at].id;
-        let stays_intact = |member: &ServiceMember| member.id != id && may_vote(member) && !member.has_damaged_files();
+        let stays_intact =
+            |member: &ServerSimMember| member.id != id && may_vote(member) && !member.has_damaged_files();
         let is_reckless = self.options.seed % 16 < 2;
         // A member that has never accepted an epoch has nothing to forget.
         if !self.members[at].is_up() || self.members[at].is_paused() || !self.members[at].disk.has_accepted_epoch() {
@@ -108,7 +109,7 @@ impl ServiceWorld {
             || (self.oracle.records().len() >= MIN_COMMITS_BEFORE_WIPE && !is_bootstrap_possible)
     }
 
-    fn is_quorum_of_all(&self, counts: impl Fn(&ServiceMember) -> bool) -> bool {
+    fn is_quorum_of_all(&self, counts: impl Fn(&ServerSimMember) -> bool) -> bool {
         let has = |id| self.members.iter().any(|member| member.id == id && counts(member));
         let is_met = |ensemble: &EnsembleConfig| QuorumVerifier::of(ensemble).is_met(has);
         self.members.iter().all(|member| {
@@ -118,7 +119,7 @@ impl ServiceWorld {
     }
 }
 
-fn may_vote(member: &ServiceMember) -> bool {
+fn may_vote(member: &ServerSimMember) -> bool {
     match member.running.as_ref().map(|running| running.replica.peer().epochs()) {
         Some(epochs) => epochs.has_history() && !epochs.is_unconfirmed(),
         None => member.disk.has_synced(),

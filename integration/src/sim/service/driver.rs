@@ -1,6 +1,6 @@
 //! Connects each member's replica to the shared event loop, as the server's runtime does in production.
 
-use menagerie_core::replica::pipeline::ReplicaMessage;
+use menagerie_core::replica::pipeline::ReplicaToConnectionMessage;
 use menagerie_core::replica::{ConnId, ReplicaInput, ReplicaOutput};
 use menagerie_core::state::tree::SnapshotLineage;
 use menagerie_core::wire::Zxid;
@@ -11,19 +11,19 @@ use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
 use super::damage::DamageStep;
 use super::member::ReplicaProcess;
-use super::options::ServiceBug;
+use super::options::ServerSimBug;
 use super::oracle::violated;
 use super::txns::{last_config, replay_log};
-use super::{ConnectionMessage, ServiceEvent, ServiceReport, ServiceSimulationState, ServiceWorld, SimViolation};
+use super::{ConnectionMessage, ServerSimEvent, ServerSimReport, ServerSimState, ServerSimWorld, SimViolation};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::nemesis::{self, SimFault};
 use crate::sim::network::MemberIndex;
 use crate::sim::world::{LinkMessage, SimDriver, SimEvent};
 
-impl SimDriver<ServiceSimulationState> for ServiceWorld {
+impl SimDriver<ServerSimState> for ServerSimWorld {
     fn start_workload(&mut self) {
         (0..self.options.clients).for_each(|_| self.new_client(60));
-        self.schedule(500, SimEvent::Model(ServiceEvent::OperatorStep));
+        self.schedule(500, SimEvent::Model(ServerSimEvent::OperatorStep));
         if self.options.damages_storage && self.options.has_real_storage() {
             self.schedule_damage_step(300, DamageStep::Next);
         }
@@ -53,25 +53,27 @@ impl SimDriver<ServiceSimulationState> for ServiceWorld {
         }
     }
 
-    fn handle(&mut self, event: ServiceEvent) -> Result<(), SimViolation> {
+    fn handle(&mut self, event: ServerSimEvent) -> Result<(), SimViolation> {
         match event {
-            ServiceEvent::StateRebuilt(at, incarnation, through) => {
+            ServerSimEvent::StateRebuilt(at, incarnation, through) => {
                 self.install_rebuilt_states(at, incarnation, through)
             }
-            ServiceEvent::RunConnection(at, incarnation, conn) => self.run_connection(at, incarnation, conn),
-            ServiceEvent::ToMember(at, conn, message) => self.on_client_message(at, conn, message),
-            ServiceEvent::ToClient(conn, message) => self.on_member_message(conn, message),
-            ServiceEvent::ClientTimer(client) => {
+            ServerSimEvent::RunConnection(at, incarnation, conn) => self.run_connection(at, incarnation, conn),
+            ServerSimEvent::ToMember(at, conn, message) => self.on_client_message(at, conn, message),
+            ServerSimEvent::ToClient(conn, message) => self.on_member_message(conn, message),
+            ServerSimEvent::ClientTimer(client) => {
                 self.step_client(client);
                 Ok(())
             }
-            ServiceEvent::OperatorStep => self.step_operator(),
-            ServiceEvent::Damage(step) => self.run_damage_step(step),
-            ServiceEvent::CorruptTree => {
+            ServerSimEvent::OperatorStep => self.step_operator(),
+            ServerSimEvent::Damage(step) => self.run_damage_step(step),
+            ServerSimEvent::CorruptTree => {
                 self.inject_corruption();
                 Ok(())
             }
-            ServiceEvent::ForgedPacket(at, link, packet) => self.zab_input(at, zab::ZabInput::Packet { link, packet }),
+            ServerSimEvent::ForgedPacket(at, link, packet) => {
+                self.zab_input(at, zab::ZabInput::Packet { link, packet })
+            }
         }
     }
 
@@ -165,13 +167,13 @@ impl SimDriver<ServiceSimulationState> for ServiceWorld {
         members
     }
 
-    fn finish(&mut self) -> Result<ServiceReport, SimViolation> {
+    fn finish(&mut self) -> Result<ServerSimReport, SimViolation> {
         self.check_recovered()?;
         self.report()
     }
 }
 
-impl ServiceWorld {
+impl ServerSimWorld {
     /// Checks that the member has not refused a leader. Also stores its last committed zxid on its disk, as a real
     /// server does.
     fn check_refusal(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
@@ -226,8 +228,8 @@ impl ServiceWorld {
         let Some(running) = &mut self.members[at].running else { return };
         let mut to_schedule = Vec::new();
         for (conn, message) in running.sink.take() {
-            let is_lost = self.options.planted_bug == Some(ServiceBug::WatchLost)
-                && matches!(message, ReplicaMessage::Event(_))
+            let is_lost = self.options.planted_bug == Some(ServerSimBug::WatchLost)
+                && matches!(message, ReplicaToConnectionMessage::Event(_))
                 && self.rng.u8(..4) == 0;
             let Some(connection) = running.connections.get_mut(&conn).filter(|_| !is_lost) else { continue };
             connection.push_message(message);
@@ -238,7 +240,7 @@ impl ServiceWorld {
         let incarnation = self.members[at].incarnation;
         for conn in to_schedule {
             let delay = self.rng.u64(..3);
-            self.schedule(delay, SimEvent::Model(ServiceEvent::RunConnection(at, incarnation, conn)));
+            self.schedule(delay, SimEvent::Model(ServerSimEvent::RunConnection(at, incarnation, conn)));
         }
     }
 
@@ -263,7 +265,7 @@ impl ServiceWorld {
         let Some(running) = &mut self.members[at].running else { return Ok(()) };
         let touched: Vec<_> = std::mem::take(&mut running.touched).into_iter().collect();
         let is_learner = !matches!(running.role, ZabRole::Leading { .. });
-        if touched.is_empty() || (is_learner && self.has_bug(ServiceBug::TouchesLost)) {
+        if touched.is_empty() || (is_learner && self.has_bug(ServerSimBug::TouchesLost)) {
             return Ok(());
         }
         self.input(at, ReplicaInput::Touched(touched))
@@ -272,7 +274,7 @@ impl ServiceWorld {
     fn output(&mut self, at: MemberIndex, output: ReplicaOutput) -> Result<(), SimViolation> {
         match output {
             ReplicaOutput::Persist { seq, write } => {
-                let acks_early = self.has_bug(ServiceBug::AckBeforeSync) && matches!(write, DiskWrite::Append { .. });
+                let acks_early = self.has_bug(ServerSimBug::AckBeforeSync) && matches!(write, DiskWrite::Append { .. });
                 let is_elected = |it: &ReplicaProcess| it.replica.peer().server_state() == ServerState::Leading;
                 if self.members[at].running.as_ref().is_some_and(is_elected) {
                     self.check_may_vote(at)?;
@@ -291,7 +293,7 @@ impl ServiceWorld {
                 let delay = self.rng.u64(..60);
                 self.schedule(
                     delay,
-                    SimEvent::Model(ServiceEvent::StateRebuilt(at, self.members[at].incarnation, seq)),
+                    SimEvent::Model(ServerSimEvent::StateRebuilt(at, self.members[at].incarnation, seq)),
                 );
             }
             ReplicaOutput::Zab(zab::ZabOutput::Resigned) => {
@@ -306,7 +308,7 @@ impl ServiceWorld {
                 self.begin_transfer(at, link);
                 let mut snapshot =
                     self.members[at].running.as_ref().map(|it| it.applied().to_vec()).unwrap_or_default();
-                if self.has_bug(ServiceBug::SnapshotShort) {
+                if self.has_bug(ServerSimBug::SnapshotShort) {
                     snapshot.pop();
                 }
                 self.send(at, link, LinkMessage::Snapshot(ZabPacket::Snap { zxid }, snapshot));
@@ -362,33 +364,35 @@ impl ServiceWorld {
             ZabPacket::AckEpoch { current_epoch: Some(_), .. } => self.check_may_vote(at)?,
             // Planted bug: hide the learner's data loss by replacing its negative zxid with one from a future epoch.
             // The leader still sends a snapshot, but keeps counting the learner's earlier ACKs.
-            ZabPacket::AckEpoch { zxid, .. } if zxid.0 < 0 && self.has_bug(ServiceBug::ForgottenAcksCounted) => {
+            ZabPacket::AckEpoch { zxid, .. } if zxid.0 < 0 && self.has_bug(ServerSimBug::ForgottenAcksCounted) => {
                 *zxid = Zxid::new(1 << 20, 0);
             }
             _ => {}
         }
         self.apply_digest_bug(at, link, &mut packet);
         if let ZabPacket::Proposal { zxid, .. } = packet
-            && self.has_bug(ServiceBug::ReplyBeforeQuorum)
+            && self.has_bug(ServerSimBug::ReplyBeforeQuorum)
         {
             self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(ZabPacket::Ack { zxid })));
         }
         let forged = match (self.options.planted_bug, &packet) {
-            (Some(ServiceBug::SyncNotConfirmed), ZabPacket::Ping { zxid, touches: None }) => {
+            (Some(ServerSimBug::SyncNotConfirmed), ZabPacket::Ping { zxid, touches: None }) => {
                 Some(ZabPacket::Ping { zxid: *zxid, touches: Some(Vec::new()) })
             }
             // `FuzzyTreeServed` needs this forged reply too: a learner does not serve until its first lag probe is
             // answered, which would hide the early UPTODATE.
             (
-                Some(ServiceBug::LagNotMeasured | ServiceBug::FuzzyTreeServed),
+                Some(ServerSimBug::LagNotMeasured | ServerSimBug::FuzzyTreeServed),
                 ZabPacket::Revalidate { session: PROBE_SESSION, .. },
             ) => Some(ZabPacket::Revalidated { session: PROBE_SESSION, valid: false }),
             _ => None,
         };
         if let Some(reply) = forged.filter(|_| !self.faults_have_ended()) {
-            self.schedule(0, SimEvent::Model(ServiceEvent::ForgedPacket(at, link, reply)));
+            self.schedule(0, SimEvent::Model(ServerSimEvent::ForgedPacket(at, link, reply)));
         }
-        if matches!(packet, ZabPacket::Request(_)) && self.has_bug(ServiceBug::ForwardedTwice) && self.rng.u8(..10) == 0
+        if matches!(packet, ZabPacket::Request(_))
+            && self.has_bug(ServerSimBug::ForwardedTwice)
+            && self.rng.u8(..10) == 0
         {
             self.send(at, link, LinkMessage::Packet(packet.clone()));
         }
@@ -434,6 +438,6 @@ impl ServiceWorld {
         }
         self.send_to_client(conn, ConnectionMessage::Closed);
         // The replica learns of the close after its current step.
-        self.schedule(0, SimEvent::Model(ServiceEvent::ToMember(at, conn, ConnectionMessage::Closed)));
+        self.schedule(0, SimEvent::Model(ServerSimEvent::ToMember(at, conn, ConnectionMessage::Closed)));
     }
 }

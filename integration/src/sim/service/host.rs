@@ -5,7 +5,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::replica::pipeline::{
-    LazyTreeGuard, PipelineBug, PipelineHost, PipelineSubmitOutcome, ReplicaMessage, RequestPipeline,
+    InjectedPipelineBug, LazyTreeGuard, PipelineHost, PipelineSubmitOutcome, ReplicaToConnectionMessage,
+    RequestPipeline,
 };
 use menagerie_core::replica::read::{self, ReadContext};
 use menagerie_core::replica::{ClientEventSink, ConnId, ReplicaRequest, SharedReplicaState};
@@ -14,19 +15,19 @@ use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{PathRequest, ReplyHeader, RequestHeader};
 use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType, frame};
 
-use super::options::ServiceBug;
+use super::options::ServerSimBug;
 
 /// Collects a replica's messages until the simulator passes them to the connections.
 #[derive(Clone, Default)]
-pub struct SimReplicaOutbox(Arc<Mutex<Vec<(ConnId, ReplicaMessage)>>>);
+pub struct SimReplicaOutbox(Arc<Mutex<Vec<(ConnId, ReplicaToConnectionMessage)>>>);
 
 impl SimReplicaOutbox {
     /// Takes all collected messages, oldest first.
-    pub fn take(&self) -> Vec<(ConnId, ReplicaMessage)> {
+    pub fn take(&self) -> Vec<(ConnId, ReplicaToConnectionMessage)> {
         std::mem::take(&mut *self.0.lock().unwrap_or_else(PoisonError::into_inner))
     }
 
-    fn push(&self, conn: ConnId, message: ReplicaMessage) {
+    fn push(&self, conn: ConnId, message: ReplicaToConnectionMessage) {
         self.0.lock().unwrap_or_else(PoisonError::into_inner).push((conn, message));
     }
 }
@@ -34,12 +35,12 @@ impl SimReplicaOutbox {
 impl ClientEventSink for SimReplicaOutbox {
     fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         for conn in connections {
-            self.push(*conn, ReplicaMessage::Event(frame.clone()));
+            self.push(*conn, ReplicaToConnectionMessage::Event(frame.clone()));
         }
     }
 
     fn reply(&self, conn: ConnId, frames: Bytes, close: bool) {
-        self.push(conn, ReplicaMessage::Replies { frames, close });
+        self.push(conn, ReplicaToConnectionMessage::Replies { frames, close });
     }
 }
 
@@ -50,11 +51,11 @@ struct SimPipelineHost {
     session: i64,
     ids: Arc<[Id]>,
     auth: AuthConfig,
-    messages: VecDeque<ReplicaMessage>,
+    messages: VecDeque<ReplicaToConnectionMessage>,
     /// If true, the next `next_message` call returns `None`, as if the replica had queued its messages just after the
     /// pipeline iteration began.
     delays_messages: bool,
-    bug: Option<ServiceBug>,
+    bug: Option<ServerSimBug>,
 }
 
 impl PipelineHost for SimPipelineHost {
@@ -68,7 +69,7 @@ impl PipelineHost for SimPipelineHost {
         &self.ids
     }
 
-    fn next_message(&mut self) -> Option<ReplicaMessage> {
+    fn next_message(&mut self) -> Option<ReplicaToConnectionMessage> {
         if std::mem::take(&mut self.delays_messages) { None } else { self.messages.pop_front() }
     }
 
@@ -84,9 +85,9 @@ impl PipelineHost for SimPipelineHost {
         !self.conn.is_multiple_of(4)
     }
 
-    fn planted_bug(&self) -> Option<PipelineBug> {
+    fn planted_bug(&self) -> Option<InjectedPipelineBug> {
         match self.bug? {
-            ServiceBug::Pipeline(bug) => Some(bug),
+            ServerSimBug::Pipeline(bug) => Some(bug),
             _ => None,
         }
     }
@@ -98,7 +99,7 @@ pub struct SimConnection {
     host: SimPipelineHost,
     input: VecDeque<Bytes>,
     runs: u64,
-    /// Replies that [`ServiceBug::ReadOvertakesWrite`] computed on arrival, by xid. They replace the correct ones.
+    /// Replies that [`ServerSimBug::ReadOvertakesWrite`] computed on arrival, by xid. They replace the correct ones.
     early_replies: BTreeMap<i32, Bytes>,
     /// True while the event queue holds an event that will call [`SimConnection::run`].
     pub is_scheduled: bool,
@@ -117,7 +118,7 @@ pub struct ConnectionOutput {
 
 impl SimConnection {
     /// Creates a connection that has no session yet.
-    pub fn new(conn: ConnId, bug: Option<ServiceBug>) -> Self {
+    pub fn new(conn: ConnId, bug: Option<ServerSimBug>) -> Self {
         SimConnection {
             pipeline: RequestPipeline::new(Arc::default()),
             host: SimPipelineHost { conn, bug, ..SimPipelineHost::default() },
@@ -139,7 +140,7 @@ impl SimConnection {
     }
 
     /// Queues a message from the replica.
-    pub fn push_message(&mut self, message: ReplicaMessage) {
+    pub fn push_message(&mut self, message: ReplicaToConnectionMessage) {
         self.host.messages.push_back(message);
     }
 
@@ -150,16 +151,19 @@ impl SimConnection {
 
     /// Returns true if the reply that ends the session is queued.
     pub fn is_session_ended(&self) -> bool {
-        self.host.messages.iter().any(|message| matches!(message, ReplicaMessage::Replies { close: true, .. }))
+        self.host
+            .messages
+            .iter()
+            .any(|message| matches!(message, ReplicaToConnectionMessage::Replies { close: true, .. }))
     }
 
     /// Runs pipeline iterations until the connection has to wait for the client or the replica.
     pub fn run(&mut self, shared: &SharedReplicaState) -> ConnectionOutput {
         let mut late_events = VecDeque::new();
-        if self.host.bug == Some(ServiceBug::WatchAfterReply) {
+        if self.host.bug == Some(ServerSimBug::WatchAfterReply) {
             let messages = std::mem::take(&mut self.host.messages).into_iter();
             (late_events, self.host.messages) =
-                messages.partition(|message| matches!(message, ReplicaMessage::Event(_)));
+                messages.partition(|message| matches!(message, ReplicaToConnectionMessage::Event(_)));
         }
         self.runs += 1;
         self.host.delays_messages = self.runs.is_multiple_of(3);
@@ -210,13 +214,15 @@ impl SimConnection {
         let Ok(RequestHeader { xid, op }) = RequestHeader::from_bytes(&frame) else { return frame };
         let mut buffer = BytesMut::new();
         match (self.host.bug, OpCode::from_i32(op)) {
-            (Some(ServiceBug::ReadOvertakesWrite), Some(op @ OpCode::GetData)) if self.pipeline.pending_count() > 0 => {
+            (Some(ServerSimBug::ReadOvertakesWrite), Some(op @ OpCode::GetData))
+                if self.pipeline.pending_count() > 0 =>
+            {
                 read::serve(shared, &shared.tree(), self.host.caller(), xid, op, &frame.slice(8..), &mut buffer);
                 self.early_replies.insert(xid, buffer.freeze().slice(4..));
                 frame
             }
             // Turn the `sync` into a read, which this member answers without asking the leader.
-            (Some(ServiceBug::SyncAnsweredLocally), Some(OpCode::Sync)) => {
+            (Some(ServerSimBug::SyncAnsweredLocally), Some(OpCode::Sync)) => {
                 RequestHeader { xid, op: OpCode::Exists.code() }.encode(&mut buffer);
                 PathRequest { path: "/".into(), watch: false }.encode(&mut buffer);
                 buffer.freeze()

@@ -4,17 +4,17 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use menagerie_core::replica::{
-    self, ConnId, Replica, ReplicaConfig, SharedReplicaState, Timestamp, TreeIntegrityStatus,
+    self, ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, SharedReplicaState, TreeIntegrityStatus,
 };
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
-use super::ServiceSimulationState;
+use super::ServerSimState;
 use super::file_damage::FileDamage;
 use super::host::{SimConnection, SimReplicaOutbox};
-use super::options::{ServiceBug, ServiceOptions};
+use super::options::{ServerSimBug, ServerSimOptions};
 use super::storage::{CrashOutcome, RealStorage};
-use super::txns::{TreeImage, last_config, last_zxid_of, replay_log};
+use super::txns::{SimTreeSnapshot, last_config, last_zxid_of, replay_log};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::world::{self, TICK_MS};
 
@@ -22,10 +22,10 @@ use crate::sim::world::{self, TICK_MS};
 const RECENT_LOG_ENTRIES: usize = 12;
 
 /// One member of the service simulation.
-pub type ServiceMember = world::SimMember<ServiceSimulationState>;
+pub type ServerSimMember = world::SimMember<ServerSimState>;
 
 /// The state of a member that survives a crash, besides its simulated disk.
-pub struct SimMachineState {
+pub struct SimMemberPersistentState {
     /// The files of the real storage code, which receive the same writes as the simulated disk. `None` in runs without
     /// real storage.
     storage: Option<RealStorage>,
@@ -41,7 +41,7 @@ pub struct SimMachineState {
     pub wall_offset_ms: i64,
     /// The serialized tree, possibly fuzzy or corrupt, that the member's state is rebuilt from. If `None`, the state is
     /// rebuilt by replaying all transactions.
-    pub image: Option<TreeImage>,
+    pub image: Option<SimTreeSnapshot>,
 }
 
 /// The volatile state of a running member, which a crash destroys.
@@ -69,13 +69,13 @@ pub struct ReplicaProcess {
     pub role: ZabRole,
 }
 
-impl SimMachineState {
+impl SimMemberPersistentState {
     /// Creates the persistent state of a member that has never run, and completes its Zab configuration.
-    pub fn new(id: i64, config: &mut zab::ZabConfig, options: &ServiceOptions) -> Self {
+    pub fn new(id: i64, config: &mut zab::ZabConfig, options: &ServerSimOptions) -> Self {
         config.window_entries = RECENT_LOG_ENTRIES;
         config.parse_reconfig = Some(replica::decode_reconfig);
         let work_per_iteration = [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4];
-        SimMachineState {
+        SimMemberPersistentState {
             storage: options.has_real_storage().then(|| RealStorage::new(id, options)),
             storage_error: None,
             next_damage: None,
@@ -87,11 +87,11 @@ impl SimMachineState {
     }
 }
 
-impl ServiceMember {
+impl ServerSimMember {
     /// Returns the member's monotonic and wall clocks at the virtual time `now_ms`.
-    pub fn time(&self, now_ms: u64) -> Timestamp {
+    pub fn time(&self, now_ms: u64) -> MonotonicAndWallTime {
         let wall_ms = 1_700_000_000_000_i64.saturating_add_unsigned(now_ms).saturating_add(self.machine.wall_offset_ms);
-        Timestamp { monotonic_ms: now_ms - self.machine.started_ms, wall_ms }
+        MonotonicAndWallTime { monotonic_ms: now_ms - self.machine.started_ms, wall_ms }
     }
 
     /// Converts a time on the member's monotonic clock to virtual time.
@@ -110,8 +110,8 @@ impl ServiceMember {
     }
 
     /// Recovers the member's state from its disk, and starts its replica.
-    pub fn start(&mut self, now_ms: u64, planted_bug: Option<ServiceBug>) -> Result<(), String> {
-        if planted_bug == Some(ServiceBug::ZxidReused) {
+    pub fn start(&mut self, now_ms: u64, planted_bug: Option<ServerSimBug>) -> Result<(), String> {
+        if planted_bug == Some(ServerSimBug::ZxidReused) {
             self.discard_last_epoch()?;
         }
         let (log, mut recovered) = self.disk.recover(RECENT_LOG_ENTRIES)?;

@@ -30,7 +30,7 @@ pub mod trees;
 pub mod txns;
 
 pub use super::SimViolation;
-pub use options::{ServiceBug, ServiceOptions};
+pub use options::{ServerSimBug, ServerSimOptions};
 
 use bytes::Bytes;
 use menagerie_core::replica::ConnId;
@@ -45,24 +45,24 @@ use crate::sim::network::MemberIndex;
 use crate::sim::world::{self, SimModel};
 use clients::SimClients;
 use damage::DamageStep;
-use member::{ReplicaProcess, ServiceMember, SimMachineState};
+use member::{ReplicaProcess, ServerSimMember, SimMemberPersistentState};
 use operator::SimOperator;
-use oracle::{ServiceOracle, violated};
+use oracle::{ServerSimOracle, violated};
 
 /// Runs the service simulation once.
-pub fn run(options: &ServiceOptions) -> Result<ServiceReport, SimViolation> {
-    ServiceWorld::new(options.clone()).run()
+pub fn run(options: &ServerSimOptions) -> Result<ServerSimReport, SimViolation> {
+    ServerSimWorld::new(options.clone()).run()
 }
 
 /// Clients send their final reads this many milliseconds before the run ends, and afterwards only pings.
 pub const QUIET_MS: u64 = 1_500;
 
 /// The state of one run of the service simulation.
-pub type ServiceWorld = world::SimWorld<ServiceSimulationState>;
+pub type ServerSimWorld = world::SimWorld<ServerSimState>;
 
 /// The statistics of a service run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ServiceReport {
+pub struct ServerSimReport {
     /// Number of simulated events.
     pub events: u64,
     /// Number of committed transactions.
@@ -97,7 +97,7 @@ pub enum ConnectionMessage {
 /// An event that only the service simulation has. A `u64` field is the member's incarnation (its number of starts) when
 /// the event was scheduled.
 #[derive(Debug)]
-pub enum ServiceEvent {
+pub enum ServerSimEvent {
     /// A member finishes rebuilding its state from disk.
     StateRebuilt(MemberIndex, u64, WriteSeq),
     /// A member runs the request pipeline of a connection.
@@ -120,7 +120,7 @@ pub enum ServiceEvent {
 
 /// The state that the service simulation adds to the shared event loop: the clients, the operator and counters.
 #[derive(Debug, Default)]
-pub struct ServiceSimulationState {
+pub struct ServerSimState {
     pub(super) clients: SimClients,
     pub(super) operator: SimOperator,
     pub(super) trees: trees::SimSnapshotTransfers,
@@ -134,49 +134,49 @@ pub struct ServiceSimulationState {
     pub(super) is_without_quorum: bool,
 }
 
-impl SimModel for ServiceSimulationState {
-    type Bug = ServiceBug;
-    type Event = ServiceEvent;
+impl SimModel for ServerSimState {
+    type Bug = ServerSimBug;
+    type Event = ServerSimEvent;
     type Process = ReplicaProcess;
-    type Machine = SimMachineState;
-    type Oracle = ServiceOracle;
-    type Report = ServiceReport;
+    type Machine = SimMemberPersistentState;
+    type Oracle = ServerSimOracle;
+    type Report = ServerSimReport;
     /// The trace is long enough for a whole run, because client histories are only checked at the end.
     const TRACE_LINES: usize = 500_000;
 
-    fn new(_: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ServiceOracle) {
-        (ServiceSimulationState::default(), ServiceOracle::new(QuorumVerifier::of(ensemble)))
+    fn new(_: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ServerSimOracle) {
+        (ServerSimState::default(), ServerSimOracle::new(QuorumVerifier::of(ensemble)))
     }
 
-    fn new_machine(id: i64, config: &mut ZabConfig, options: &ServiceOptions) -> (SimDisk, SimMachineState) {
-        (SimDisk::new(None), SimMachineState::new(id, config, options))
+    fn new_machine(id: i64, config: &mut ZabConfig, options: &ServerSimOptions) -> (SimDisk, SimMemberPersistentState) {
+        (SimDisk::new(None), SimMemberPersistentState::new(id, config, options))
     }
 
-    fn target(event: &ServiceEvent) -> Option<MemberIndex> {
+    fn target(event: &ServerSimEvent) -> Option<MemberIndex> {
         match event {
-            ServiceEvent::StateRebuilt(at, ..)
-            | ServiceEvent::RunConnection(at, ..)
-            | ServiceEvent::ForgedPacket(at, ..)
-            | ServiceEvent::ToMember(at, ..) => Some(*at),
-            ServiceEvent::ToClient(..)
-            | ServiceEvent::ClientTimer(_)
-            | ServiceEvent::OperatorStep
-            | ServiceEvent::Damage(_)
-            | ServiceEvent::CorruptTree => None,
+            ServerSimEvent::StateRebuilt(at, ..)
+            | ServerSimEvent::RunConnection(at, ..)
+            | ServerSimEvent::ForgedPacket(at, ..)
+            | ServerSimEvent::ToMember(at, ..) => Some(*at),
+            ServerSimEvent::ToClient(..)
+            | ServerSimEvent::ClientTimer(_)
+            | ServerSimEvent::OperatorStep
+            | ServerSimEvent::Damage(_)
+            | ServerSimEvent::CorruptTree => None,
         }
     }
 }
 
-impl ServiceWorld {
+impl ServerSimWorld {
     /// Returns the clients' logs and the committed transactions.
     pub fn history(&self) -> ConsistencyCheckHistory {
         ConsistencyCheckHistory { clients: self.model.clients.logs(), committed: self.oracle.records().to_vec() }
     }
 
     /// Checks the client history, and returns the statistics of the run.
-    pub fn report(&self) -> Result<ServiceReport, SimViolation> {
+    pub fn report(&self) -> Result<ServerSimReport, SimViolation> {
         let summary = check::check(&self.history());
-        Ok(ServiceReport {
+        Ok(ServerSimReport {
             events: self.events,
             committed: self.oracle.records().len(),
             epochs: self.oracle.commits.epochs(),
@@ -196,7 +196,7 @@ impl ServiceWorld {
     /// and one that still disputes a corrupt tree is not checked further.
     pub fn check_recovered(&mut self) -> Result<(), SimViolation> {
         let at_ms = self.now_ms;
-        if self.model.damages > 0 && !self.has_voting_quorum() && self.members.iter().any(ServiceMember::is_looking) {
+        if self.model.damages > 0 && !self.has_voting_quorum() && self.members.iter().any(ServerSimMember::is_looking) {
             self.model.is_without_quorum = true;
             return Ok(());
         }
@@ -221,32 +221,32 @@ impl ServiceWorld {
 
 /// The command-line entry point of the service simulation.
 #[derive(Debug)]
-pub struct ServiceSimulation {
+pub struct ServerSimulation {
     /// True if every run has storage faults.
     pub damages_storage: bool,
 }
 
-impl ServiceSimulation {
-    fn options(&self, seed: u64, planted_bug: Option<ServiceBug>) -> ServiceOptions {
-        let options = ServiceOptions::for_seed(seed).with_bug(planted_bug);
+impl ServerSimulation {
+    fn options(&self, seed: u64, planted_bug: Option<ServerSimBug>) -> ServerSimOptions {
+        let options = ServerSimOptions::for_seed(seed).with_bug(planted_bug);
         if self.damages_storage { options.with_storage_faults() } else { options }
     }
 }
 
-impl Simulation for ServiceSimulation {
-    type Bug = ServiceBug;
-    type Report = ServiceReport;
-    const BUGS: &'static [(ServiceBug, &'static str)] = &ServiceBug::ALL;
+impl Simulation for ServerSimulation {
+    type Bug = ServerSimBug;
+    type Report = ServerSimReport;
+    const BUGS: &'static [(ServerSimBug, &'static str)] = &ServerSimBug::ALL;
 
-    fn run(&self, seed: u64, planted_bug: Option<ServiceBug>) -> Result<ServiceReport, SimViolation> {
-        ServiceWorld::new(self.options(seed, planted_bug)).run()
+    fn run(&self, seed: u64, planted_bug: Option<ServerSimBug>) -> Result<ServerSimReport, SimViolation> {
+        ServerSimWorld::new(self.options(seed, planted_bug)).run()
     }
 
-    fn trace(&self, seed: u64, planted_bug: Option<ServiceBug>) -> Vec<String> {
-        ServiceWorld::replay(&self.options(seed, planted_bug))
+    fn trace(&self, seed: u64, planted_bug: Option<ServerSimBug>) -> Vec<String> {
+        ServerSimWorld::replay(&self.options(seed, planted_bug))
     }
 
-    fn add(sum: &mut ServiceReport, report: &ServiceReport) {
+    fn add(sum: &mut ServerSimReport, report: &ServerSimReport) {
         sum.events += report.events;
         sum.committed += report.committed;
         sum.epochs += report.epochs;
@@ -262,9 +262,9 @@ impl Simulation for ServiceSimulation {
         sum.clients.syncs += report.clients.syncs;
     }
 
-    fn format_report(&self, sum: &ServiceReport) -> String {
-        let ServiceReport { events, committed, epochs, reconfigurations, expired, state_rebuilds, clients, .. } = sum;
-        let ServiceReport { damages, without_quorum, outvoted, .. } = sum;
+    fn format_report(&self, sum: &ServerSimReport) -> String {
+        let ServerSimReport { events, committed, epochs, reconfigurations, expired, state_rebuilds, clients, .. } = sum;
+        let ServerSimReport { damages, without_quorum, outvoted, .. } = sum;
         format!(
             "{events} events, {committed} transactions, {epochs} epochs, {reconfigurations} reconfigurations, \
              {damages} storage faults, {without_quorum} runs left without an intact quorum, \

@@ -6,7 +6,7 @@ use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReconfigRequest};
 use menagerie_core::zab::ZabRole;
 
-use super::{ServiceEvent, ServiceWorld, SimViolation};
+use super::{ServerSimEvent, ServerSimWorld, SimViolation};
 use crate::sim::network::MemberIndex;
 use crate::sim::world::SimEvent;
 
@@ -22,14 +22,14 @@ pub struct SimOperator {
     xid: i32,
 }
 
-impl ServiceWorld {
+impl ServerSimWorld {
     /// Runs one step of the operator. It sends a `reconfig` to the leader, or opens a session there if it has none.
     pub(super) fn step_operator(&mut self) -> Result<(), SimViolation> {
         if self.options.reconfig_interval_ms == 0 || self.faults_have_ended() {
             return Ok(());
         }
         let pause = self.rng.u64(1..self.options.reconfig_interval_ms * 2);
-        self.schedule(pause, SimEvent::Model(ServiceEvent::OperatorStep));
+        self.schedule(pause, SimEvent::Model(ServerSimEvent::OperatorStep));
         let is_active_leader = |at: &MemberIndex| {
             let running = self.members[*at].running.as_ref().filter(|_| !self.members[*at].is_paused());
             running.is_some_and(|it| matches!(it.role, ZabRole::Leading { .. }))

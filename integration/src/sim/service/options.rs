@@ -1,12 +1,12 @@
 //! The parameters and the planted bugs of the service simulation.
 
-use menagerie_core::replica::pipeline::PipelineBug;
+use menagerie_core::replica::pipeline::InjectedPipelineBug;
 
 use crate::sim::options::SimOptions;
 
 /// A bug that can be planted in the service simulation, to test that the checks detect it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum ServiceBug {
+pub enum ServerSimBug {
     /// The leader counts each proposal as acknowledged as soon as it sends it, so it replies before a quorum has the
     /// write.
     ReplyBeforeQuorum,
@@ -62,41 +62,41 @@ pub enum ServiceBug {
     /// A learner keeps its tree although a quorum agrees on a different digest.
     VerdictIgnored,
     /// A past ordering bug, re-enabled inside the production request pipeline.
-    Pipeline(PipelineBug),
+    Pipeline(InjectedPipelineBug),
 }
 
-impl ServiceBug {
+impl ServerSimBug {
     /// All bugs, with their command-line names.
-    pub const ALL: [(ServiceBug, &'static str); 29] = [
-        (ServiceBug::ReplyBeforeQuorum, "reply-before-quorum"),
-        (ServiceBug::AckBeforeSync, "ack-before-sync"),
-        (ServiceBug::ZxidReused, "zxid-reused"),
-        (ServiceBug::WatchAfterReply, "watch-after-reply"),
-        (ServiceBug::WatchLost, "watch-lost"),
-        (ServiceBug::SessionRevived, "session-revived"),
-        (ServiceBug::EphemeralsKept, "ephemerals-kept"),
-        (ServiceBug::TouchesLost, "touches-lost"),
-        (ServiceBug::ReadOvertakesWrite, "read-overtakes-write"),
-        (ServiceBug::ForwardedTwice, "forwarded-twice"),
-        (ServiceBug::SyncAnsweredLocally, "sync-answered-locally"),
-        (ServiceBug::SyncNotConfirmed, "sync-not-confirmed"),
-        (ServiceBug::LagNotMeasured, "lag-not-measured"),
-        (ServiceBug::SnapshotShort, "snapshot-short"),
-        (ServiceBug::LogNotSynced, "log-not-synced"),
-        (ServiceBug::RecoveryNotSynced, "recovery-not-synced"),
-        (ServiceBug::WatermarksIgnored, "watermarks-ignored"),
-        (ServiceBug::FlippedBitTakenForTornWrite, "flipped-bit-taken-for-torn-write"),
-        (ServiceBug::DamagedMemberVotes, "damaged-member-votes"),
-        (ServiceBug::EmptyMemberTrusted, "empty-member-trusted"),
-        (ServiceBug::LossNotPersisted, "loss-not-persisted"),
-        (ServiceBug::ForgottenAcksCounted, "forgotten-acks-counted"),
-        (ServiceBug::FuzzyTreeServed, "fuzzy-tree-served"),
-        (ServiceBug::FollowerAlwaysWrong, "follower-always-wrong"),
-        (ServiceBug::CopyCounted, "copy-counted"),
-        (ServiceBug::VerdictIgnored, "verdict-ignored"),
-        (ServiceBug::Pipeline(PipelineBug::ReadSeesLaterWrite), "read-sees-later-write"),
-        (ServiceBug::Pipeline(PipelineBug::ReadOvertakesEvent), "read-overtakes-event"),
-        (ServiceBug::Pipeline(PipelineBug::UnknownOpcodeOvertakes), "unknown-opcode-overtakes"),
+    pub const ALL: [(ServerSimBug, &'static str); 29] = [
+        (ServerSimBug::ReplyBeforeQuorum, "reply-before-quorum"),
+        (ServerSimBug::AckBeforeSync, "ack-before-sync"),
+        (ServerSimBug::ZxidReused, "zxid-reused"),
+        (ServerSimBug::WatchAfterReply, "watch-after-reply"),
+        (ServerSimBug::WatchLost, "watch-lost"),
+        (ServerSimBug::SessionRevived, "session-revived"),
+        (ServerSimBug::EphemeralsKept, "ephemerals-kept"),
+        (ServerSimBug::TouchesLost, "touches-lost"),
+        (ServerSimBug::ReadOvertakesWrite, "read-overtakes-write"),
+        (ServerSimBug::ForwardedTwice, "forwarded-twice"),
+        (ServerSimBug::SyncAnsweredLocally, "sync-answered-locally"),
+        (ServerSimBug::SyncNotConfirmed, "sync-not-confirmed"),
+        (ServerSimBug::LagNotMeasured, "lag-not-measured"),
+        (ServerSimBug::SnapshotShort, "snapshot-short"),
+        (ServerSimBug::LogNotSynced, "log-not-synced"),
+        (ServerSimBug::RecoveryNotSynced, "recovery-not-synced"),
+        (ServerSimBug::WatermarksIgnored, "watermarks-ignored"),
+        (ServerSimBug::FlippedBitTakenForTornWrite, "flipped-bit-taken-for-torn-write"),
+        (ServerSimBug::DamagedMemberVotes, "damaged-member-votes"),
+        (ServerSimBug::EmptyMemberTrusted, "empty-member-trusted"),
+        (ServerSimBug::LossNotPersisted, "loss-not-persisted"),
+        (ServerSimBug::ForgottenAcksCounted, "forgotten-acks-counted"),
+        (ServerSimBug::FuzzyTreeServed, "fuzzy-tree-served"),
+        (ServerSimBug::FollowerAlwaysWrong, "follower-always-wrong"),
+        (ServerSimBug::CopyCounted, "copy-counted"),
+        (ServerSimBug::VerdictIgnored, "verdict-ignored"),
+        (ServerSimBug::Pipeline(InjectedPipelineBug::ReadSeesLaterWrite), "read-sees-later-write"),
+        (ServerSimBug::Pipeline(InjectedPipelineBug::ReadOvertakesEvent), "read-overtakes-event"),
+        (ServerSimBug::Pipeline(InjectedPipelineBug::UnknownOpcodeOvertakes), "unknown-opcode-overtakes"),
     ];
 
     /// Returns true if this bug is in recovery or in the handling of storage faults, so that finding it needs the real
@@ -104,25 +104,25 @@ impl ServiceBug {
     pub fn needs_storage_faults(self) -> bool {
         matches!(
             self,
-            ServiceBug::RecoveryNotSynced
-                | ServiceBug::WatermarksIgnored
-                | ServiceBug::FlippedBitTakenForTornWrite
-                | ServiceBug::DamagedMemberVotes
-                | ServiceBug::EmptyMemberTrusted
-                | ServiceBug::LossNotPersisted
-                | ServiceBug::ForgottenAcksCounted
+            ServerSimBug::RecoveryNotSynced
+                | ServerSimBug::WatermarksIgnored
+                | ServerSimBug::FlippedBitTakenForTornWrite
+                | ServerSimBug::DamagedMemberVotes
+                | ServerSimBug::EmptyMemberTrusted
+                | ServerSimBug::LossNotPersisted
+                | ServerSimBug::ForgottenAcksCounted
         )
     }
 }
 
 /// The parameters of a service run.
-pub type ServiceOptions = SimOptions<ServiceBug>;
+pub type ServerSimOptions = SimOptions<ServerSimBug>;
 
-impl ServiceOptions {
+impl ServerSimOptions {
     /// Derives the ensemble, the workload and the fault mix from the seed.
     pub fn for_seed(seed: u64) -> Self {
         let (mut rng, base) = Self::with_random_size(seed);
-        ServiceOptions {
+        ServerSimOptions {
             clients: rng.usize(2..=6),
             spares: [0, 0, 1, 2][rng.usize(..4)],
             reconfig_interval_ms: [0, 0, 200, 1_000][rng.usize(..4)],
@@ -140,17 +140,17 @@ impl ServiceOptions {
     /// Returns these options with storage faults turned on.
     #[must_use]
     pub fn with_storage_faults(self) -> Self {
-        ServiceOptions { uses_real_storage: true, damages_storage: true, ..self }
+        ServerSimOptions { uses_real_storage: true, damages_storage: true, ..self }
     }
 
     /// Returns these options with `planted_bug`, and with the faults that are needed to find it.
     #[must_use]
-    pub fn with_bug(self, planted_bug: Option<ServiceBug>) -> Self {
-        let options = ServiceOptions { planted_bug, ..self };
+    pub fn with_bug(self, planted_bug: Option<ServerSimBug>) -> Self {
+        let options = ServerSimOptions { planted_bug, ..self };
         match planted_bug {
             // Damaged files would explain the loss that this bug causes.
-            Some(ServiceBug::RecoveryNotSynced) => {
-                ServiceOptions { uses_real_storage: true, damages_storage: false, ..options }
+            Some(ServerSimBug::RecoveryNotSynced) => {
+                ServerSimOptions { uses_real_storage: true, damages_storage: false, ..options }
             }
             Some(bug) if bug.needs_storage_faults() => options.with_storage_faults(),
             _ => options,
@@ -160,18 +160,18 @@ impl ServiceOptions {
     /// Returns true if members run the real storage code. Most planted bugs would make the files contradict the
     /// simulated disk, so their runs use only the latter.
     pub(super) fn has_real_storage(&self) -> bool {
-        let is_compatible = |bug: ServiceBug| bug == ServiceBug::LogNotSynced || bug.needs_storage_faults();
+        let is_compatible = |bug: ServerSimBug| bug == ServerSimBug::LogNotSynced || bug.needs_storage_faults();
         self.uses_real_storage && self.planted_bug.is_none_or(is_compatible)
     }
 
     /// Returns true if most faults of this run cut off the leader, which tests `sync` on a deposed leader.
     pub(super) fn favours_partitions(&self) -> bool {
-        self.seed % 8 == 5 || self.planted_bug == Some(ServiceBug::SyncNotConfirmed)
+        self.seed % 8 == 5 || self.planted_bug == Some(ServerSimBug::SyncNotConfirmed)
     }
 
     /// Returns true if most faults of this run are crashes and restarts, which tests the loss of unsynced data.
     pub(super) fn favours_restarts(&self) -> bool {
-        self.seed % 8 == 6 || self.planted_bug == Some(ServiceBug::RecoveryNotSynced)
+        self.seed % 8 == 6 || self.planted_bug == Some(ServerSimBug::RecoveryNotSynced)
     }
 
     /// Returns the members' `db.autocreate`. It is off in runs with reconfigurations, in which the empty members of

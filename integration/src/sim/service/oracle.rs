@@ -12,7 +12,7 @@ use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::zab::QuorumVerifier;
 
 use super::SimViolation;
-use super::member::ServiceMember;
+use super::member::ServerSimMember;
 use super::txns::{config_of, last_zxid_of};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::network::MemberIndex;
@@ -22,7 +22,7 @@ use crate::sim::world::{SYNC_LIMIT, TICK_MS};
 
 /// The checker of the service simulation. It replays all committed transactions to compute the expected state.
 #[derive(Debug)]
-pub struct ServiceOracle {
+pub struct ServerSimOracle {
     /// The committed transactions and the leader of each epoch.
     pub commits: CommitChecker,
     /// The amount by which the injected corruption changes a tree's digest, once it has been injected.
@@ -38,11 +38,11 @@ pub struct ServiceOracle {
     issued_sessions: BTreeSet<i64>,
 }
 
-impl ServiceOracle {
+impl ServerSimOracle {
     /// Creates an oracle for an ensemble with the initial `quorum`.
     pub fn new(quorum: QuorumVerifier) -> Self {
         let (records, digests, sessions, issued_sessions) = Default::default();
-        ServiceOracle {
+        ServerSimOracle {
             commits: CommitChecker::new(quorum),
             corruption: None,
             records,
@@ -89,7 +89,7 @@ impl ServiceOracle {
     pub fn check_accepted_session(
         &mut self,
         at_ms: u64,
-        member: &ServiceMember,
+        member: &ServerSimMember,
         session: i64,
         resumed: bool,
     ) -> Result<(), SimViolation> {
@@ -111,7 +111,7 @@ impl ServiceOracle {
     pub fn verify(
         &mut self,
         at_ms: u64,
-        members: &mut [ServiceMember],
+        members: &mut [ServerSimMember],
         at: MemberIndex,
     ) -> Result<usize, SimViolation> {
         let before = self.records.len();
@@ -148,7 +148,7 @@ impl ServiceOracle {
     fn commit(
         &mut self,
         at_ms: u64,
-        members: &[ServiceMember],
+        members: &[ServerSimMember],
         at: MemberIndex,
         txn: &EncodedTxn,
     ) -> Result<(), SimViolation> {

@@ -19,7 +19,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
 
 use super::file_damage::{self, FileDamage};
-use super::options::{ServiceBug, ServiceOptions};
+use super::options::{ServerSimBug, ServerSimOptions};
 use super::txns::{last_zxid_of, replay_log};
 use crate::TestResult;
 use crate::sim::disk::{EncodedTxn, RecoveredPosition};
@@ -52,7 +52,7 @@ pub struct RealStorage {
     snapshot_in_progress: Option<(SnapshotCursor, BTreeMap<i64, i32>)>,
     log_dir: &'static Path,
     options: StorageStartOptions,
-    planted_bug: Option<ServiceBug>,
+    planted_bug: Option<ServerSimBug>,
     /// The storage faults since the last snapshot installation, each with the changed file if there is only one.
     damages: Vec<Option<PathBuf>>,
     /// A copy of the disk from before the first of `damages`.
@@ -65,16 +65,16 @@ pub struct RealStorage {
 
 impl RealStorage {
     /// Creates the empty data directories of member `id` on a new in-memory disk.
-    pub fn new(id: i64, run: &ServiceOptions) -> Self {
+    pub fn new(id: i64, run: &ServerSimOptions) -> Self {
         let (disk, mut rng) = (MemDisk::new(), fastrand::Rng::with_seed(run.seed.wrapping_add_signed(id << 32)));
         let log_dir = Path::new(if rng.bool() { DIR } else { LOG_DIR });
         // Creating a directory on a new disk cannot fail.
         let _ = (disk.create_dir_all(Path::new(DIR)), disk.create_dir_all(log_dir));
-        if run.planted_bug == Some(ServiceBug::RecoveryNotSynced) {
+        if run.planted_bug == Some(ServerSimBug::RecoveryNotSynced) {
             disk.ignore_sync_file();
         }
         // Preallocate little, so that crashes often hit a log file while it grows.
-        let force_sync = run.planted_bug != Some(ServiceBug::LogNotSynced);
+        let force_sync = run.planted_bug != Some(ServerSimBug::LogNotSynced);
         let log = TxnLogOptions { pre_alloc_bytes: 4096, force_sync, ..TxnLogOptions::default() };
         let options = StorageStartOptions {
             is_member: true,
@@ -117,13 +117,13 @@ impl RealStorage {
         }
         let epochs = match (history, self.planted_bug) {
             (LocalHistoryIntegrity::Intact { accepted, current }, _)
-            | (LocalHistoryIntegrity::Lost { accepted, current, .. }, Some(ServiceBug::DamagedMemberVotes)) => {
+            | (LocalHistoryIntegrity::Lost { accepted, current, .. }, Some(ServerSimBug::DamagedMemberVotes)) => {
                 Epochs::new(accepted, current)?
             }
             (LocalHistoryIntegrity::Lost { accepted, current, .. }, _) => {
                 Epochs::new(accepted, current)?.with_history_lost()
             }
-            (LocalHistoryIntegrity::Unconfirmed, Some(ServiceBug::EmptyMemberTrusted)) => Epochs::default(),
+            (LocalHistoryIntegrity::Unconfirmed, Some(ServerSimBug::EmptyMemberTrusted)) => Epochs::default(),
             (LocalHistoryIntegrity::Unconfirmed, _) => Epochs::unconfirmed(),
         };
         let (last, limit) = (data.last_zxid, self.options.store.recover.max_entry_bytes);
@@ -246,8 +246,8 @@ impl RealStorage {
         }
         self.damages.push(changed);
         match (self.planted_bug, damage, last_record) {
-            (Some(ServiceBug::WatermarksIgnored), ..) => self.disk.insert_file(&watermarks, b""),
-            (Some(ServiceBug::FlippedBitTakenForTornWrite), FileDamage::FlippedBitInLastRecord, Some((path, at))) => {
+            (Some(ServerSimBug::WatermarksIgnored), ..) => self.disk.insert_file(&watermarks, b""),
+            (Some(ServerSimBug::FlippedBitTakenForTornWrite), FileDamage::FlippedBitInLastRecord, Some((path, at))) => {
                 self.disk.truncate(&path, at.start as u64)?;
             }
             _ => {}
@@ -300,7 +300,7 @@ impl RealStorage {
                 DiskWrite::Append { zxid, payload } => store.append(*zxid, payload)?,
                 DiskWrite::AcceptedEpoch(epoch) => store.set_accepted_epoch(*epoch)?,
                 DiskWrite::CurrentEpoch(epoch) => store.set_current_epoch(*epoch)?,
-                DiskWrite::HistoryLost { .. } if self.planted_bug == Some(ServiceBug::LossNotPersisted) => {}
+                DiskWrite::HistoryLost { .. } if self.planted_bug == Some(ServerSimBug::LossNotPersisted) => {}
                 DiskWrite::HistoryLost { reason } => store.mark_history_lost(reason)?,
                 DiskWrite::Truncate { to } => store.truncate(*to)?,
                 DiskWrite::InstallSnapshot { .. } => {

@@ -11,11 +11,11 @@ use menagerie_core::wire::quorum::{DigestVerdict, TreeDigestMessage, ZabPacket};
 use menagerie_core::wire::txn::{Txn, TxnHeader};
 use menagerie_core::zab::{LinkId, QuorumVerifier, ZabRole};
 
-use super::member::{ReplicaProcess, ServiceMember};
-use super::options::ServiceBug;
+use super::member::{ReplicaProcess, ServerSimMember};
+use super::options::ServerSimBug;
 use super::oracle::violated;
-use super::txns::TreeImage;
-use super::{ServiceEvent, ServiceWorld, SimViolation};
+use super::txns::SimTreeSnapshot;
+use super::{ServerSimEvent, ServerSimWorld, SimViolation};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::network::MemberIndex;
 use crate::sim::world::{LinkMessage, SimEvent};
@@ -28,7 +28,7 @@ const CORRUPTED_PATH: &str = "/zookeeper";
 pub struct SimSnapshotTransfers {
     /// For each link, the sender of a snapshot and its position and sessions when the transfer began.
     sending: BTreeMap<LinkId, (MemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,
-    received: BTreeMap<LinkId, TreeImage>,
+    received: BTreeMap<LinkId, SimTreeSnapshot>,
     /// The additional delay of the next message, which is a snapshot, in milliseconds.
     pub(super) transfer_ms: u64,
     /// Whether the next member that sends a snapshot is corrupted first.
@@ -39,11 +39,11 @@ pub struct SimSnapshotTransfers {
     pub(super) outvoted: BTreeMap<(MemberIndex, u64), u64>,
 }
 
-impl ServiceWorld {
+impl ServerSimWorld {
     /// Returns whether snapshots are also sent as serialized trees. False if the planted bug concerns neither fuzzy
     /// snapshots nor digests, because some of the other bugs act on the list of transactions in a snapshot or a log.
     fn uses_images(&self) -> bool {
-        use ServiceBug::{CopyCounted, FollowerAlwaysWrong, FuzzyTreeServed, VerdictIgnored};
+        use ServerSimBug::{CopyCounted, FollowerAlwaysWrong, FuzzyTreeServed, VerdictIgnored};
         matches!(
             self.options.planted_bug,
             None | Some(CopyCounted | FollowerAlwaysWrong | FuzzyTreeServed | VerdictIgnored)
@@ -54,19 +54,19 @@ impl ServiceWorld {
     pub(super) fn schedule_corruption(&mut self) {
         let is_wanted = match self.options.planted_bug {
             None => self.options.corrupts_tree && !self.options.uses_real_storage,
-            Some(ServiceBug::CopyCounted | ServiceBug::FollowerAlwaysWrong | ServiceBug::VerdictIgnored) => true,
+            Some(ServerSimBug::CopyCounted | ServerSimBug::FollowerAlwaysWrong | ServerSimBug::VerdictIgnored) => true,
             Some(_) => false,
         };
         if is_wanted {
             let delay = self.rng.u64(500..self.options.faults_ms.max(1_200) / 2);
-            self.schedule(delay, SimEvent::Model(ServiceEvent::CorruptTree));
+            self.schedule(delay, SimEvent::Model(ServerSimEvent::CorruptTree));
         }
     }
 
     /// Corrupts the leader, any serving member, or the next sender of a snapshot. Retries if the member is not serving.
     pub(super) fn inject_corruption(&mut self) {
-        let leads = |member: &ServiceMember| matches!(role(member), ZabRole::Leading { .. });
-        let needs_copy = self.has_bug(ServiceBug::CopyCounted);
+        let leads = |member: &ServerSimMember| matches!(role(member), ZabRole::Leading { .. });
+        let needs_copy = self.has_bug(ServerSimBug::CopyCounted);
         let victim = match self.rng.u8(..3) {
             0 if !needs_copy => self.members.iter().position(leads),
             1 if !needs_copy => Some(self.rng.usize(..self.members.len())),
@@ -76,7 +76,7 @@ impl ServiceWorld {
             }
         };
         if !victim.is_some_and(|at| self.corrupt(at)) && !self.faults_have_ended() {
-            self.schedule(100, SimEvent::Model(ServiceEvent::CorruptTree));
+            self.schedule(100, SimEvent::Model(ServerSimEvent::CorruptTree));
         }
     }
 
@@ -87,13 +87,13 @@ impl ServiceWorld {
             return false;
         };
         let (txns, sessions) = (running.applied().to_vec(), running.shared.sessions());
-        let intact = TreeImage::new(&running.shared.tree(), None, &sessions, txns.clone());
+        let intact = SimTreeSnapshot::new(&running.shared.tree(), None, &sessions, txns.clone());
         let Some((mut tree, _)) = intact.and_then(|image| image.rebuild(&txns)) else { return false };
         let before = tree.digest();
         let change = Txn::SetData { path: CORRUPTED_PATH.to_owned(), data: Some("corrupt".into()), version: 0 };
         tree.apply(&TxnHeader::default(), &change, &mut Vec::new());
         self.oracle.corruption = Some(tree.digest().wrapping_sub(before));
-        member.machine.image = TreeImage::new(&tree, None, &sessions, txns);
+        member.machine.image = SimTreeSnapshot::new(&tree, None, &sessions, txns);
         running.shared.replace(tree, sessions);
         true
     }
@@ -115,7 +115,7 @@ impl ServiceWorld {
     pub(super) fn finish_transfer(&mut self, link: LinkId, txns: &[EncodedTxn]) {
         if let Some((from, cursor, sessions)) = self.model.trees.sending.remove(&link)
             && let Some(running) = &self.members[from].running
-            && let Some(image) = TreeImage::new(&running.shared.tree(), Some(cursor), &sessions, txns.to_vec())
+            && let Some(image) = SimTreeSnapshot::new(&running.shared.tree(), Some(cursor), &sessions, txns.to_vec())
         {
             self.model.trees.received.insert(link, image);
         }
@@ -130,17 +130,17 @@ impl ServiceWorld {
     pub(super) fn apply_digest_bug(&mut self, at: MemberIndex, link: LinkId, packet: &mut ZabPacket) {
         let has_leader = |epoch| self.members.iter().any(|member| role(member) == ZabRole::Leading { epoch });
         match (self.options.planted_bug, packet) {
-            (Some(ServiceBug::FuzzyTreeServed), ZabPacket::Ack { zxid })
+            (Some(ServerSimBug::FuzzyTreeServed), ZabPacket::Ack { zxid })
                 if zxid.counter() == 0 && has_leader(zxid.epoch()) =>
             {
                 self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(ZabPacket::UpToDate)));
             }
             (Some(bug), ZabPacket::Digest { message, .. }) => match (bug, message) {
-                (ServiceBug::CopyCounted, TreeDigestMessage::Report(vote)) => vote.is_copy = false,
-                (ServiceBug::FollowerAlwaysWrong, TreeDigestMessage::Verdict(verdict @ DigestVerdict::Disputed)) => {
+                (ServerSimBug::CopyCounted, TreeDigestMessage::Report(vote)) => vote.is_copy = false,
+                (ServerSimBug::FollowerAlwaysWrong, TreeDigestMessage::Verdict(verdict @ DigestVerdict::Disputed)) => {
                     *verdict = DigestVerdict::Outvoted;
                 }
-                (ServiceBug::VerdictIgnored, TreeDigestMessage::Verdict(verdict @ DigestVerdict::Outvoted)) => {
+                (ServerSimBug::VerdictIgnored, TreeDigestMessage::Verdict(verdict @ DigestVerdict::Outvoted)) => {
                     *verdict = DigestVerdict::Unopposed;
                 }
                 _ => {}
@@ -198,7 +198,7 @@ impl ServiceWorld {
     }
 }
 
-fn role(member: &ServiceMember) -> ZabRole {
+fn role(member: &ServerSimMember) -> ZabRole {
     member.running.as_ref().map_or(ZabRole::Looking, |running| running.role)
 }
 

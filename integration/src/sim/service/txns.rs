@@ -10,17 +10,17 @@ use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::wire::{ErrorCode, Zxid};
 
-use super::options::ServiceBug;
+use super::options::ServerSimBug;
 use crate::sim::disk::EncodedTxn;
 
 /// A serialized tree, which may be fuzzy or corrupt, and the transactions that it is supposed to reflect.
 #[derive(Debug)]
-pub struct TreeImage {
+pub struct SimTreeSnapshot {
     txns: Vec<EncodedTxn>,
     bytes: Vec<u8>,
 }
 
-impl TreeImage {
+impl SimTreeSnapshot {
     /// Serializes `tree`, which reflects at least `txns`, from `cursor` or from the start. Returns `None` if the cursor
     /// belongs to another tree.
     pub fn new(
@@ -31,7 +31,7 @@ impl TreeImage {
     ) -> Option<Self> {
         let (mut bytes, cursor) = (Vec::new(), cursor.unwrap_or_else(|| SnapshotCursor::new(tree)));
         snapshot::write_stream(&mut bytes, cursor, sessions, |visit| visit(tree)).ok()?;
-        Some(TreeImage { txns, bytes })
+        Some(SimTreeSnapshot { txns, bytes })
     }
 
     /// Loads the snapshot and replays the rest of `log`. Returns `None` if `log` does not continue the snapshot.
@@ -43,14 +43,14 @@ impl TreeImage {
 }
 
 /// Replays `log`, and returns the resulting tree and sessions. Some planted bugs make the result wrong.
-pub fn replay_log(log: &[EncodedTxn], planted_bug: Option<ServiceBug>) -> (DataTree, BTreeMap<i64, i32>) {
+pub fn replay_log(log: &[EncodedTxn], planted_bug: Option<ServerSimBug>) -> (DataTree, BTreeMap<i64, i32>) {
     replay_onto((DataTree::new(), BTreeMap::new()), log, planted_bug)
 }
 
 fn replay_onto(
     (mut tree, mut sessions): (DataTree, BTreeMap<i64, i32>),
     log: &[EncodedTxn],
-    planted_bug: Option<ServiceBug>,
+    planted_bug: Option<ServerSimBug>,
 ) -> (DataTree, BTreeMap<i64, i32>) {
     for (_, payload) in log {
         let Ok(mut record) = TxnRecord::from_bytes(payload) else { continue };
@@ -59,12 +59,12 @@ fn replay_onto(
             Txn::CreateSession { timeout_ms, .. } => {
                 sessions.insert(session, *timeout_ms);
             }
-            Txn::CloseSession { .. } if planted_bug != Some(ServiceBug::SessionRevived) => {
+            Txn::CloseSession { .. } if planted_bug != Some(ServerSimBug::SessionRevived) => {
                 sessions.remove(&session);
             }
             _ => {}
         }
-        if matches!(record.txn, Txn::CloseSession { .. }) && planted_bug == Some(ServiceBug::EphemeralsKept) {
+        if matches!(record.txn, Txn::CloseSession { .. }) && planted_bug == Some(ServerSimBug::EphemeralsKept) {
             record.txn = Txn::Error { err: ErrorCode::Ok.code() };
         }
         tree.apply(&record.header, &record.txn, &mut Vec::new());

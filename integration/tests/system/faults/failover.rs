@@ -5,26 +5,27 @@
 use std::time::Duration;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::ensemble::failover::{FailoverTest, LeaderChange};
+use menagerie_integration::harness::ensemble::failover::{FailoverTest, FailoverTrigger};
 use menagerie_integration::harness::software::ServerSoftware;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn menagerie_loses_no_writes_when_the_leader_is_killed() -> TestResult {
-    fail_over(&ServerSoftware::menagerie()?, &[LeaderChange::Kill; 3]).await
+    fail_over(&ServerSoftware::menagerie()?, &[FailoverTrigger::Kill; 3]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_loses_no_writes_when_the_leader_is_killed() -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
-    fail_over(&zookeeper, &[LeaderChange::Kill; 2]).await
+    fail_over(&zookeeper, &[FailoverTrigger::Kill; 2]).await
 }
 
 #[tokio::test(flavor = "multi_thread")]
 async fn graceful_changes_of_the_leader_lose_no_writes_and_no_sessions() -> TestResult {
-    fail_over(&ServerSoftware::menagerie()?, &[LeaderChange::Move, LeaderChange::Restart, LeaderChange::Move]).await
+    fail_over(&ServerSoftware::menagerie()?, &[FailoverTrigger::Move, FailoverTrigger::Restart, FailoverTrigger::Move])
+        .await
 }
 
-async fn fail_over(software: &ServerSoftware, changes: &[LeaderChange]) -> TestResult {
+async fn fail_over(software: &ServerSoftware, changes: &[FailoverTrigger]) -> TestResult {
     let mut failover = FailoverTest::start(software).await?;
     for (change, round) in changes.iter().zip(0..) {
         let outcome = failover.round(*change, Duration::from_millis(50 + round * 130)).await?;

@@ -8,7 +8,9 @@ use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathRequest, PathVersionRequest};
 use menagerie_integration::TestResult;
 use menagerie_integration::bench::fairness::add_distance;
-use menagerie_integration::bench::fairness::clients::{self, PoliteWrites, ReaderHerd, SESSION_TIMEOUT_MS};
+use menagerie_integration::bench::fairness::clients::{
+    self, LightClientWriteLatencies, ReaderHerd, SESSION_TIMEOUT_MS,
+};
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
@@ -21,7 +23,8 @@ const SETTINGS: [(&str, &str); 1] = [("maxSessionTimeout", "600000")];
 fn beside_a_polite_client<T>(port: u16, work: impl FnOnce() -> TestResult<T>) -> TestResult<T> {
     let is_done = AtomicBool::new(false);
     let (result, writes) = thread::scope(|scope| {
-        let write = || PoliteWrites::measure(port, Duration::from_millis(5), || is_done.load(Ordering::Relaxed));
+        let write =
+            || LightClientWriteLatencies::measure(port, Duration::from_millis(5), || is_done.load(Ordering::Relaxed));
         let writer = scope.spawn(write);
         let result = work();
         is_done.store(true, Ordering::Relaxed);

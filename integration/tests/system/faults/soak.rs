@@ -5,20 +5,24 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use menagerie_core::wire::Zxid;
-use menagerie_integration::check::{self, ClientEvent, ClientLog, ClientLogEntry, ClientRequest, ClientResponse};
+use menagerie_integration::check::{self, ClientEvent, ClientLog, ClientLogEntry, ModelRequest, ModelResponse};
 use menagerie_integration::faults::soak::chart::SoakChart;
 use menagerie_integration::faults::soak::fault::{FaultRecord, SoakFault};
 use menagerie_integration::faults::soak::history::{SoakHistory, SoakVerdict};
 use menagerie_integration::faults::soak::plant::PlantedViolation;
 use menagerie_integration::faults::soak::report::SoakReport;
 use menagerie_integration::faults::soak::timeline::LatencyTimeline;
-use menagerie_integration::sim::service::{ServiceOptions, ServiceWorld};
+use menagerie_integration::sim::service::{ServerSimOptions, ServerSimWorld};
 use menagerie_integration::{TestResult, scenarios};
 
 #[test]
 fn each_planted_violation_is_caught_by_its_rule() -> TestResult {
-    let mut world =
-        ServiceWorld::new(ServiceOptions { voters: 3, clients: 6, faults_ms: 3_000, ..ServiceOptions::for_seed(1) });
+    let mut world = ServerSimWorld::new(ServerSimOptions {
+        voters: 3,
+        clients: 6,
+        faults_ms: 3_000,
+        ..ServerSimOptions::for_seed(1)
+    });
     world.run().map_err(|violation| format!("{violation:?}"))?;
     let correct = SoakHistory { service: world.history(), recipes: handover()? };
     assert_eq!(correct.check().violations, [""; 0]);
@@ -87,9 +91,9 @@ fn timeline() -> LatencyTimeline {
     let times_ms = [(0, Some(10)), (1_980, Some(2_000)), (3_000, None), (6_000, Some(6_500))];
     let mut log = ClientLog::default();
     for ((sent, answered), xid) in times_ms.into_iter().zip(1..) {
-        let request = ClientRequest::Delete { path: "/a".to_owned(), version: -1 };
+        let request = ModelRequest::Delete { path: "/a".to_owned(), version: -1 };
         log.entries.push(ClientLogEntry { at: sent * 1_000, event: ClientEvent::Request { xid, request } });
-        let reply = ClientEvent::Response { xid, zxid: Zxid::ZERO, response: ClientResponse::Done };
+        let reply = ClientEvent::Response { xid, zxid: Zxid::ZERO, response: ModelResponse::Done };
         log.entries.extend(answered.map(|ms| ClientLogEntry { at: ms * 1_000, event: reply }));
     }
     LatencyTimeline::from_logs(&[log])

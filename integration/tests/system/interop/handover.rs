@@ -5,7 +5,7 @@ use std::process::Command;
 
 use menagerie_integration::TestResult;
 use menagerie_integration::bench::handover::driver::ContenderProcess;
-use menagerie_integration::bench::handover::stats::HandoverStats;
+use menagerie_integration::bench::handover::stats::LockHandoverStats;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::CuratorInstall;
@@ -32,7 +32,7 @@ fn curator_lock_handover_fires_one_watch() -> TestResult {
 }
 
 /// Runs a warm-up round and a second round, and returns the second round's measurements.
-fn measure_handovers(name: &'static str, program: Command, watches: usize) -> TestResult<HandoverStats> {
+fn measure_handovers(name: &'static str, program: Command, watches: usize) -> TestResult<LockHandoverStats> {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("tickTime", "10000")])?;
     let mut contenders = ContenderProcess::start(name, program, &server.connect_string(), CONTENDERS, watches)?;
     contenders.round(&server, "/first")?;

@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, State};
-use menagerie_core::wire::proto::{ActionResponse, OperatorAction, PathRequest, xid};
+use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, PathRequest, xid};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, WAIT_TIMEOUT};
@@ -20,7 +20,7 @@ async fn log_in(hosts: &str, user: &'static str) -> TestResult<Client> {
 }
 
 /// Performs `action` as the super user on the server at `hosts`.
-async fn act(hosts: &str, action: OperatorAction) -> TestResult<ActionResponse> {
+async fn act(hosts: &str, action: OperatorAction) -> TestResult<OperatorActionResponse> {
     Ok(log_in(hosts, SUPER_USER).await?.operator_action(&action).await?.ok_or("the server has no actions")?)
 }
 

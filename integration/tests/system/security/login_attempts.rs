@@ -5,7 +5,7 @@ use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
 use bytes::BytesMut;
-use menagerie_core::security::sasl::{DigestLogin, SaslService};
+use menagerie_core::security::sasl::{DigestLogin, SaslServiceKind};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::SetAclRequest;
 use menagerie_core::wire::quorum::{QuorumAuthPacket, QuorumAuthStatus};
@@ -123,7 +123,7 @@ fn wrong_member_passwords_are_slowed() -> TestResult {
     assert_slowed(|| {
         let mut stream = TcpStream::connect(("127.0.0.1", port))?;
         let challenge = exchange(&mut stream, Secret::default())?.token.unwrap_or_default();
-        let answer = DigestLogin::new("member", "guess").respond(SaslService::Members, &challenge, "nonce")?;
+        let answer = DigestLogin::new("member", "guess").respond(SaslServiceKind::Members, &challenge, "nonce")?;
         assert_eq!(exchange(&mut stream, answer.token.clone())?.status, QuorumAuthStatus::Failed);
         Ok(())
     })

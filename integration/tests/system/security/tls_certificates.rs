@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use CertVerdict::{Accepted, Refused, RefusedByMenagerie};
 use menagerie_core::client::{Client, ConnectFailure, State};
-use menagerie_core::security::tls::{TlsConfig, TlsFailure};
+use menagerie_core::security::tls::{TlsConfig, TlsHandshakeFailureReason};
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_integration::harness::certificates::{CertificateAndKey, CertificateAuthority, subject_params};
 use menagerie_integration::harness::server::ServerProcess;
@@ -29,9 +29,9 @@ use tokio::task::block_in_place;
 enum CertVerdict {
     Accepted,
     /// The certificate is rejected by both Menagerie and ZooKeeper.
-    Refused(TlsFailure),
+    Refused(TlsHandshakeFailureReason),
     /// The certificate is rejected by Menagerie, but accepted by ZooKeeper.
-    RefusedByMenagerie(TlsFailure),
+    RefusedByMenagerie(TlsHandshakeFailureReason),
 }
 
 type EditCertParamsFn = fn(&mut CertificateParams);
@@ -51,32 +51,32 @@ const REVOKED_SERIAL: u64 = 666;
 #[rustfmt::skip]
 const COMMON_CASES: &[(&str, EditCertParamsFn, CertVerdict)] = &[
     ("signed by the CA", |_| {}, Accepted),
-    ("expired", |params| params.not_after = date_time_ymd(2020, 1, 1), Refused(TlsFailure::OutOfDate)),
-    ("not valid yet", |params| params.not_before = date_time_ymd(2100, 1, 1), Refused(TlsFailure::OutOfDate)),
+    ("expired", |params| params.not_after = date_time_ymd(2020, 1, 1), Refused(TlsHandshakeFailureReason::OutOfDate)),
+    ("not valid yet", |params| params.not_before = date_time_ymd(2100, 1, 1), Refused(TlsHandshakeFailureReason::OutOfDate)),
     ("for server and client auth", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth, ExtendedKeyUsagePurpose::ClientAuth], Accepted),
-    ("for code signing only", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning], Refused(TlsFailure::WrongPurpose)),
-    ("key usage excludes signing", |params| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment], Refused(TlsFailure::WrongPurpose)),
-    ("revoked by a CRL file", |params| params.serial_number = Some(REVOKED_SERIAL.into()), RefusedByMenagerie(TlsFailure::Revoked)),
-    ("CA certificate used as a leaf", |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained), RefusedByMenagerie(TlsFailure::UnknownIssuer)),
+    ("for code signing only", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::CodeSigning], Refused(TlsHandshakeFailureReason::WrongPurpose)),
+    ("key usage excludes signing", |params| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment], Refused(TlsHandshakeFailureReason::WrongPurpose)),
+    ("revoked by a CRL file", |params| params.serial_number = Some(REVOKED_SERIAL.into()), RefusedByMenagerie(TlsHandshakeFailureReason::Revoked)),
+    ("CA certificate used as a leaf", |params| params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained), RefusedByMenagerie(TlsHandshakeFailureReason::UnknownIssuer)),
 ];
 
 /// Test cases for server certificates only. The client connects to 127.0.0.1.
 #[rustfmt::skip]
 const SERVER_CASES: &[(&str, EditCertParamsFn, CertVerdict)] = &[
     ("for the address alone", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())], Accepted),
-    ("for another address", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 9].into())], Refused(TlsFailure::WrongName)),
-    ("for another host", |params| params.subject_alt_names = vec![dns("zk9.example.org")], Refused(TlsFailure::WrongName)),
+    ("for another address", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 9].into())], Refused(TlsHandshakeFailureReason::WrongName)),
+    ("for another host", |params| params.subject_alt_names = vec![dns("zk9.example.org")], Refused(TlsHandshakeFailureReason::WrongName)),
     ("no SAN, and the CN is the address", |params| {
         *params = subject_params("127.0.0.1");
     }, Accepted),
     ("no SAN, and the CN is another host", |params| {
         *params = subject_params("zk9.example.org");
-    }, Refused(TlsFailure::WrongName)),
+    }, Refused(TlsHandshakeFailureReason::WrongName)),
     ("the CN is the address, but the SAN is another host", |params| {
         *params = subject_params("127.0.0.1");
         params.subject_alt_names = vec![dns("zk9.example.org")];
-    }, Refused(TlsFailure::WrongName)),
-    ("for clients", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth], Refused(TlsFailure::WrongPurpose)),
+    }, Refused(TlsHandshakeFailureReason::WrongName)),
+    ("for clients", |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth], Refused(TlsHandshakeFailureReason::WrongPurpose)),
 ];
 
 /// Creates a self-signed certificate, as `openssl req -x509` does.
@@ -111,16 +111,20 @@ fn build_cases(
         format!("{}{}{}{}", authority.pem(), v1_file("authority.crt")?, self_signed_ca.certificate, peer.certificate);
     cases.push(("self-signed CA certificate in the trust store", self_signed_ca, Accepted));
     cases.push(("self-signed and in the trust store", peer, Accepted));
-    cases.push(("self-signed and not trusted", self_signed("stranger", false)?, Refused(TlsFailure::UnknownIssuer)));
+    cases.push((
+        "self-signed and not trusted",
+        self_signed("stranger", false)?,
+        Refused(TlsHandshakeFailureReason::UnknownIssuer),
+    ));
     cases.push((
         "self-signed CA certificate that is not trusted",
         self_signed("stranger", true)?,
-        Refused(TlsFailure::UnknownIssuer),
+        Refused(TlsHandshakeFailureReason::UnknownIssuer),
     ));
     cases.push((
         "signed by an unknown CA",
         CertificateAuthority::new()?.sign("peer", |_| {})?,
-        Refused(TlsFailure::UnknownIssuer),
+        Refused(TlsHandshakeFailureReason::UnknownIssuer),
     ));
     Ok((cases, trusted))
 }
@@ -129,9 +133,19 @@ fn build_cases(
 fn chains(authority: &CertificateAuthority) -> TestResult<Vec<CertTestCase>> {
     let table: [(&str, EditCertParamsFn, bool, CertVerdict); 4] = [
         ("complete chain", |_| {}, true, Accepted),
-        ("incomplete chain", |_| {}, false, Refused(TlsFailure::UnknownIssuer)),
-        ("expired issuer", |params| params.not_after = date_time_ymd(2020, 1, 1), true, Refused(TlsFailure::OutOfDate)),
-        ("issuer is not a CA", |params| params.is_ca = IsCa::ExplicitNoCa, true, Refused(TlsFailure::UnknownIssuer)),
+        ("incomplete chain", |_| {}, false, Refused(TlsHandshakeFailureReason::UnknownIssuer)),
+        (
+            "expired issuer",
+            |params| params.not_after = date_time_ymd(2020, 1, 1),
+            true,
+            Refused(TlsHandshakeFailureReason::OutOfDate),
+        ),
+        (
+            "issuer is not a CA",
+            |params| params.is_ca = IsCa::ExplicitNoCa,
+            true,
+            Refused(TlsHandshakeFailureReason::UnknownIssuer),
+        ),
     ];
     let cases = table.into_iter().map(|(name, change, includes_issuer, verdict)| {
         let issuer = authority.intermediate(name, change)?;
@@ -142,7 +156,7 @@ fn chains(authority: &CertificateAuthority) -> TestResult<Vec<CertTestCase>> {
     cases.collect()
 }
 
-fn expected_failure(verdict: CertVerdict) -> Option<TlsFailure> {
+fn expected_failure(verdict: CertVerdict) -> Option<TlsHandshakeFailureReason> {
     match verdict {
         Accepted => None,
         Refused(failure) | RefusedByMenagerie(failure) => Some(failure),
@@ -162,7 +176,7 @@ async fn server(identity: &CertificateAndKey, trusted: &str, folder: &tempfile::
 
 /// Connects with `tls`, and returns the TLS failure that prevents a session. Returns `None` once a session is
 /// established, and also if the client cannot be built.
-async fn outcome(hosts: &str, tls: TlsConfig) -> TestResult<Option<TlsFailure>> {
+async fn outcome(hosts: &str, tls: TlsConfig) -> TestResult<Option<TlsHandshakeFailureReason>> {
     let client = Client::builder().hosts(hosts).tls(tls).connect_lazily()?;
     let mut states = client.states();
     loop {
@@ -194,7 +208,11 @@ async fn server_certificates_are_validated_like_zookeeper() -> TestResult {
         // Disabling hostname verification must leave the other checks in place.
         let no_hostname_check = TlsConfig { verify_server_names: false, ..tls.clone() };
         let actual = outcome(&hosts, no_hostname_check).await?;
-        assert_eq!(actual, expected_failure(*verdict).filter(|failure| *failure != TlsFailure::WrongName), "{name}");
+        assert_eq!(
+            actual,
+            expected_failure(*verdict).filter(|failure| *failure != TlsHandshakeFailureReason::WrongName),
+            "{name}"
+        );
     }
     if let Some(zookeeper) = ZooKeeperInstall::find()? {
         let trust = authority.write("trusted.pem", &trusted)?;
@@ -215,7 +233,7 @@ async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
     let for_servers: &[(&str, EditCertParamsFn, CertVerdict)] = &[(
         "for servers",
         |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
-        Refused(TlsFailure::WrongPurpose),
+        Refused(TlsHandshakeFailureReason::WrongPurpose),
     )];
     let (cases, trusted) = build_cases(&authority, &[COMMON_CASES, for_servers])?;
     let (identity, trust) = (authority.key_store("server")?, authority.write("trusted.pem", &trusted)?);

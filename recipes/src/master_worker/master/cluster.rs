@@ -13,41 +13,41 @@ use menagerie_core::client::EventKind;
 use menagerie_core::wire::Stat;
 use tokio::time::Instant;
 
-use super::ready::{Name, ReadyQueues, ReadyTaskSortKey, TaskCrashRisk};
+use super::ready::{ReadyQueues, ReadyTaskSortKey, TaskCrashRisk, TaskWorkerOrKindName};
 use crate::master_worker::batch::BatchOp;
-use crate::master_worker::paths::{ClusterPaths, STATUS, relative};
+use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
 use crate::master_worker::transition::{TaskAssignment, TaskAssignmentEnd, is_finished};
 
 /// The tasks, workers and assignments of a cluster.
 #[derive(Debug)]
-pub(super) struct ClusterState {
-    paths: Arc<ClusterPaths>,
+pub(super) struct MasterSchedulingState {
+    paths: Arc<MasterWorkerPaths>,
     default_result_ttl: Duration,
-    pub(super) tasks: BTreeMap<Name, TaskEntry>,
-    pub(super) workers: BTreeMap<Name, WorkerEntry>,
+    pub(super) tasks: BTreeMap<TaskWorkerOrKindName, TaskEntry>,
+    pub(super) workers: BTreeMap<TaskWorkerOrKindName, WorkerEntry>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
-    holders: BTreeMap<Name, Vec<Name>>,
+    holders: BTreeMap<TaskWorkerOrKindName, Vec<TaskWorkerOrKindName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
-    pub(super) risks: BTreeMap<Name, TaskCrashRisk>,
+    pub(super) risks: BTreeMap<TaskWorkerOrKindName, TaskCrashRisk>,
     pub(super) ready: ReadyQueues,
     /// The times at which a task's delay ends or its result expires, each with the task's name.
-    timers: BTreeSet<(Instant, Name)>,
-    pub(super) stale_tasks: BTreeSet<Name>,
+    timers: BTreeSet<(Instant, TaskWorkerOrKindName)>,
+    pub(super) stale_tasks: BTreeSet<TaskWorkerOrKindName>,
     /// The known tasks that have not been read since the last listing, and may have changed without an event. Unlike
     /// stale tasks, they can be assigned.
-    pub(super) unverified_tasks: BTreeSet<Name>,
-    pub(super) stale_workers: BTreeSet<Name>,
+    pub(super) unverified_tasks: BTreeSet<TaskWorkerOrKindName>,
+    pub(super) stale_workers: BTreeSet<TaskWorkerOrKindName>,
     /// The pending writes that end an assignment or delete an expired task, by task name. Any change to a task discards
     /// its entry.
-    pub(super) repairs: BTreeMap<Name, TaskRepairWrite>,
-    /// The tasks that events have changed since the last call of [`ClusterState::settle`].
-    touched: BTreeSet<Name>,
+    pub(super) repairs: BTreeMap<TaskWorkerOrKindName, TaskRepairWrite>,
+    /// The tasks that events have changed since the last call of [`MasterSchedulingState::settle`].
+    touched: BTreeSet<TaskWorkerOrKindName>,
 }
 
 #[derive(Debug)]
 pub(super) struct TaskEntry {
-    kind: Name,
+    kind: TaskWorkerOrKindName,
     rank: ReadyTaskSortKey,
     risk: TaskCrashRisk,
     pub(super) version: i32,
@@ -62,7 +62,7 @@ pub(super) struct TaskEntry {
 pub(super) struct WorkerEntry {
     pub(super) registration: Option<(WorkerRecord, Stat)>,
     pub(super) has_inbox: bool,
-    pub(super) assigned: BTreeMap<Name, AssignmentState>,
+    pub(super) assigned: BTreeMap<TaskWorkerOrKindName, TaskAssignmentState>,
     /// The time until which the master does not write to the inbox, after an ACL or a quota has rejected a write.
     pub(super) backoff_until: Option<Instant>,
     /// The time since which the worker has been reserved for isolated tasks.
@@ -74,7 +74,7 @@ pub(super) struct WorkerEntry {
 
 /// The state of an assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum AssignmentState {
+pub(super) enum TaskAssignmentState {
     Live,
     /// The worker that received the assignment has died. `was_alone` is whether it had no other task.
     Orphaned {
@@ -106,9 +106,9 @@ pub(super) struct TaskRead {
     pub(super) status: Option<Stat>,
 }
 
-impl ClusterState {
-    pub(super) fn new(paths: Arc<ClusterPaths>, default_result_ttl: Duration) -> Self {
-        ClusterState {
+impl MasterSchedulingState {
+    pub(super) fn new(paths: Arc<MasterWorkerPaths>, default_result_ttl: Duration) -> Self {
+        MasterSchedulingState {
             paths,
             default_result_ttl,
             tasks: BTreeMap::new(),
@@ -125,7 +125,7 @@ impl ClusterState {
         }
     }
 
-    /// Applies the event for a znode below one of the watched directories. Call [`ClusterState::settle`] afterwards.
+    /// Applies the event for a znode below one of the watched directories. Call [`MasterSchedulingState::settle`] afterwards.
     pub(super) fn on_event(&mut self, kind: EventKind, path: &str) {
         if let Some(rest) = relative(path, &self.paths.tasks) {
             self.on_task_event(kind, rest);
@@ -148,7 +148,7 @@ impl ClusterState {
                 if let Some(entry) = self.tasks.get_mut(task) {
                     entry.is_finished = true;
                 }
-                let task = Name::from(task);
+                let task = TaskWorkerOrKindName::from(task);
                 self.unschedule(&task);
                 self.touched.insert(task);
             }
@@ -156,7 +156,7 @@ impl ClusterState {
         }
     }
 
-    fn on_assignment_event(&mut self, kind: EventKind, worker: &Name, task: Name) {
+    fn on_assignment_event(&mut self, kind: EventKind, worker: &TaskWorkerOrKindName, task: TaskWorkerOrKindName) {
         if kind == EventKind::NodeDeleted {
             self.remove_assignment(worker, &task);
         } else if !self.add_assignment(worker, &task) {
@@ -188,12 +188,12 @@ impl ClusterState {
         }
     }
 
-    pub(super) fn mark_stale(&mut self, task: Name) {
+    pub(super) fn mark_stale(&mut self, task: TaskWorkerOrKindName) {
         self.unschedule(&task);
         self.stale_tasks.insert(task);
     }
 
-    fn remove_task(&mut self, task: &Name) {
+    fn remove_task(&mut self, task: &TaskWorkerOrKindName) {
         self.unschedule(task);
         self.tasks.remove(task);
         self.risks.remove(task);
@@ -207,7 +207,7 @@ impl ClusterState {
     /// Applies a listing of `/tasks`. A task that is already known becomes unverified: it may have been cancelled, or
     /// replaced by a new task with the same key.
     pub(super) fn on_task_listing(&mut self, names: Vec<String>) {
-        let names: BTreeSet<Name> = names.into_iter().map(Name::from).collect();
+        let names: BTreeSet<TaskWorkerOrKindName> = names.into_iter().map(TaskWorkerOrKindName::from).collect();
         let deleted: Vec<_> = self.tasks.keys().filter(|task| !names.contains(*task)).cloned().collect();
         for task in &deleted {
             self.remove_task(task);
@@ -228,7 +228,13 @@ impl ClusterState {
     }
 
     /// Applies a read of a task. `server_ms` is the server's time, which only delayed and finished tasks depend on.
-    pub(super) fn on_task_read(&mut self, task: &Name, read: Option<TaskRead>, now: Instant, server_ms: Option<u64>) {
+    pub(super) fn on_task_read(
+        &mut self,
+        task: &TaskWorkerOrKindName,
+        read: Option<TaskRead>,
+        now: Instant,
+        server_ms: Option<u64>,
+    ) {
         self.unschedule(task);
         self.risks.remove(task);
         self.unverified_tasks.remove(task);
@@ -275,14 +281,14 @@ impl ClusterState {
         }
     }
 
-    fn unassign(&mut self, task: &Name, holders: &[Name]) {
+    fn unassign(&mut self, task: &TaskWorkerOrKindName, holders: &[TaskWorkerOrKindName]) {
         if let Some(worker) = holders.first() {
             let transition = TaskAssignmentEnd::unassign(&self.paths, worker, task);
             self.repairs.insert(Arc::clone(task), TaskRepairWrite::EndAssignment(Box::new(transition)));
         }
     }
 
-    fn expire_after(&mut self, task: &Name, remaining: Duration, has_status: bool, now: Instant) {
+    fn expire_after(&mut self, task: &TaskWorkerOrKindName, remaining: Duration, has_status: bool, now: Instant) {
         if !remaining.is_zero() {
             return self.set_timer(task, now + remaining);
         }
@@ -292,10 +298,16 @@ impl ClusterState {
     }
 
     /// Queues the write that takes an unfinished task back, if one of its `holders` has died.
-    fn recover(&mut self, task: &Name, holders: &[Name], version: i32, record: TaskRecord) {
+    fn recover(
+        &mut self,
+        task: &TaskWorkerOrKindName,
+        holders: &[TaskWorkerOrKindName],
+        version: i32,
+        record: TaskRecord,
+    ) {
         let orphaned = holders.iter().find_map(|worker| match self.workers.get(worker)?.assigned.get(task)? {
-            AssignmentState::Orphaned { was_alone } => Some((worker, *was_alone)),
-            AssignmentState::Live => None,
+            TaskAssignmentState::Orphaned { was_alone } => Some((worker, *was_alone)),
+            TaskAssignmentState::Live => None,
         });
         if let Some((worker, was_alone)) = orphaned {
             let assignment = TaskAssignment { worker: worker.to_string(), task: task.to_string(), version, record };
@@ -307,9 +319,9 @@ impl ClusterState {
     /// Applies a read of a worker. `inbox` is `None` if the worker has no inbox.
     pub(super) fn on_worker_read(
         &mut self,
-        worker: &Name,
+        worker: &TaskWorkerOrKindName,
         registration: Option<(WorkerRecord, Stat)>,
-        inbox: Option<BTreeMap<Name, AssignmentState>>,
+        inbox: Option<BTreeMap<TaskWorkerOrKindName, TaskAssignmentState>>,
     ) {
         let entry = self.workers.entry(Arc::clone(worker)).or_default();
         let before: Vec<_> = entry.assigned.keys().cloned().collect();
@@ -331,18 +343,18 @@ impl ClusterState {
     }
 
     /// Records an assignment. Returns `false` if it was already known.
-    pub(super) fn add_assignment(&mut self, worker: &Name, task: &Name) -> bool {
+    pub(super) fn add_assignment(&mut self, worker: &TaskWorkerOrKindName, task: &TaskWorkerOrKindName) -> bool {
         let assigned = &mut self.workers.entry(Arc::clone(worker)).or_default().assigned;
         if assigned.contains_key(task) {
             return false;
         }
-        assigned.insert(Arc::clone(task), AssignmentState::Live);
+        assigned.insert(Arc::clone(task), TaskAssignmentState::Live);
         self.holders.entry(Arc::clone(task)).or_default().push(Arc::clone(worker));
         self.unschedule(task);
         true
     }
 
-    pub(super) fn remove_assignment(&mut self, worker: &Name, task: &Name) {
+    pub(super) fn remove_assignment(&mut self, worker: &TaskWorkerOrKindName, task: &TaskWorkerOrKindName) {
         if let Some(entry) = self.workers.get_mut(worker) {
             entry.assigned.remove(task);
         }
@@ -354,14 +366,14 @@ impl ClusterState {
         }
     }
 
-    pub(super) fn make_ready(&mut self, task: &Name) {
+    pub(super) fn make_ready(&mut self, task: &TaskWorkerOrKindName) {
         if let Some(entry) = self.tasks.get_mut(task) {
             entry.is_ready = true;
             self.ready.insert(&entry.kind, entry.risk, entry.rank.clone(), entry.ready_since);
         }
     }
 
-    fn set_timer(&mut self, task: &Name, at: Instant) {
+    fn set_timer(&mut self, task: &TaskWorkerOrKindName, at: Instant) {
         if let Some(entry) = self.tasks.get_mut(task) {
             entry.timer = Some(at);
             self.timers.insert((at, Arc::clone(task)));
@@ -369,7 +381,7 @@ impl ClusterState {
     }
 
     /// Removes a task from the ready queues, the timers and the repairs.
-    fn unschedule(&mut self, task: &Name) {
+    fn unschedule(&mut self, task: &TaskWorkerOrKindName) {
         self.repairs.remove(task);
         let Some(entry) = self.tasks.get_mut(task) else { return };
         if std::mem::take(&mut entry.is_ready) {

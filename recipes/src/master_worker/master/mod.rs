@@ -18,11 +18,11 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::Stat;
 use tracing::{info, warn};
 
-use self::scheduler::{Deposed, Scheduler};
+use self::scheduler::{Deposed, MasterTaskScheduler};
 use self::sweep::sweep_periodically;
 use self::term::MasterTerm;
-use super::event::{EventCallback, MasterEvent};
-use super::paths::ClusterPaths;
+use super::event::{MasterEvent, MasterWorkerEventCallback};
+use super::paths::MasterWorkerPaths;
 use super::record::{MAX_DURATION, check_word, default_name};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, RETRY_DELAY, until_answered};
@@ -59,7 +59,7 @@ pub struct Master {
     name: String,
     result_ttl: Duration,
     dead_letter_ttl: Duration,
-    listener: EventCallback<MasterEvent>,
+    listener: MasterWorkerEventCallback<MasterEvent>,
 }
 
 impl Master {
@@ -71,7 +71,7 @@ impl Master {
             name: default_name(),
             result_ttl: Duration::from_hours(24),
             dead_letter_ttl: Duration::from_hours(14 * 24),
-            listener: EventCallback::default(),
+            listener: MasterWorkerEventCallback::default(),
         }
     }
 
@@ -107,7 +107,7 @@ impl Master {
 
     /// Sets a callback for events. It is called from the master's own async task and must not block.
     pub fn on_event(mut self, listener: impl Fn(MasterEvent) + Send + Sync + 'static) -> Self {
-        self.listener = EventCallback::new(listener);
+        self.listener = MasterWorkerEventCallback::new(listener);
         self
     }
 
@@ -136,7 +136,8 @@ impl Master {
         let shutdown = ShutdownSignal::from_future(async move { drop(shutdown.await) });
         let selected = shutdown.run_until_requested(ambient::select(self.client.take(), &self.root)).await;
         let Some(client) = selected.transpose()? else { return Ok(()) };
-        let (mut session, paths, mut backoff) = (client.bind_session(), ClusterPaths::new(&self.root), Backoff::new());
+        let (mut session, paths, mut backoff) =
+            (client.bind_session(), MasterWorkerPaths::new(&self.root), Backoff::new());
         while !shutdown.is_requested() {
             match self.run_term(&session, &paths, &shutdown).await {
                 Err(Error::SessionExpired) => session = next_session(&client)?,
@@ -158,7 +159,7 @@ impl Master {
     async fn run_term(
         &self,
         client: &Client,
-        paths: &Arc<ClusterPaths>,
+        paths: &Arc<MasterWorkerPaths>,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
         let claim = EphemeralNodeClaim {
@@ -184,7 +185,7 @@ impl Master {
     async fn act_as_master(
         &self,
         client: &Client,
-        paths: &Arc<ClusterPaths>,
+        paths: &Arc<MasterWorkerPaths>,
         won: &AcquiredEphemeralNode,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
@@ -199,7 +200,7 @@ impl Master {
             biased;
             () = shutdown.requested() => Ok(()),
             loss = won.held.lost() => Err(Error::lost(won.held.path(), loss)),
-            end = Scheduler::run(&term, &self.listener, self.result_ttl) => end.map(|Deposed| ()).map_err(Error::from),
+            end = MasterTaskScheduler::run(&term, &self.listener, self.result_ttl) => end.map(|Deposed| ()).map_err(Error::from),
             never = sweep_periodically(&term, &paths.receipts, self.result_ttl) => match never {},
             never = sweep_periodically(&term, &paths.dead, self.dead_letter_ttl) => match never {},
         };
@@ -219,7 +220,7 @@ impl Default for Master {
 /// another master has been elected since.
 async fn read_election(
     client: &Client,
-    paths: &ClusterPaths,
+    paths: &MasterWorkerPaths,
     won: &AcquiredEphemeralNode,
 ) -> Result<Option<Stat>, Error> {
     loop {

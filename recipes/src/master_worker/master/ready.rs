@@ -12,7 +12,7 @@ use crate::common::metrics;
 use crate::master_worker::record::{TaskHistory, WorkerRecord};
 
 /// The name of a task, a worker or a kind.
-pub(super) type Name = Arc<str>;
+pub(super) type TaskWorkerOrKindName = Arc<str>;
 
 /// How likely a task is to kill its worker, which restricts the tasks that it runs beside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +39,7 @@ impl TaskCrashRisk {
 pub(super) struct ReadyTaskSortKey {
     pub(super) priority: Reverse<i32>,
     pub(super) czxid: Zxid,
-    pub(super) task: Name,
+    pub(super) task: TaskWorkerOrKindName,
 }
 
 /// Maps each task to the time since which it has been ready.
@@ -47,10 +47,16 @@ type ReadyQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
 /// One queue for each kind and each [`TaskCrashRisk`].
 #[derive(Debug, Default)]
-pub(super) struct ReadyQueues(BTreeMap<Name, [ReadyQueue; 3]>);
+pub(super) struct ReadyQueues(BTreeMap<TaskWorkerOrKindName, [ReadyQueue; 3]>);
 
 impl ReadyQueues {
-    pub(super) fn insert(&mut self, kind: &Name, risk: TaskCrashRisk, rank: ReadyTaskSortKey, since: Instant) {
+    pub(super) fn insert(
+        &mut self,
+        kind: &TaskWorkerOrKindName,
+        risk: TaskCrashRisk,
+        rank: ReadyTaskSortKey,
+        since: Instant,
+    ) {
         self.0.entry(Arc::clone(kind)).or_default()[risk as usize].insert(rank, since);
     }
 
@@ -61,14 +67,14 @@ impl ReadyQueues {
     }
 
     /// Returns the first task that `worker` can execute and that has one of the `risks`.
-    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[TaskCrashRisk]) -> Option<Name> {
+    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[TaskCrashRisk]) -> Option<TaskWorkerOrKindName> {
         let supported = self.0.iter().filter(|(kind, _)| worker.supports(kind));
         let queues = supported.flat_map(|(_, queues)| risks.iter().map(move |risk| &queues[*risk as usize]));
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
     }
 
     /// Returns the kinds that had a ready task at the last [report](ReadyQueues::report) or have had one since.
-    pub(super) fn kinds(&self) -> impl Iterator<Item = &Name> {
+    pub(super) fn kinds(&self) -> impl Iterator<Item = &TaskWorkerOrKindName> {
         self.0.keys()
     }
 
@@ -96,7 +102,9 @@ impl ReadyQueues {
 fn oldest_head(queue: &ReadyQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
         let priority = Reverse(rank.priority.0.checked_sub(1)?);
-        queue.range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: Name::default() }..).next()
+        queue
+            .range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: TaskWorkerOrKindName::default() }..)
+            .next()
     });
     heads.map(|(_, since)| *since).min()
 }

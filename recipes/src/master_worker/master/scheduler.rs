@@ -13,10 +13,10 @@ use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::cluster::{AssignmentState, ClusterState, TaskRead, TaskRepairWrite, WorkerEntry};
+use super::cluster::{MasterSchedulingState, TaskAssignmentState, TaskRead, TaskRepairWrite, WorkerEntry};
 use super::dispatch::AssignmentPlan;
 use super::feed::MasterWatchFeed;
-use super::ready::Name;
+use super::ready::TaskWorkerOrKindName;
 use super::term::MasterTerm;
 use super::unhandled::UnhandledKinds;
 use crate::common::error::is_session_over;
@@ -24,7 +24,7 @@ use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
     BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, NodeRead, is_conflict, optional,
 };
-use crate::master_worker::event::{EventCallback, MasterEvent};
+use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
 use crate::master_worker::transition::{is_finished, is_obsolete, make_room_for_dead_letter};
 
@@ -38,44 +38,44 @@ const CHECK_TASK_OP: usize = 1;
 /// A marker for a failed fencing check, which means that this process is no longer the master.
 pub(super) struct Deposed;
 
-pub(super) struct Scheduler<'a> {
+pub(super) struct MasterTaskScheduler<'a> {
     term: &'a MasterTerm,
-    listener: &'a EventCallback<MasterEvent>,
+    listener: &'a MasterWorkerEventCallback<MasterEvent>,
     feed: MasterWatchFeed,
-    cluster: ClusterState,
+    cluster: MasterSchedulingState,
     reader: BatchReader,
     writer: BatchWriter,
     needs_listing: bool,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
     /// The tasks to read again at the next tick, because a request for them was denied.
-    deferred: BTreeSet<Name>,
+    deferred: BTreeSet<TaskWorkerOrKindName>,
     /// The tasks that were deferred until the last tick. Their errors have already been logged.
-    retried: BTreeSet<Name>,
+    retried: BTreeSet<TaskWorkerOrKindName>,
     unhandled: UnhandledKinds,
     next_tick: Instant,
     turn: u64,
 }
 
 /// One item of the master's multi.
-enum PlannedWrite {
-    Repair(Name),
-    Assign { worker: Name, task: Name, ops: [BatchOp; 3] },
-    RemoveInbox { worker: Name, ops: [BatchOp; 1] },
+enum PlannedMasterWrite {
+    Repair(TaskWorkerOrKindName),
+    Assign { worker: TaskWorkerOrKindName, task: TaskWorkerOrKindName, ops: [BatchOp; 3] },
+    RemoveInbox { worker: TaskWorkerOrKindName, ops: [BatchOp; 1] },
 }
 
-impl<'a> Scheduler<'a> {
+impl<'a> MasterTaskScheduler<'a> {
     pub(super) async fn run(
         term: &'a MasterTerm,
-        listener: &'a EventCallback<MasterEvent>,
+        listener: &'a MasterWorkerEventCallback<MasterEvent>,
         result_ttl: Duration,
     ) -> Result<Deposed, Error> {
         let paths = &term.paths;
-        let mut scheduler = Scheduler {
+        let mut scheduler = MasterTaskScheduler {
             term,
             listener,
             feed: MasterWatchFeed::start(&term.client, [&paths.assign, &paths.workers, &paths.tasks]).await?,
-            cluster: ClusterState::new(Arc::clone(paths), result_ttl),
+            cluster: MasterSchedulingState::new(Arc::clone(paths), result_ttl),
             reader: BatchReader::new(),
             writer: BatchWriter::new(),
             needs_listing: true,
@@ -113,7 +113,7 @@ impl<'a> Scheduler<'a> {
         if !changes.is_empty() {
             return self.write(changes).await;
         }
-        let ClusterState { stale_tasks, unverified_tasks, stale_workers, .. } = &self.cluster;
+        let MasterSchedulingState { stale_tasks, unverified_tasks, stale_workers, .. } = &self.cluster;
         if stale_tasks.is_empty() && unverified_tasks.is_empty() && stale_workers.is_empty() {
             self.wait().await;
         }
@@ -182,12 +182,12 @@ impl<'a> Scheduler<'a> {
         self.cluster.stale_workers.extend(self.cluster.workers.keys().cloned());
         for directory in [&paths.workers, &paths.assign] {
             let names = until_answered(|| client.get_children(directory)).await?;
-            self.cluster.stale_workers.extend(names.into_iter().map(Name::from));
+            self.cluster.stale_workers.extend(names.into_iter().map(TaskWorkerOrKindName::from));
         }
         Ok(())
     }
 
-    async fn read_worker(&mut self, worker: &Name) -> Result<(), Error> {
+    async fn read_worker(&mut self, worker: &TaskWorkerOrKindName) -> Result<(), Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let registration = match optional(until_answered(|| client.get_data(&paths.worker(worker))).await) {
             Ok(read) => read.map(|(data, stat)| (WorkerRecord::decode(&data), stat)),
@@ -204,7 +204,7 @@ impl<'a> Scheduler<'a> {
         if known.map(|(_, stat)| stat.czxid) != registered {
             if known.is_some() {
                 let orphans =
-                    inbox.iter().flat_map(BTreeMap::values).filter(|held| **held != AssignmentState::Live).count();
+                    inbox.iter().flat_map(BTreeMap::values).filter(|held| **held != TaskAssignmentState::Live).count();
                 info!(%worker, orphans, "worker left");
                 self.listener.emit(MasterEvent::WorkerLeft { worker: worker.to_string(), orphans });
             }
@@ -221,21 +221,21 @@ impl<'a> Scheduler<'a> {
         &mut self,
         worker: &str,
         registered: Option<Zxid>,
-    ) -> Result<Option<BTreeMap<Name, AssignmentState>>, Error> {
+    ) -> Result<Option<BTreeMap<TaskWorkerOrKindName, TaskAssignmentState>>, Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
         let Some((tasks, inbox)) = listing else { return Ok(None) };
         let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(worker, task)).collect();
         let mut created = Vec::new();
         for (task, read) in tasks.into_iter().zip(self.reader.read_all(client, &assignments).await?) {
-            created.extend(read?.map(|(_, stat)| (Name::from(task), stat.czxid)));
+            created.extend(read?.map(|(_, stat)| (TaskWorkerOrKindName::from(task), stat.czxid)));
         }
         // An assignment that is older than the registration was made for an earlier worker of the same name.
         let is_orphaned = |czxid: Zxid| registered.is_none_or(|registered| czxid < registered);
         let orphans = created.iter().filter(|(_, czxid)| is_orphaned(*czxid)).count();
         let holding = |czxid: Zxid| {
             let was_alone = orphans == 1 && inbox.mzxid <= czxid;
-            if is_orphaned(czxid) { AssignmentState::Orphaned { was_alone } } else { AssignmentState::Live }
+            if is_orphaned(czxid) { TaskAssignmentState::Orphaned { was_alone } } else { TaskAssignmentState::Live }
         };
         Ok(Some(created.into_iter().map(|(task, czxid)| (task, holding(czxid))).collect()))
     }
@@ -271,7 +271,7 @@ impl<'a> Scheduler<'a> {
         Ok(())
     }
 
-    fn defer(&mut self, task: &Name, error: &Error) {
+    fn defer(&mut self, task: &TaskWorkerOrKindName, error: &Error) {
         if !self.retried.contains(task) {
             warn!(%task, %error, "server rejected a request for a task; skipping the task and retrying every second");
         }
@@ -280,14 +280,14 @@ impl<'a> Scheduler<'a> {
 
     /// Chooses the changes for one multi. Repairs get at most half of its items, rounded up, so that they cannot delay
     /// all assignments.
-    fn plan(&mut self) -> Vec<PlannedWrite> {
+    fn plan(&mut self) -> Vec<PlannedMasterWrite> {
         let (paths, now, limit) = (&self.term.paths, Instant::now(), self.writer.max_items());
         let repairs = self.cluster.repairs.keys().take(limit.div_ceil(2));
-        let mut changes: Vec<_> = repairs.cloned().map(PlannedWrite::Repair).collect();
+        let mut changes: Vec<_> = repairs.cloned().map(PlannedMasterWrite::Repair).collect();
         let departed = self.cluster.workers.iter().filter(|(name, worker)| {
             is_departed(worker) && worker.backoff_until.is_none() && !self.cluster.stale_workers.contains(*name)
         });
-        changes.extend(departed.map(|(worker, _)| PlannedWrite::RemoveInbox {
+        changes.extend(departed.map(|(worker, _)| PlannedMasterWrite::RemoveInbox {
             worker: Arc::clone(worker),
             ops: [BatchOp::Delete(paths.inbox(worker))],
         }));
@@ -301,29 +301,29 @@ impl<'a> Scheduler<'a> {
                 BatchOp::Check(paths.task(&task), Version::Is(task_version)),
                 BatchOp::Create(paths.assignment(&worker, &task), Bytes::new()),
             ];
-            changes.push(PlannedWrite::Assign { worker, task, ops });
+            changes.push(PlannedMasterWrite::Assign { worker, task, ops });
         }
         changes
     }
 
-    async fn write(&mut self, changes: Vec<PlannedWrite>) -> Result<Option<Deposed>, Error> {
+    async fn write(&mut self, changes: Vec<PlannedMasterWrite>) -> Result<Option<Deposed>, Error> {
         let repairs = &self.cluster.repairs;
         let batch = self.writer.fit(changes.iter().map(|change| match change {
-            PlannedWrite::Repair(task) => repairs.get(task).map_or(&[][..], TaskRepairWrite::ops),
-            PlannedWrite::Assign { ops, .. } => &ops[..],
-            PlannedWrite::RemoveInbox { ops, .. } => &ops[..],
+            PlannedMasterWrite::Repair(task) => repairs.get(task).map_or(&[][..], TaskRepairWrite::ops),
+            PlannedMasterWrite::Assign { ops, .. } => &ops[..],
+            PlannedMasterWrite::RemoveInbox { ops, .. } => &ops[..],
         }));
         let sent = batch.len();
         let outcome = self.writer.commit(&self.term.client, &self.term.fence(), &batch).await?;
         let committed = if matches!(outcome, BatchOutcome::Committed(_)) { sent } else { 0 };
         for (index, change) in changes.iter().enumerate() {
             match change {
-                PlannedWrite::Repair(task) if index < committed => {
+                PlannedMasterWrite::Repair(task) if index < committed => {
                     if let Some(TaskRepairWrite::EndAssignment(transition)) = self.cluster.repairs.remove(task) {
                         transition.report();
                     }
                 }
-                PlannedWrite::Assign { worker, task, .. } if index >= committed => {
+                PlannedMasterWrite::Assign { worker, task, .. } if index >= committed => {
                     self.cluster.remove_assignment(worker, task);
                     self.cluster.make_ready(task);
                     if matches!(outcome, BatchOutcome::Unknown(_)) {
@@ -331,7 +331,9 @@ impl<'a> Scheduler<'a> {
                         self.cluster.mark_stale(Arc::clone(task));
                     }
                 }
-                PlannedWrite::RemoveInbox { worker, .. } => self.cluster.stale_workers.extend([Arc::clone(worker)]),
+                PlannedMasterWrite::RemoveInbox { worker, .. } => {
+                    self.cluster.stale_workers.extend([Arc::clone(worker)])
+                }
                 _ => {}
             }
         }
@@ -341,7 +343,7 @@ impl<'a> Scheduler<'a> {
             BatchOutcome::Unknown(_) => self.needs_listing = true,
             BatchOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
             BatchOutcome::TooLarge(limit) => {
-                if let PlannedWrite::Repair(task) = &changes[0]
+                if let PlannedMasterWrite::Repair(task) = &changes[0]
                     && let Some(TaskRepairWrite::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
                 {
                     transition.shrink(&self.term.paths, &limit);
@@ -354,11 +356,11 @@ impl<'a> Scheduler<'a> {
         Ok(None)
     }
 
-    async fn on_rejection(&mut self, change: &PlannedWrite, op: usize, error: &Error) {
+    async fn on_rejection(&mut self, change: &PlannedMasterWrite, op: usize, error: &Error) {
         let MasterTerm { client, paths, .. } = self.term;
         debug!(%error, "master's multi was rejected");
         let worker = match change {
-            PlannedWrite::Repair(task) => {
+            PlannedMasterWrite::Repair(task) => {
                 if !make_room_for_dead_letter(client, paths, error).await {
                     self.cluster.repairs.remove(task);
                     if is_obsolete(paths, error) {
@@ -369,10 +371,10 @@ impl<'a> Scheduler<'a> {
                 }
                 return;
             }
-            PlannedWrite::Assign { task, .. } if op == CHECK_TASK_OP => {
+            PlannedMasterWrite::Assign { task, .. } if op == CHECK_TASK_OP => {
                 return self.cluster.mark_stale(Arc::clone(task));
             }
-            PlannedWrite::Assign { worker, .. } | PlannedWrite::RemoveInbox { worker, .. } => worker,
+            PlannedMasterWrite::Assign { worker, .. } | PlannedMasterWrite::RemoveInbox { worker, .. } => worker,
         };
         self.cluster.stale_workers.insert(Arc::clone(worker));
         if !is_conflict(error)

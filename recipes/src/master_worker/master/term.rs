@@ -7,13 +7,13 @@ use menagerie_core::client::{Client, Error, Version};
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerClock;
 use crate::master_worker::batch::BatchOp;
-use crate::master_worker::paths::ClusterPaths;
+use crate::master_worker::paths::MasterWorkerPaths;
 
 /// One term of a master, from its election until it is deposed.
 pub(super) struct MasterTerm {
     /// A handle that is bound to the session that owns `/master`.
     pub(super) client: Client,
-    pub(super) paths: Arc<ClusterPaths>,
+    pub(super) paths: Arc<MasterWorkerPaths>,
     /// The version of `/assign` that the election wrote.
     pub(super) epoch: i32,
     pub(super) clock: ServerClock,

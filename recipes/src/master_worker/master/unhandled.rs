@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::ClusterState;
-use super::ready::Name;
+use super::cluster::MasterSchedulingState;
+use super::ready::TaskWorkerOrKindName;
 
 /// How long a kind may lack a worker before the first warning. Workers often start a little later than the master.
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(10);
@@ -15,11 +15,11 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The kinds that have ready tasks and no worker, each with the time of its next warning.
 #[derive(Debug, Default)]
-pub(super) struct UnhandledKinds(BTreeMap<Name, Instant>);
+pub(super) struct UnhandledKinds(BTreeMap<TaskWorkerOrKindName, Instant>);
 
 impl UnhandledKinds {
     /// Returns the kinds for which a warning is due.
-    pub(super) fn due(&mut self, cluster: &ClusterState, now: Instant) -> Vec<Name> {
+    pub(super) fn due(&mut self, cluster: &MasterSchedulingState, now: Instant) -> Vec<TaskWorkerOrKindName> {
         let (earlier, mut due) = (std::mem::take(&mut self.0), Vec::new());
         for kind in cluster.ready.kinds() {
             let mut registrations = cluster.workers.values().filter_map(|worker| worker.registration.as_ref());
@@ -43,13 +43,14 @@ mod tests {
 
     use super::super::cluster::TaskRead;
     use super::*;
-    use crate::master_worker::paths::ClusterPaths;
+    use crate::master_worker::paths::MasterWorkerPaths;
     use crate::master_worker::record::WorkerRecord;
 
     /// Regression test: a task with a misspelled kind waited forever without a warning.
     #[test]
     fn kind_without_a_worker_is_reported_at_intervals() {
-        let (mut cluster, start) = (ClusterState::new(ClusterPaths::new("/"), Duration::ZERO), Instant::now());
+        let (mut cluster, start) =
+            (MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO), Instant::now());
         let registration = (WorkerRecord::decode(&"kinds=resize".into()), Stat::default());
         cluster.on_worker_read(&"w1".into(), Some(registration), Some(BTreeMap::new()));
         for kind in ["resize", "rezise"] {
@@ -59,7 +60,7 @@ mod tests {
         let mut unhandled = UnhandledKinds::default();
         for (seconds, is_due) in [(0, false), (9, false), (10, true), (11, false), (310, true)] {
             let due = unhandled.due(&cluster, start + Duration::from_secs(seconds));
-            assert_eq!(due, Vec::from_iter(is_due.then(|| Name::from("rezise"))), "{seconds}");
+            assert_eq!(due, Vec::from_iter(is_due.then(|| TaskWorkerOrKindName::from("rezise"))), "{seconds}");
         }
     }
 }

@@ -10,7 +10,7 @@ use tracing::warn;
 use super::receipt::UsedSubmitReceipts;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, MAX_WRITE_ITEMS};
-use crate::master_worker::paths::ClusterPaths;
+use crate::master_worker::paths::MasterWorkerPaths;
 
 pub(super) struct TaskOutcomeReadRequest {
     /// The path of the status znode.
@@ -42,7 +42,7 @@ pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::Unbounded
 /// master to expire.
 pub(super) async fn delete_tasks(
     client: &Client,
-    paths: &ClusterPaths,
+    paths: &MasterWorkerPaths,
     receipts: &UsedSubmitReceipts,
     mut requests: mpsc::UnboundedReceiver<TaskDeleteRequest>,
 ) {
@@ -65,7 +65,7 @@ type DeleteQueue = VecDeque<([BatchOp; 2], TaskDeleteRequest)>;
 
 async fn delete_batch(
     client: &Client,
-    paths: &ClusterPaths,
+    paths: &MasterWorkerPaths,
     receipts: &UsedSubmitReceipts,
     writer: &mut BatchWriter,
     queue: &mut DeleteQueue,

@@ -15,7 +15,7 @@ use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{RETRY_DELAY, until_answered};
 use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchWriter, MAX_WRITE_ITEMS};
-use crate::master_worker::paths::{ClusterPaths, TASK_PREFIX};
+use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
 
 /// How long an idle submitter waits before it deletes its last receipt znode. A write during that time includes the
@@ -47,7 +47,7 @@ pub(super) struct TaskCreateRequest {
 
 pub(super) struct TaskCreator<'a> {
     client: &'a Client,
-    paths: &'a ClusterPaths,
+    paths: &'a MasterWorkerPaths,
     receipts: &'a UsedSubmitReceipts,
     queue: VecDeque<TaskCreateRequest>,
     writer: BatchWriter,
@@ -68,7 +68,7 @@ struct SequenceLowerBound {
 }
 
 impl<'a> TaskCreator<'a> {
-    pub(super) fn new(client: &'a Client, paths: &'a ClusterPaths, receipts: &'a UsedSubmitReceipts) -> Self {
+    pub(super) fn new(client: &'a Client, paths: &'a MasterWorkerPaths, receipts: &'a UsedSubmitReceipts) -> Self {
         let (queue, writer) = (VecDeque::new(), BatchWriter::new());
         TaskCreator {
             client,

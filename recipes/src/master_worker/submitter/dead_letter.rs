@@ -11,7 +11,7 @@ use crate::common::server_clock::created_at;
 use crate::master_worker::batch::BatchReader;
 #[cfg(feature = "json")]
 use crate::master_worker::kind::{self, TaskKind};
-use crate::master_worker::paths::ClusterPaths;
+use crate::master_worker::paths::MasterWorkerPaths;
 use crate::master_worker::record::TaskRecord;
 
 /// A copy of a task that failed permanently or used all its attempts.
@@ -68,7 +68,7 @@ pub(super) fn check_kind(task: &str, actual: &str, expected: &str) -> Result<(),
 }
 
 /// Reads all dead letters, oldest first.
-pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<DeadLetter>, Error> {
+pub(super) async fn list(client: &Client, paths: &MasterWorkerPaths) -> Result<Vec<DeadLetter>, Error> {
     let tasks = children_or_empty(client, &paths.dead).await?;
     let letter_paths: Vec<_> = tasks.iter().map(|task| paths.dead_letter(task)).collect();
     let mut letters = Vec::new();

@@ -14,8 +14,8 @@ use super::receipt::UsedSubmitReceipts;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::master_worker::batch::optional;
-use crate::master_worker::paths::ClusterPaths;
-use crate::master_worker::record::{StatusRecord, is_keyed};
+use crate::master_worker::paths::MasterWorkerPaths;
+use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 
 /// A client's drivers, by the server path of the cluster's root.
 #[derive(Default)]
@@ -28,7 +28,7 @@ struct SubmitDrivers(Mutex<BTreeMap<String, Weak<SubmitDriver>>>);
 #[derive(Debug)]
 pub(super) struct SubmitDriver {
     pub(super) client: Client,
-    pub(super) paths: Arc<ClusterPaths>,
+    pub(super) paths: Arc<MasterWorkerPaths>,
     creates: mpsc::UnboundedSender<TaskCreateRequest>,
     reads: mpsc::UnboundedSender<TaskOutcomeReadRequest>,
     deletes: mpsc::UnboundedSender<TaskDeleteRequest>,
@@ -48,13 +48,13 @@ impl SubmitDriver {
         if let Some(driver) = drivers.get(&key).and_then(Weak::upgrade) {
             return driver;
         }
-        let driver = Arc::new(SubmitDriver::start(client.clone(), ClusterPaths::new(root)));
+        let driver = Arc::new(SubmitDriver::start(client.clone(), MasterWorkerPaths::new(root)));
         drivers.retain(|_, driver| driver.strong_count() > 0);
         drivers.insert(key, Arc::downgrade(&driver));
         driver
     }
 
-    fn start(client: Client, paths: Arc<ClusterPaths>) -> Self {
+    fn start(client: Client, paths: Arc<MasterWorkerPaths>) -> Self {
         let (creates, create_requests) = mpsc::unbounded_channel();
         let (reads, read_requests) = mpsc::unbounded_channel();
         let (deletes, delete_requests) = mpsc::unbounded_channel();
@@ -123,11 +123,11 @@ impl SubmitDriver {
     }
 
     /// Reads the status of a finished task.
-    pub(super) async fn read_status(&self, task: &str) -> Result<StatusRecord, Error> {
+    pub(super) async fn read_status(&self, task: &str) -> Result<TaskOutcomeRecord, Error> {
         let (path, (reply, replied)) = (self.paths.status(task), oneshot::channel());
         drop(self.reads.send(TaskOutcomeReadRequest { path: path.clone(), reply }));
         match replied.await.map_err(|_| self.ended())?? {
-            Some(data) => StatusRecord::decode(&data, &path),
+            Some(data) => TaskOutcomeRecord::decode(&data, &path),
             None => Err(Error::TaskNotFound { task: task.to_owned() }),
         }
     }

@@ -13,13 +13,13 @@ use crate::common::codec::CodecError;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::optional;
-use crate::master_worker::record::StatusRecord;
+use crate::master_worker::record::TaskOutcomeRecord;
 use crate::master_worker::span::SubmitSpan;
 
 /// A function that decodes a task's output.
-pub(super) type Decode<O> = fn(&Bytes) -> Result<O, CodecError>;
+pub(super) type TaskOutputDecodeFn<O> = fn(&Bytes) -> Result<O, CodecError>;
 
-pub(super) const DECODE_RAW: Decode<Bytes> = |output| Ok(output.clone());
+pub(super) const DECODE_RAW: TaskOutputDecodeFn<Bytes> = |output| Ok(output.clone());
 
 /// A handle to a submitted task whose output has the type `O`. It continues across session expiries.
 ///
@@ -40,9 +40,9 @@ pub(super) const DECODE_RAW: Decode<Bytes> = |output| Ok(output.clone());
 pub struct TaskHandle<O> {
     driver: Arc<SubmitDriver>,
     name: String,
-    decode: Decode<O>,
+    decode: TaskOutputDecodeFn<O>,
     /// The outcome, which is stored here before the task is deleted. All clones share it.
-    outcome: Arc<OnceLock<StatusRecord>>,
+    outcome: Arc<OnceLock<TaskOutcomeRecord>>,
     span: Option<Arc<SubmitSpan>>,
 }
 
@@ -74,7 +74,7 @@ impl<O> TaskHandle<O> {
     pub(super) fn new(
         driver: Arc<SubmitDriver>,
         name: String,
-        decode: Decode<O>,
+        decode: TaskOutputDecodeFn<O>,
         span: Option<Arc<SubmitSpan>>,
     ) -> Self {
         TaskHandle { driver, name, decode, outcome: Arc::default(), span }
@@ -134,7 +134,7 @@ impl<O> TaskHandle<O> {
     /// If the future is dropped, the task may or may not be cancelled.
     pub async fn cancel(&self) -> Result<bool, Error> {
         let (client, path) = (&self.driver.client, self.driver.paths.status(&self.name));
-        let cancelled = StatusRecord::Cancelled.encode();
+        let cancelled = TaskOutcomeRecord::Cancelled.encode();
         let status = match until_answered(|| client.create(&path, cancelled.clone(), CreateMode::Persistent)).await {
             Ok(_) => return Ok(true),
             // The status may be from an earlier try whose reply was lost.
@@ -142,7 +142,8 @@ impl<O> TaskHandle<O> {
             Err(error) if error.is_no_node() => None,
             Err(error) => return Err(error.into()),
         };
-        Ok(status.is_some_and(|(data, _)| data == cancelled) || self.outcome.get() == Some(&StatusRecord::Cancelled))
+        Ok(status.is_some_and(|(data, _)| data == cancelled)
+            || self.outcome.get() == Some(&TaskOutcomeRecord::Cancelled))
     }
 
     /// Returns a stream of the task's current status and later changes, which ends after a final status or an error.
@@ -170,19 +171,19 @@ impl<O> fmt::Debug for TaskHandle<O> {
 pub(super) fn decode_outcome<O>(
     driver: &SubmitDriver,
     task: &str,
-    record: StatusRecord,
-    decode: Decode<O>,
+    record: TaskOutcomeRecord,
+    decode: TaskOutputDecodeFn<O>,
 ) -> Result<CompletedTask<O>, Error> {
     let task = task.to_owned();
     match record {
-        StatusRecord::Done { worker, attempts, output } => match decode(&output) {
+        TaskOutcomeRecord::Done { worker, attempts, output } => match decode(&output) {
             Ok(output) => Ok(CompletedTask { task, worker, attempts, output }),
             Err(error) => Err(Error::payload(driver.paths.status(&task), error)),
         },
-        StatusRecord::Failed { worker, attempts, message } => {
+        TaskOutcomeRecord::Failed { worker, attempts, message } => {
             Err(Error::TaskFailed { task, worker, attempts, message })
         }
-        StatusRecord::Cancelled => Err(Error::TaskCancelled { task }),
+        TaskOutcomeRecord::Cancelled => Err(Error::TaskCancelled { task }),
     }
 }
 

@@ -18,7 +18,7 @@ use menagerie_core::client::{Client, Version};
 pub use self::dead_letter::DeadLetter;
 use self::driver::SubmitDriver;
 pub use self::handle::{CompletedTask, TaskHandle};
-use self::handle::{DECODE_RAW, Decode};
+use self::handle::{DECODE_RAW, TaskOutputDecodeFn};
 pub use self::results::TaskResults;
 pub use self::status::TaskStatus;
 use self::submit::SubmitTemplate;
@@ -40,14 +40,14 @@ use crate::session::ambient::{self, on_client};
 ///
 /// ```
 /// # use menagerie_recipes::master_worker::{Master, TaskKind, Worker};
-/// # #[derive(serde::Serialize, serde::Deserialize)] struct Square(u64);
-/// # impl TaskKind for Square { const NAME: &str = "square"; type Output = u64; }
+/// # #[derive(serde::Serialize, serde::Deserialize)] struct SquareTask(u64);
+/// # impl TaskKind for SquareTask { const NAME: &str = "square"; type Output = u64; }
 /// # menagerie_recipes::testing::doc_example(async |_| {
 /// # tokio::spawn(Master::new().run());
-/// # tokio::spawn(Worker::new().handle(async |Square(number), _| Ok(number * number)).run());
+/// # tokio::spawn(Worker::new().handle(async |SquareTask(number), _| Ok(number * number)).run());
 /// use menagerie_recipes::master_worker::TaskClient;
 /// let tasks = TaskClient::new();
-/// assert_eq!(tasks.submit(Square(12)).await?.result().await?, 144);
+/// assert_eq!(tasks.submit(SquareTask(12)).await?.result().await?, 144);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
@@ -195,7 +195,12 @@ impl TaskClient {
         Ok(())
     }
 
-    async fn requeue_with<O>(&self, task: &str, kind: Option<&str>, decode: Decode<O>) -> Result<TaskHandle<O>, Error> {
+    async fn requeue_with<O>(
+        &self,
+        task: &str,
+        kind: Option<&str>,
+        decode: TaskOutputDecodeFn<O>,
+    ) -> Result<TaskHandle<O>, Error> {
         check_name(task)?;
         let driver = self.driver().await?;
         let path = driver.paths.dead_letter(task);
@@ -213,7 +218,7 @@ impl TaskClient {
         Ok(TaskHandle::new(driver, name, decode, None))
     }
 
-    async fn attach_with<O>(&self, name: String, decode: Decode<O>) -> Result<TaskHandle<O>, Error> {
+    async fn attach_with<O>(&self, name: String, decode: TaskOutputDecodeFn<O>) -> Result<TaskHandle<O>, Error> {
         check_name(&name)?;
         Ok(TaskHandle::new(self.driver().await?, name, decode, None))
     }

@@ -14,7 +14,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid};
 use crate::common::random;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, optional};
-use crate::master_worker::paths::{ClusterPaths, TASK_PREFIX, ensure_directory};
+use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX, ensure_directory};
 
 /// The data of a receipt that a submitter creates after a lost reply. Occupying the receipt's path guarantees that the
 /// original multi can no longer be applied.
@@ -23,7 +23,7 @@ const ABORTED: &str = "aborted";
 /// The number of consecutive tasks that each step of `find_tasks` reads at the low and the high end of its range.
 const EDGE_PROBES: (u32, u32) = (24, 16);
 
-pub(super) fn new_path(paths: &ClusterPaths) -> String {
+pub(super) fn new_path(paths: &MasterWorkerPaths) -> String {
     format!("{}/{}", paths.receipts, random::guid())
 }
 
@@ -81,7 +81,7 @@ pub(super) enum LostMultiOutcome {
 /// Determines whether the multi that creates `receipt` was applied. `before` is a zxid from before it was sent.
 pub(super) async fn resolve(
     client: &Client,
-    paths: &ClusterPaths,
+    paths: &MasterWorkerPaths,
     receipt: &str,
     before: Zxid,
 ) -> Result<LostMultiOutcome, Error> {
@@ -118,7 +118,7 @@ pub(super) fn next_number(directory: &Stat) -> u32 {
 /// have already been deleted are missing from the result.
 pub(super) async fn find_tasks(
     client: &Client,
-    paths: &ClusterPaths,
+    paths: &MasterWorkerPaths,
     zxid: Zxid,
     lowest: u32,
     count: u32,

@@ -12,9 +12,9 @@ use menagerie_core::client::OneshotWatch;
 use tokio::sync::oneshot;
 
 use super::driver::SubmitDriver;
-use super::handle::{Decode, decode_outcome, is_delivered};
+use super::handle::{TaskOutputDecodeFn, decode_outcome, is_delivered};
 use crate::common::error::Error;
-use crate::master_worker::record::StatusRecord;
+use crate::master_worker::record::TaskOutcomeRecord;
 use crate::master_worker::span::SubmitSpan;
 
 /// The number of unfinished tasks that a stream watches at a time. It keeps well below a server's limit on watches.
@@ -25,7 +25,7 @@ const MAX_BUFFERED_OUTCOMES: usize = 256;
 const MAX_PENDING_DELETIONS: usize = 1024;
 
 /// A finished task's status and watch, with the task's index.
-type IndexedStatus = (usize, Result<(StatusRecord, Option<OneshotWatch>), Error>);
+type IndexedTaskStatus = (usize, Result<(TaskOutcomeRecord, Option<OneshotWatch>), Error>);
 
 /// The outcomes of many tasks in the order of their completion. Each item has the index of its task in the input.
 ///
@@ -54,8 +54,8 @@ type IndexedStatus = (usize, Result<(StatusRecord, Option<OneshotWatch>), Error>
 pub struct TaskResults<O> {
     driver: Arc<SubmitDriver>,
     names: Arc<[Option<String>]>,
-    decode: Decode<O>,
-    statuses: stream::Fuse<BoxStream<'static, IndexedStatus>>,
+    decode: TaskOutputDecodeFn<O>,
+    statuses: stream::Fuse<BoxStream<'static, IndexedTaskStatus>>,
     deletions: VecDeque<oneshot::Receiver<()>>,
     deletes_on_next_poll: bool,
     /// The index and the watch of the last yielded task, until its deletion starts.
@@ -68,10 +68,10 @@ impl<O> TaskResults<O> {
     pub(super) fn new(
         driver: Arc<SubmitDriver>,
         submitted: Vec<Result<String, Error>>,
-        decode: Decode<O>,
+        decode: TaskOutputDecodeFn<O>,
         span: Option<Arc<SubmitSpan>>,
     ) -> Self {
-        let mut rejected: Vec<IndexedStatus> = Vec::new();
+        let mut rejected: Vec<IndexedTaskStatus> = Vec::new();
         let names = submitted.into_iter().enumerate();
         let names: Arc<[_]> =
             names.map(|(index, name)| name.map_err(|error| rejected.push((index, Err(error)))).ok()).collect();

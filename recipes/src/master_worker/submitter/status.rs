@@ -14,8 +14,8 @@ use super::driver::SubmitDriver;
 use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::master_worker::batch::{BatchReader, optional};
-use crate::master_worker::paths::ClusterPaths;
-use crate::master_worker::record::{StatusRecord, TaskHistory, TaskRecord, WorkerRecord, decode_progress};
+use crate::master_worker::paths::MasterWorkerPaths;
+use crate::master_worker::record::{TaskHistory, TaskOutcomeRecord, TaskRecord, WorkerRecord, decode_progress};
 use crate::master_worker::transition::is_finished;
 
 /// The status of a task. `Display` describes it in words, such as `assigned to worker1, attempt 2, 50 %`.
@@ -70,7 +70,7 @@ pub enum TaskStatus {
 }
 
 /// The worker that has a task, and the task's progress there.
-type Placement = (String, Option<f64>);
+type TaskWorkerAndProgress = (String, Option<f64>);
 
 impl TaskStatus {
     /// Returns `true` if the task has finished, so its status cannot change again.
@@ -78,7 +78,7 @@ impl TaskStatus {
         !matches!(self, TaskStatus::Waiting { .. } | TaskStatus::Assigned { .. })
     }
 
-    fn unfinished(history: TaskHistory, placement: Option<Placement>) -> Self {
+    fn unfinished(history: TaskHistory, placement: Option<TaskWorkerAndProgress>) -> Self {
         let attempts = history.attempts();
         match placement {
             Some((worker, progress)) => TaskStatus::Assigned { worker, attempt: attempts.saturating_add(1), progress },
@@ -86,11 +86,11 @@ impl TaskStatus {
         }
     }
 
-    fn finished(record: StatusRecord) -> Self {
+    fn finished(record: TaskOutcomeRecord) -> Self {
         match record {
-            StatusRecord::Done { worker, .. } => TaskStatus::Done { worker },
-            StatusRecord::Failed { worker, message, .. } => TaskStatus::Failed { worker, message },
-            StatusRecord::Cancelled => TaskStatus::Cancelled,
+            TaskOutcomeRecord::Done { worker, .. } => TaskStatus::Done { worker },
+            TaskOutcomeRecord::Failed { worker, message, .. } => TaskStatus::Failed { worker, message },
+            TaskOutcomeRecord::Cancelled => TaskStatus::Cancelled,
         }
     }
 }
@@ -114,7 +114,7 @@ impl fmt::Display for TaskStatus {
 }
 
 /// Returns `true` if a registered worker handles `kind`.
-pub(super) async fn has_worker(client: &Client, paths: &ClusterPaths, kind: &str) -> Result<bool, Error> {
+pub(super) async fn has_worker(client: &Client, paths: &MasterWorkerPaths, kind: &str) -> Result<bool, Error> {
     let names = children_or_empty(client, &paths.workers).await?;
     let workers: Vec<_> = names.iter().map(|name| paths.worker(name)).collect();
     let mut reader = BatchReader::new();
@@ -128,7 +128,10 @@ pub(super) async fn has_worker(client: &Client, paths: &ClusterPaths, kind: &str
 
 /// Returns the name, kind and status of every task, in submission order. An unreadable task comes first, with an empty
 /// kind, and counts as unfinished.
-pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(String, String, TaskStatus)>, Error> {
+pub(super) async fn list(
+    client: &Client,
+    paths: &MasterWorkerPaths,
+) -> Result<Vec<(String, String, TaskStatus)>, Error> {
     // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
     let (mut reader, mut placements) = (BatchReader::new(), BTreeMap::new());
     for worker in children_or_empty(client, &paths.assign).await? {
@@ -163,7 +166,7 @@ pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(S
         let reads = reader.read_all(client, &status_paths).await?;
         for (((czxid, task, kind), path), read) in finished.into_iter().zip(&status_paths).zip(reads) {
             if let Some((data, _)) = read? {
-                found.push((czxid, task, kind, TaskStatus::finished(StatusRecord::decode(&data, path)?)));
+                found.push((czxid, task, kind, TaskStatus::finished(TaskOutcomeRecord::decode(&data, path)?)));
             }
         }
     }
@@ -176,7 +179,7 @@ pub(super) async fn list(client: &Client, paths: &ClusterPaths) -> Result<Vec<(S
 pub(super) fn watch(
     driver: Arc<SubmitDriver>,
     task: String,
-    outcome: Arc<OnceLock<StatusRecord>>,
+    outcome: Arc<OnceLock<TaskOutcomeRecord>>,
 ) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<> {
     let watcher = TaskStatusWatcher { driver, task, outcome, last: None, history: None, watches: Vec::new() };
     let step = |watcher: Option<TaskStatusWatcher>| async move {
@@ -191,7 +194,7 @@ pub(super) fn watch(
 struct TaskStatusWatcher {
     driver: Arc<SubmitDriver>,
     task: String,
-    outcome: Arc<OnceLock<StatusRecord>>,
+    outcome: Arc<OnceLock<TaskOutcomeRecord>>,
     last: Option<TaskStatus>,
     /// The task's history and the `mzxid` at which it was read. This avoids reading the payload for every change.
     history: Option<(Zxid, TaskHistory)>,
@@ -238,7 +241,9 @@ impl TaskStatusWatcher {
         if is_finished(&stat) {
             let path = paths.status(&self.task);
             let status = optional(until_answered(|| client.get_data(&path)).await)?;
-            return status.map(|(data, _)| StatusRecord::decode(&data, &path).map(TaskStatus::finished)).transpose();
+            return status
+                .map(|(data, _)| TaskOutcomeRecord::decode(&data, &path).map(TaskStatus::finished))
+                .transpose();
         }
         if self.history.as_ref().is_none_or(|(mzxid, _)| *mzxid != stat.mzxid) {
             let task = optional(until_answered(|| client.get_data(&path)).await)?;
@@ -247,7 +252,7 @@ impl TaskStatusWatcher {
         Ok(self.history.clone().map(|(_, history)| TaskStatus::unfinished(history, placement)))
     }
 
-    async fn find_placement(&mut self) -> Result<Option<Placement>, client::Error> {
+    async fn find_placement(&mut self) -> Result<Option<TaskWorkerAndProgress>, client::Error> {
         if let Some(TaskStatus::Assigned { worker, .. }) = self.last.clone()
             && let Some(placement) = self.read_assignment(worker).await?
         {
@@ -276,7 +281,7 @@ impl TaskStatusWatcher {
         }
     }
 
-    async fn read_assignment(&mut self, worker: String) -> Result<Option<Placement>, client::Error> {
+    async fn read_assignment(&mut self, worker: String) -> Result<Option<TaskWorkerAndProgress>, client::Error> {
         let (client, path) = (&self.driver.client, self.driver.paths.assignment(&worker, &self.task));
         let read = optional(until_answered(|| client.get_data_and_watch(&path)).await)?;
         Ok(read.map(|(data, _, watch)| {

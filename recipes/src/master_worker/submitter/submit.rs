@@ -10,7 +10,7 @@ use futures_util::future::{BoxFuture, Either, ready};
 
 use super::TaskClient;
 use super::driver::SubmitDriver;
-use super::handle::{Decode, TaskHandle};
+use super::handle::{TaskHandle, TaskOutputDecodeFn};
 use super::results::TaskResults;
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
@@ -25,7 +25,7 @@ const MAX_KEY_BYTES: usize = 256;
 const MAX_PENDING_SUBMITS: usize = 2 * MAX_WRITE_ITEMS;
 
 /// The encoded inputs of a bulk submit.
-pub(super) type Payloads<'a> = Box<dyn Iterator<Item = Result<Bytes, CodecError>> + Send + 'a>;
+pub(super) type EncodedTaskInputs<'a> = Box<dyn Iterator<Item = Result<Bytes, CodecError>> + Send + 'a>;
 
 /// A task that is about to be submitted. Set its options, and await it to get a [`TaskHandle`].
 ///
@@ -82,14 +82,14 @@ pub struct SubmitTaskBuilder<O> {
 #[must_use = "no task is submitted until this is awaited"]
 pub struct SubmitAllTasksBuilder<'a, O> {
     template: SubmitTemplate<O>,
-    payloads: Payloads<'a>,
+    payloads: EncodedTaskInputs<'a>,
 }
 
 /// The parts of a submit that all its tasks share: the client, the kind, the options and the output decoder.
 pub(super) struct SubmitTemplate<O> {
     tasks: TaskClient,
     record: TaskRecord,
-    decode: Decode<O>,
+    decode: TaskOutputDecodeFn<O>,
 }
 
 /// Defines the methods that set a task's options.
@@ -165,7 +165,7 @@ impl<O> SubmitAllTasksBuilder<'_, O> {
 }
 
 impl<O> SubmitTemplate<O> {
-    pub(super) fn new(tasks: &TaskClient, kind: impl Into<String>, decode: Decode<O>) -> Self {
+    pub(super) fn new(tasks: &TaskClient, kind: impl Into<String>, decode: TaskOutputDecodeFn<O>) -> Self {
         SubmitTemplate {
             tasks: tasks.clone(),
             record: TaskRecord { kind: kind.into(), ..TaskRecord::default() },
@@ -177,7 +177,7 @@ impl<O> SubmitTemplate<O> {
         SubmitTaskBuilder { template: self, payload, key: None }
     }
 
-    pub(super) fn many(self, payloads: Payloads<'_>) -> SubmitAllTasksBuilder<'_, O> {
+    pub(super) fn many(self, payloads: EncodedTaskInputs<'_>) -> SubmitAllTasksBuilder<'_, O> {
         SubmitAllTasksBuilder { template: self, payloads }
     }
 

@@ -8,7 +8,7 @@ use menagerie_core::wire::Zxid;
 use tokio::sync::Notify;
 
 use crate::guard::fence::{FencedMulti, FencingToken};
-use crate::master_worker::paths::ClusterPaths;
+use crate::master_worker::paths::MasterWorkerPaths;
 use crate::master_worker::transition::TaskAssignment;
 
 /// The value of [`TaskAttempt::progress`] while there is no new progress. It is a NaN, which handlers cannot report.
@@ -33,10 +33,10 @@ pub struct TaskContext(pub(super) Arc<TaskAttempt>);
 
 /// The state that all attempts share during one registration of the worker.
 #[derive(Debug)]
-pub(super) struct SharedAttemptState {
+pub(super) struct WorkerRegistrationState {
     /// A handle that is bound to the session that owns the registration.
     pub(super) client: Client,
-    pub(super) paths: Arc<ClusterPaths>,
+    pub(super) paths: Arc<MasterWorkerPaths>,
     pub(super) czxid: Zxid,
     pub(super) progress_reported: Notify,
 }
@@ -47,7 +47,7 @@ pub(super) struct TaskAttempt {
     pub(super) assignment: TaskAssignment,
     /// The czxid of the assignment znode.
     czxid: Zxid,
-    registration: Arc<SharedAttemptState>,
+    registration: Arc<WorkerRegistrationState>,
     /// Set by the handler's start or by a hand-back, whichever comes first.
     is_claimed: AtomicBool,
     is_over: AtomicBool,
@@ -112,7 +112,11 @@ impl TaskContext {
 }
 
 impl TaskAttempt {
-    pub(super) fn new(assignment: TaskAssignment, czxid: Zxid, registration: Arc<SharedAttemptState>) -> Arc<Self> {
+    pub(super) fn new(
+        assignment: TaskAssignment,
+        czxid: Zxid,
+        registration: Arc<WorkerRegistrationState>,
+    ) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
         Arc::new(TaskAttempt { assignment, czxid, registration, is_claimed, is_over, progress })
     }

@@ -16,29 +16,30 @@ use crate::execution::error::HandlerError;
 use crate::execution::slots::HandlerSlot;
 use crate::master_worker::span::run_span;
 
-pub(super) type HandlerResult = Result<Bytes, HandlerError>;
+pub(super) type TaskHandlerResult = Result<Bytes, HandlerError>;
 
 /// A handler together with its codecs. It keeps the slot for as long as it runs.
-pub(super) type ErasedHandler =
-    Arc<dyn Fn(Bytes, TaskContext, HandlerSlot) -> BoxFuture<'static, HandlerResult> + Send + Sync>;
+pub(super) type ErasedTaskHandler =
+    Arc<dyn Fn(Bytes, TaskContext, HandlerSlot) -> BoxFuture<'static, TaskHandlerResult> + Send + Sync>;
 
 /// The functions that decode a handler's input and encode its output.
-pub(super) struct Codecs<I, O> {
+pub(super) struct TaskHandlerCodecs<I, O> {
     pub(super) decode: fn(&Bytes) -> Result<I, CodecError>,
     pub(super) encode: fn(&O) -> Result<Bytes, CodecError>,
 }
 
-impl Codecs<Bytes, Bytes> {
-    pub(super) const RAW: Self = Codecs { decode: |input| Ok(input.clone()), encode: |output| Ok(output.clone()) };
+impl TaskHandlerCodecs<Bytes, Bytes> {
+    pub(super) const RAW: Self =
+        TaskHandlerCodecs { decode: |input| Ok(input.clone()), encode: |output| Ok(output.clone()) };
 }
 
-impl<I: Send + 'static, O: Send + 'static> Codecs<I, O> {
-    pub(super) fn erase_async<F, Fut>(self, handler: F) -> ErasedHandler
+impl<I: Send + 'static, O: Send + 'static> TaskHandlerCodecs<I, O> {
+    pub(super) fn erase_async<F, Fut>(self, handler: F) -> ErasedTaskHandler
     where
         F: FnOnce(I, TaskContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<O, HandlerError>> + Send + 'static,
     {
-        let Codecs { decode, encode } = self;
+        let TaskHandlerCodecs { decode, encode } = self;
         Arc::new(move |payload, context, slot| {
             let handler = handler.clone();
             let run = async move {
@@ -51,11 +52,11 @@ impl<I: Send + 'static, O: Send + 'static> Codecs<I, O> {
         })
     }
 
-    pub(super) fn erase_blocking<F>(self, handler: F) -> ErasedHandler
+    pub(super) fn erase_blocking<F>(self, handler: F) -> ErasedTaskHandler
     where
         F: Fn(I, TaskContext) -> Result<O, HandlerError> + Send + Sync + 'static,
     {
-        let (Codecs { decode, encode }, handler) = (self, Arc::new(handler));
+        let (TaskHandlerCodecs { decode, encode }, handler) = (self, Arc::new(handler));
         Arc::new(move |payload, context, slot: HandlerSlot| {
             let handler = Arc::clone(&handler);
             let run = move || {
@@ -72,7 +73,11 @@ fn codec_error(action: &str, error: &CodecError) -> HandlerError {
 }
 
 /// Runs the handler for one attempt, in the task's span and with the task's timeout.
-pub(super) async fn execute(handler: Option<ErasedHandler>, context: TaskContext, slot: HandlerSlot) -> HandlerResult {
+pub(super) async fn execute(
+    handler: Option<ErasedTaskHandler>,
+    context: TaskContext,
+    slot: HandlerSlot,
+) -> TaskHandlerResult {
     let record = &context.0.assignment.record;
     if let Some(field) = record.invalid_fields.first() {
         return Err(HandlerError::permanent(format!("the task has the unknown or invalid field {field:?}")));

@@ -20,8 +20,8 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use super::Worker;
-use super::context::{SharedAttemptState, TaskAttempt, TaskContext};
-use super::handler::{HandlerResult, execute};
+use super::context::{TaskAttempt, TaskContext, WorkerRegistrationState};
+use super::handler::{TaskHandlerResult, execute};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::execution::attempt::panic_error;
@@ -40,7 +40,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct AssignmentInbox<'a> {
     worker: &'a Worker,
-    registration: Arc<SharedAttemptState>,
+    registration: Arc<WorkerRegistrationState>,
     path: String,
     slots: &'a HandlerSlots,
     abandoned: watch::Receiver<usize>,
@@ -53,7 +53,7 @@ pub(super) struct AssignmentInbox<'a> {
     deferred: BTreeSet<String>,
     retry_at: Option<Instant>,
     backoff: Backoff,
-    handlers: JoinSet<Option<HandlerResult>>,
+    handlers: JoinSet<Option<TaskHandlerResult>>,
     /// The task name of each member of `handlers`.
     handler_tasks: BTreeMap<task::Id, String>,
     /// The slots and the draining flag in the registration, or `None` if they are unknown.
@@ -72,19 +72,19 @@ struct AssignmentInboxEntry {
 
 enum AssignmentInboxPhase {
     /// The handler is running or waiting for a slot.
-    Active(ActiveAttempt),
+    Active(ActiveTaskAttempt),
     Ending(Box<TaskAssignmentEnd>),
 }
 
 /// An attempt whose handler is running or waiting for a slot. Dropping it cancels the handler.
-struct ActiveAttempt {
+struct ActiveTaskAttempt {
     attempt: Arc<TaskAttempt>,
     handler: AbortHandle,
     /// The operations that write the latest progress, until they are committed.
     progress: Option<[BatchOp; 2]>,
 }
 
-impl Drop for ActiveAttempt {
+impl Drop for ActiveTaskAttempt {
     fn drop(&mut self) {
         self.attempt.end();
         self.handler.abort();
@@ -153,7 +153,7 @@ impl<'a> AssignmentInbox<'a> {
     /// Creates the loop for a worker that has registered with `record`.
     pub(super) fn new(
         worker: &'a Worker,
-        registration: SharedAttemptState,
+        registration: WorkerRegistrationState,
         record: &WorkerRecord,
         slots: &'a HandlerSlots,
     ) -> Self {
@@ -246,7 +246,7 @@ impl<'a> AssignmentInbox<'a> {
         if self.stale.is_empty() {
             return Ok(());
         }
-        let SharedAttemptState { client, paths, .. } = &*self.registration;
+        let WorkerRegistrationState { client, paths, .. } = &*self.registration;
         let name = &self.worker.name;
         let pairs: Vec<_> =
             self.stale.iter().flat_map(|task| [paths.assignment(name, task), paths.task(task)]).collect();
@@ -319,7 +319,7 @@ impl<'a> AssignmentInbox<'a> {
             if context.0.claim() { Some(execute(handler, context, slot).await) } else { None }
         });
         self.handler_tasks.insert(handler.id(), task.clone());
-        let phase = AssignmentInboxPhase::Active(ActiveAttempt { attempt, handler, progress: None });
+        let phase = AssignmentInboxPhase::Active(ActiveTaskAttempt { attempt, handler, progress: None });
         self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
     }
 
@@ -348,7 +348,7 @@ impl<'a> AssignmentInbox<'a> {
         }
     }
 
-    fn on_joined(&mut self, joined: Result<(task::Id, Option<HandlerResult>), JoinError>) {
+    fn on_joined(&mut self, joined: Result<(task::Id, Option<TaskHandlerResult>), JoinError>) {
         let (id, result) = joined
             .unwrap_or_else(|error| (error.id(), error.try_into_panic().ok().map(|panic| Err(panic_error(&*panic)))));
         if let Some(task) = self.handler_tasks.remove(&id)

@@ -16,14 +16,14 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::Zxid;
 use tracing::{info, warn};
 
-use self::context::SharedAttemptState;
 pub use self::context::TaskContext;
-use self::handler::{Codecs, ErasedHandler};
+use self::context::WorkerRegistrationState;
+use self::handler::{ErasedTaskHandler, TaskHandlerCodecs};
 use self::inbox::AssignmentInbox;
-use super::event::{EventCallback, WorkerEvent};
+use super::event::{MasterWorkerEventCallback, WorkerEvent};
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
-use super::paths::ClusterPaths;
+use super::paths::MasterWorkerPaths;
 use super::record::{WorkerRecord, check_word, default_name};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::Backoff;
@@ -72,10 +72,10 @@ pub struct Worker {
     concurrency: usize,
     prefetch: usize,
     grace_period: Duration,
-    handlers: BTreeMap<String, ErasedHandler>,
+    handlers: BTreeMap<String, ErasedTaskHandler>,
     /// A kind that was given more than one handler, which `run` reports.
     duplicate_kind: Option<String>,
-    listener: EventCallback<WorkerEvent>,
+    listener: MasterWorkerEventCallback<WorkerEvent>,
 }
 
 impl Worker {
@@ -90,7 +90,7 @@ impl Worker {
             grace_period: DEFAULT_GRACE_PERIOD,
             handlers: BTreeMap::new(),
             duplicate_kind: None,
-            listener: EventCallback::default(),
+            listener: MasterWorkerEventCallback::default(),
         }
     }
 
@@ -148,7 +148,10 @@ impl Worker {
         F: FnOnce(T, TaskContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<T::Output, HandlerError>> + Send + 'static,
     {
-        self.with_handler(T::NAME, Codecs { decode: kind::decode, encode: kind::encode }.erase_async(handler))
+        self.with_handler(
+            T::NAME,
+            TaskHandlerCodecs { decode: kind::decode, encode: kind::encode }.erase_async(handler),
+        )
     }
 
     /// Sets a blocking handler for tasks of kind `T`. It runs on tokio's blocking thread pool.
@@ -162,7 +165,10 @@ impl Worker {
         T: TaskKind,
         F: Fn(T, TaskContext) -> Result<T::Output, HandlerError> + Send + Sync + 'static,
     {
-        self.with_handler(T::NAME, Codecs { decode: kind::decode, encode: kind::encode }.erase_blocking(handler))
+        self.with_handler(
+            T::NAME,
+            TaskHandlerCodecs { decode: kind::decode, encode: kind::encode }.erase_blocking(handler),
+        )
     }
 
     /// Like [`Worker::handle`], but the input and the output are bytes.
@@ -171,7 +177,7 @@ impl Worker {
         F: FnOnce(Bytes, TaskContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<Bytes, HandlerError>> + Send + 'static,
     {
-        self.with_handler(kind, Codecs::RAW.erase_async(handler))
+        self.with_handler(kind, TaskHandlerCodecs::RAW.erase_async(handler))
     }
 
     /// Like [`Worker::handle_blocking`], but the input and the output are bytes.
@@ -179,12 +185,12 @@ impl Worker {
     where
         F: Fn(Bytes, TaskContext) -> Result<Bytes, HandlerError> + Send + Sync + 'static,
     {
-        self.with_handler(kind, Codecs::RAW.erase_blocking(handler))
+        self.with_handler(kind, TaskHandlerCodecs::RAW.erase_blocking(handler))
     }
 
     /// Sets a callback for events. It is called from the worker's own async task and must not block.
     pub fn on_event(mut self, listener: impl Fn(WorkerEvent) + Send + Sync + 'static) -> Self {
-        self.listener = EventCallback::new(listener);
+        self.listener = MasterWorkerEventCallback::new(listener);
         self
     }
 
@@ -219,7 +225,7 @@ impl Worker {
         let shutdown = ShutdownSignal::from_future(async move { drop(shutdown.await) });
         let selected = shutdown.run_until_requested(ambient::select(self.client.take(), &self.root)).await;
         let Some(client) = selected.transpose()? else { return Ok(()) };
-        let (mut session, paths) = (client.bind_session(), ClusterPaths::new(&self.root));
+        let (mut session, paths) = (client.bind_session(), MasterWorkerPaths::new(&self.root));
         // A blocking handler can keep running after the registration is lost, so all registrations share the slots.
         let slots = HandlerSlots::new(self.concurrency);
         while !shutdown.is_requested() {
@@ -237,7 +243,7 @@ impl Worker {
     async fn work(
         &self,
         client: &Client,
-        paths: &Arc<ClusterPaths>,
+        paths: &Arc<MasterWorkerPaths>,
         slots: &HandlerSlots,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
@@ -247,7 +253,7 @@ impl Worker {
         let Some(mut held) = registered.transpose()? else { return Ok(()) };
         info!(worker = self.name, "worker registered");
         self.listener.emit(WorkerEvent::Registered);
-        let registration = SharedAttemptState {
+        let registration = WorkerRegistrationState {
             client: client.clone(),
             paths: Arc::clone(paths),
             czxid: Zxid(held.token().number()),
@@ -287,7 +293,7 @@ impl Worker {
     async fn register(
         &self,
         client: &Client,
-        paths: &ClusterPaths,
+        paths: &MasterWorkerPaths,
         record: &WorkerRecord,
     ) -> Result<HeldResource, Error> {
         let claim = EphemeralNodeClaim {
@@ -310,7 +316,7 @@ impl Worker {
         }
     }
 
-    fn with_handler(mut self, kind: impl Into<String>, handler: ErasedHandler) -> Self {
+    fn with_handler(mut self, kind: impl Into<String>, handler: ErasedTaskHandler) -> Self {
         let kind: String = kind.into();
         if self.handlers.insert(kind.clone(), handler).is_some() {
             self.duplicate_kind = Some(kind);

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use menagerie_core::client::{self, Client, EventKind, PersistentWatch, StateWatch, WatchedEvent};
+use menagerie_core::client::{self, Client, EventKind, PersistentWatch, SessionStateWatch, WatchedEvent};
 use menagerie_core::wire::{AddWatchMode, Stat, path};
 use tokio::sync::watch;
 use tracing::{debug, debug_span};
@@ -86,7 +86,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         }
     }
 
-    async fn report_suspensions(&self, mut states: StateWatch) -> Infallible {
+    async fn report_suspensions(&self, mut states: SessionStateWatch) -> Infallible {
         loop {
             // A final state needs no handling here: it makes the requests in `follow_session` fail.
             if !states.wait_for(|state| !state.is_connected()).await.is_connected() {

@@ -1,11 +1,11 @@
 //! Runs an operator action and prints the server's answer.
 
 use menagerie_core::wire::ErrorCode;
-use menagerie_core::wire::proto::{ActionResponse, OperatorAction, RateLimit};
+use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, RateLimit};
 use serde_json::json;
 
 use super::{CommandRunner, ShellExecutionError};
-use crate::shell::output::{OutputFormat, OutputWriter};
+use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
 impl CommandRunner<'_> {
     pub(super) async fn action(
@@ -13,7 +13,7 @@ impl CommandRunner<'_> {
         action: &OperatorAction,
         out: OutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
-        let Some(ActionResponse { err, message, limits }) = self.client.operator_action(action).await? else {
+        let Some(OperatorActionResponse { err, message, limits }) = self.client.operator_action(action).await? else {
             let message = "this server has no operator actions: connect to a member that runs Menagerie";
             return Err(ShellExecutionError::Refused(message.to_owned()));
         };
@@ -24,13 +24,13 @@ impl CommandRunner<'_> {
         }
         match (*action == OperatorAction::ListRateLimits, self.format.json) {
             (false, false) => writeln!(out, "{message}")?,
-            (false, true) => OutputFormat::json(out, &json!({ "message": message }))?,
+            (false, true) => ShellOutputSettings::json(out, &json!({ "message": message }))?,
             (true, false) if limits.is_empty() => writeln!(out, "There are no rate limits.")?,
             (true, _) => {}
         }
         for RateLimit { identity, per_second } in limits {
             if self.format.json {
-                OutputFormat::json(out, &json!({ "identity": identity, "perSecond": per_second }))?;
+                ShellOutputSettings::json(out, &json!({ "identity": identity, "perSecond": per_second }))?;
             } else {
                 writeln!(out, "{identity} {per_second}/s")?;
             }

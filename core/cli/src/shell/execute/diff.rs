@@ -9,7 +9,7 @@ use super::super::connect::connect_to;
 use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
 use super::{CommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
-use crate::shell::output::{OutputFormat, OutputWriter};
+use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
 impl CommandRunner<'_> {
     pub(super) async fn diff(&self, diff: &DiffArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
@@ -67,7 +67,7 @@ impl CommandRunner<'_> {
                 '+' => "second",
                 _ => "both",
             };
-            return Ok(OutputFormat::json(out, &json!({ "path": path, "in": sides, "differs": details }))?);
+            return Ok(ShellOutputSettings::json(out, &json!({ "path": path, "in": sides, "differs": details }))?);
         }
         let details = if details.is_empty() { String::new() } else { format!("  ({})", details.join(", ")) };
         Ok(writeln!(out, "{}{}", self.format.style.difference(*sign, path), self.format.style.dim(&details))?)

@@ -9,7 +9,7 @@ use super::super::json::StatJson;
 use super::super::watches::WatchedChangeKind;
 use super::{CommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
-use crate::shell::output::{OutputFormat, OutputWriter};
+use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
 /// Path of the configuration znode. It is read without the session's chroot.
 const CONFIG_PATH: &str = "/zookeeper/config";
@@ -73,7 +73,7 @@ fn config_json(text: &str, stat: bool, node: &Stat, out: OutputWriter<'_>) -> Re
     if stat {
         config["stat"] = json!(StatJson::from(node));
     }
-    Ok(OutputFormat::json(out, &config)?)
+    Ok(ShellOutputSettings::json(out, &config)?)
 }
 
 fn parse(text: &str) -> Result<EnsembleConfig, ShellExecutionError> {

@@ -15,7 +15,7 @@ use super::super::record::{ExportEndMarker, ExportHeader, ZnodeRecord};
 use super::{CommandRunner, ShellExecutionError};
 use crate::pipe::IgnoreBrokenPipe;
 use crate::shell::error::ShellError;
-use crate::shell::output::{OutputFormat, OutputWriter};
+use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
 /// Counters for the summary of an export.
 #[derive(Debug, Default)]
@@ -81,7 +81,7 @@ impl CommandRunner<'_> {
             let ExportTotals { znodes, bytes, ephemerals, denied, hidden } = totals;
             let totals = json!({ "file": file, "znodes": znodes, "bytes": bytes, "ephemerals": ephemerals,
                 "denied": denied, "hiddenDigests": hidden });
-            return Ok(OutputFormat::json(out, &totals)?);
+            return Ok(ShellOutputSettings::json(out, &totals)?);
         }
         Ok(writeln!(out, "exported {} to {file}", totals.summary())?)
     }
@@ -131,12 +131,12 @@ async fn write_all(
 ) -> Result<ExportTotals, ShellExecutionError> {
     let mut totals = ExportTotals::default();
     let progress = crate::progress::line();
-    OutputFormat::json(out, &ExportHeader::new(root))?;
+    ShellOutputSettings::json(out, &ExportHeader::new(root))?;
     let mut next = first;
     while let Some(content) = next {
         match content {
             WalkItem::Znode(znode) => {
-                OutputFormat::json(out, &ZnodeRecord::from(&znode))?;
+                ShellOutputSettings::json(out, &ZnodeRecord::from(&znode))?;
                 totals.add(&znode);
             }
             WalkItem::Denied(path) => {
@@ -147,7 +147,7 @@ async fn write_all(
         show_totals(&progress, "exporting", totals.znodes, totals.bytes);
         next = contents.next().await?;
     }
-    OutputFormat::json(out, &ExportEndMarker::new(totals.znodes))?;
+    ShellOutputSettings::json(out, &ExportEndMarker::new(totals.znodes))?;
     Ok(totals)
 }
 

@@ -21,7 +21,7 @@ use super::command::ShellCommand;
 use super::contents::is_denied;
 use super::error::ShellError;
 use super::options::ShellOptions;
-use super::output::{OutputFormat, OutputWriter};
+use super::output::{OutputWriter, ShellOutputSettings};
 use super::watches::ShellWatches;
 use crate::pipe::IgnoreBrokenPipe;
 
@@ -30,7 +30,7 @@ pub(super) struct CommandRunner<'a> {
     pub(super) client: &'a Client,
     pub(super) watches: &'a mut ShellWatches,
     pub(super) options: &'a ShellOptions,
-    pub(super) format: OutputFormat,
+    pub(super) format: ShellOutputSettings,
 }
 
 /// An error inside a command, before it is converted to a user-facing `ShellError`.

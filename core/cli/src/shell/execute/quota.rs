@@ -8,7 +8,7 @@ use menagerie_core::wire::{ErrorCode, path};
 use super::super::json::{QuotaJson, QuotaValuesJson};
 use super::super::quota::{self, QuotaLimitKind, QuotaLimits, limited_path, quota_path};
 use super::{CommandRunner, ShellExecutionError, create_if_missing};
-use crate::shell::output::{OutputFormat, OutputWriter};
+use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
 impl CommandRunner<'_> {
     pub(super) async fn list_quota(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
@@ -20,7 +20,7 @@ impl CommandRunner<'_> {
         let (stats, _) = stats.await.map_err(missing)?;
         let (limits, used) = (parse(path, &limits)?, parse(path, &stats)?);
         if self.format.json {
-            return Ok(OutputFormat::json(
+            return Ok(ShellOutputSettings::json(
                 out,
                 &QuotaJson { path, limits: QuotaValuesJson(&limits), used: QuotaValuesJson(&used) },
             )?);

@@ -13,7 +13,7 @@ use serde::Serialize;
 use super::super::format;
 use super::super::json::DataJson;
 use super::{CommandRunner, ShellExecutionError};
-use crate::shell::output::{OutputFormat, OutputWriter};
+use crate::shell::output::{OutputWriter, ShellOutputSettings};
 use crate::text::{hex, java_time};
 
 /// Maximum number of children that are read and shown. By default, each child can hold up to 1 MiB of data.
@@ -73,7 +73,7 @@ impl CommandRunner<'_> {
     ) -> Result<(), ShellExecutionError> {
         let DetectedRecipe { path, recipe, entries, more } = finding;
         if let (RecipeKind::Counter(value), true) = (recipe, self.format.json) {
-            return Ok(OutputFormat::json(
+            return Ok(ShellOutputSettings::json(
                 out,
                 &serde_json::json!({ "recipe": recipe.name(), "path": path, "value": value }),
             )?);
@@ -90,7 +90,7 @@ impl CommandRunner<'_> {
             let session = (entry.stat.ephemeral_owner != 0).then_some(entry.stat.ephemeral_owner);
             let address = session.and_then(|session| addresses.get(&session)).map(String::as_str);
             if self.format.json {
-                OutputFormat::json(out, &entry_json(entry, *recipe, session, address))?;
+                ShellOutputSettings::json(out, &entry_json(entry, *recipe, session, address))?;
             } else {
                 writeln!(out, "  {}", entry_line(entry, path, session, address, now))?;
             }
@@ -99,7 +99,10 @@ impl CommandRunner<'_> {
             (0, _) => {}
             (_, false) => writeln!(out, "  and {more} more")?,
             (_, true) => {
-                OutputFormat::json(out, &serde_json::json!({ "recipe": recipe.name(), "path": path, "more": more }))?;
+                ShellOutputSettings::json(
+                    out,
+                    &serde_json::json!({ "recipe": recipe.name(), "path": path, "more": more }),
+                )?;
             }
         }
         Ok(())

@@ -10,7 +10,7 @@ use super::super::format;
 use super::super::json::{self, DataJson, StatJson, ZnodeJson};
 use super::super::watches::WatchedChangeKind;
 use super::{CommandRunner, ShellExecutionError};
-use crate::shell::output::{OutputFormat, OutputWriter};
+use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
 impl CommandRunner<'_> {
     pub(super) async fn read(
@@ -71,7 +71,7 @@ impl CommandRunner<'_> {
                 let mut paths = self.client.get_ephemerals(prefix).await?;
                 if self.format.json {
                     paths.sort_unstable();
-                    OutputFormat::json(out, &json!({ "ephemerals": paths }))?;
+                    ShellOutputSettings::json(out, &json!({ "ephemerals": paths }))?;
                 } else {
                     out.write_all(format::names(paths).as_bytes())?;
                 }
@@ -79,7 +79,7 @@ impl CommandRunner<'_> {
             ShellCommand::GetAllChildrenNumber { path } => {
                 let number = self.client.get_all_children_number(path).await?;
                 if self.format.json {
-                    OutputFormat::json(out, &json!({ "path": path, "number": number }))?;
+                    ShellOutputSettings::json(out, &json!({ "path": path, "number": number }))?;
                 } else {
                     writeln!(out, "{number}")?;
                 }
@@ -89,7 +89,7 @@ impl CommandRunner<'_> {
                 if self.format.json {
                     let identity = |id: &menagerie_core::wire::proto::ClientInfo| json!({ "scheme": id.auth_scheme, "user": id.user });
                     let identities: Vec<_> = identities.iter().map(identity).collect();
-                    OutputFormat::json(out, &json!({ "identities": identities }))?;
+                    ShellOutputSettings::json(out, &json!({ "identities": identities }))?;
                     return Ok(());
                 }
                 writeln!(out, "Auth scheme: User")?;
@@ -149,7 +149,7 @@ impl CommandRunner<'_> {
         let mut walk = self.client.walk(path);
         while let Some(node) = walk.next().await.transpose()? {
             if self.format.json {
-                OutputFormat::json(out, &ZnodeJson { path: &node.path, ..ZnodeJson::default() })?;
+                ShellOutputSettings::json(out, &ZnodeJson { path: &node.path, ..ZnodeJson::default() })?;
             } else {
                 writeln!(out, "{}", node.path)?;
             }
@@ -183,7 +183,7 @@ pub(super) fn print_json(
     out: OutputWriter<'_>,
 ) -> Result<(), ShellExecutionError> {
     znode.stat = with_stat.then(|| StatJson::from(stat));
-    Ok(OutputFormat::json(out, &znode)?)
+    Ok(ShellOutputSettings::json(out, &znode)?)
 }
 
 impl CommandRunner<'_> {
@@ -204,7 +204,7 @@ impl CommandRunner<'_> {
                 let created = self.client.create(path, data.clone(), options).await?;
                 if self.format.json {
                     let stat = Some(StatJson::from(&created.stat));
-                    return Ok(OutputFormat::json(
+                    return Ok(ShellOutputSettings::json(
                         out,
                         &ZnodeJson { path: &created.path, stat, ..ZnodeJson::default() },
                     )?);

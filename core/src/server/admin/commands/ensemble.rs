@@ -11,9 +11,9 @@ use crate::wire::HostPort;
 use crate::wire::ensemble::{self, ConfiguredMember, PeerAddress};
 
 /// Selects the quorum port or the election port of a member's address.
-type PortSelector = fn(&PeerAddress) -> u16;
-const QUORUM: PortSelector = |address| address.quorum_port;
-const ELECTION: PortSelector = |address| address.election_port;
+type MemberPortGetter = fn(&PeerAddress) -> u16;
+const QUORUM: MemberPortGetter = |address| address.quorum_port;
+const ELECTION: MemberPortGetter = |address| address.election_port;
 
 pub(super) fn leader(context: &ServerContext) -> AdminResult {
     let leader = match *context.roles.borrow() {
@@ -69,7 +69,7 @@ pub(super) fn zabstate(context: &ServerContext) -> Value {
 }
 
 /// Returns a member's addresses as ZooKeeper's JSON fields, except the fields for which ZooKeeper pings each address.
-fn address_fields(member: &ConfiguredMember, port: PortSelector) -> Value {
+fn address_fields(member: &ConfiguredMember, port: MemberPortGetter) -> Value {
     let (all, ports) = (addresses(member, port), member.addresses.iter().map(port));
     json!({
         "empty": all.is_empty(),
@@ -81,7 +81,7 @@ fn address_fields(member: &ConfiguredMember, port: PortSelector) -> Value {
     })
 }
 
-fn addresses(member: &ConfiguredMember, port: PortSelector) -> Vec<String> {
+fn addresses(member: &ConfiguredMember, port: MemberPortGetter) -> Vec<String> {
     member
         .addresses
         .iter()

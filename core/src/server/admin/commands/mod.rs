@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::request::HttpRequest;
 use super::response::{HttpResponse, method_not_allowed, response};
 use crate::server::ServerContext;
-use table::{AdminCommand, AdminHandler, COMMANDS, CommandPrecondition};
+use table::{AdminCommand, AdminCommandHandler, COMMANDS, CommandPrecondition};
 use transfers::BackupTransferLock;
 
 /// State shared by all admin commands of one server.
@@ -70,7 +70,7 @@ impl AdminCommandRunner {
         else {
             return AdminError::new(StatusCode::OK, format!("Unknown command: {name}")).response(name);
         };
-        match matches!(command.run, AdminHandler::Restore | AdminHandler::Action(_)) {
+        match matches!(command.run, AdminCommandHandler::Restore | AdminCommandHandler::Action(_)) {
             true if request.head.method != Method::POST => method_not_allowed("POST"),
             false if !request.is_get() => method_not_allowed("GET, HEAD"),
             _ => self.run(command, request).await.unwrap_or_else(|error| error.response(command.name)),
@@ -93,19 +93,19 @@ impl AdminCommandRunner {
             return Err(AdminError::not_serving(StatusCode::OK));
         }
         let fields = match command.run {
-            AdminHandler::Fields(run) => blocking(context, run).await?,
-            AdminHandler::List(run) => {
+            AdminCommandHandler::Fields(run) => blocking(context, run).await?,
+            AdminCommandHandler::List(run) => {
                 let permit = Arc::clone(&self.listing).acquire_owned().await.map_err(AdminError::failed)?;
                 let list = move |context: &ServerContext| {
                     Ok(ListResponseBody { json: output::json(command.name, &run(context)?, None), _permit: permit })
                 };
                 return Ok(response(StatusCode::OK, output::JSON, Bytes::from_owner(blocking(context, list).await?)));
             }
-            AdminHandler::SetTraceMask => server::set_trace_mask(context, request.query("traceMask"))?,
-            AdminHandler::Action(parse) => actions::handle(context, &request, parse).await?,
-            AdminHandler::RateLimits => actions::list_limits(context, &request).await?,
-            AdminHandler::Snapshot => return snapshot::handle(context, &self.transfers, &request).await,
-            AdminHandler::Restore => return restore::handle(context, &self.transfers, request).await,
+            AdminCommandHandler::SetTraceMask => server::set_trace_mask(context, request.query("traceMask"))?,
+            AdminCommandHandler::Action(parse) => actions::handle(context, &request, parse).await?,
+            AdminCommandHandler::RateLimits => actions::list_limits(context, &request).await?,
+            AdminCommandHandler::Snapshot => return snapshot::handle(context, &self.transfers, &request).await,
+            AdminCommandHandler::Restore => return restore::handle(context, &self.transfers, request).await,
         };
         Ok(output::success(command.name, &fields))
     }

@@ -9,7 +9,7 @@ pub(super) struct AdminCommand {
     pub(super) name: &'static str,
     pub(super) aliases: &'static [&'static str],
     pub(super) precondition: CommandPrecondition,
-    pub(super) run: AdminHandler,
+    pub(super) run: AdminCommandHandler,
 }
 
 #[derive(Clone, Copy)]
@@ -27,7 +27,7 @@ pub(super) enum CommandPrecondition {
 
 /// The handler of an admin command. The `Fields` and `List` functions run on the blocking pool.
 #[derive(Clone, Copy)]
-pub(super) enum AdminHandler {
+pub(super) enum AdminCommandHandler {
     Fields(fn(&ServerContext) -> AdminResult),
     /// A handler whose cost grows with the number of clients. Only one such handler runs at a time.
     List(fn(&ServerContext) -> AdminResult),
@@ -43,47 +43,47 @@ const fn command(
     name: &'static str,
     aliases: &'static [&'static str],
     precondition: CommandPrecondition,
-    run: AdminHandler,
+    run: AdminCommandHandler,
 ) -> AdminCommand {
     AdminCommand { name, aliases, precondition, run }
 }
 
 #[rustfmt::skip]
 pub(super) const COMMANDS: &[AdminCommand] = &[
-    command("configuration", &["conf", "config"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::configuration(c)))),
-    command("connection_stat_reset", &["crst"], CommandPrecondition::WhitelistedWord("crst"), AdminHandler::List(|c| Ok(clients::reset(c)))),
-    command("connections", &["cons"], CommandPrecondition::WhitelistedWord("cons"), AdminHandler::List(|c| Ok(clients::connections(c, true)))),
-    command("dirs", &[], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::dirs(c)))),
-    command("dump", &[], CommandPrecondition::WhitelistedWord("dump"), AdminHandler::List(clients::dump)),
-    command("end_session", &[], CommandPrecondition::Nothing, AdminHandler::Action(actions::end_session)),
-    command("environment", &["env", "envi"], CommandPrecondition::Nothing, AdminHandler::Fields(|_| Ok(server::environment()))),
-    command("get_trace_mask", &["gtmk"], CommandPrecondition::Nothing, AdminHandler::Fields(|c| Ok(server::trace_mask(c)))),
-    command("hash", &[], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::hash(c)))),
-    command("initial_configuration", &["icfg"], CommandPrecondition::SuperUser, AdminHandler::Fields(|c| Ok(server::initial_configuration(c)))),
-    command("is_read_only", &["isro"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::is_read_only(c)))),
-    command("last_snapshot", &["lsnp"], CommandPrecondition::Serving, AdminHandler::Fields(server::last_snapshot)),
-    command("leader", &["lead"], CommandPrecondition::Serving, AdminHandler::Fields(ensemble::leader)),
-    command("monitor", &["mntr"], CommandPrecondition::Nothing, AdminHandler::Fields(|c| Ok(server::monitor(c)))),
-    command("move_leader", &[], CommandPrecondition::Nothing, AdminHandler::Action(actions::move_leader)),
+    command("configuration", &["conf", "config"], CommandPrecondition::Serving, AdminCommandHandler::Fields(|c| Ok(server::configuration(c)))),
+    command("connection_stat_reset", &["crst"], CommandPrecondition::WhitelistedWord("crst"), AdminCommandHandler::List(|c| Ok(clients::reset(c)))),
+    command("connections", &["cons"], CommandPrecondition::WhitelistedWord("cons"), AdminCommandHandler::List(|c| Ok(clients::connections(c, true)))),
+    command("dirs", &[], CommandPrecondition::Serving, AdminCommandHandler::Fields(|c| Ok(server::dirs(c)))),
+    command("dump", &[], CommandPrecondition::WhitelistedWord("dump"), AdminCommandHandler::List(clients::dump)),
+    command("end_session", &[], CommandPrecondition::Nothing, AdminCommandHandler::Action(actions::end_session)),
+    command("environment", &["env", "envi"], CommandPrecondition::Nothing, AdminCommandHandler::Fields(|_| Ok(server::environment()))),
+    command("get_trace_mask", &["gtmk"], CommandPrecondition::Nothing, AdminCommandHandler::Fields(|c| Ok(server::trace_mask(c)))),
+    command("hash", &[], CommandPrecondition::Serving, AdminCommandHandler::Fields(|c| Ok(server::hash(c)))),
+    command("initial_configuration", &["icfg"], CommandPrecondition::SuperUser, AdminCommandHandler::Fields(|c| Ok(server::initial_configuration(c)))),
+    command("is_read_only", &["isro"], CommandPrecondition::Serving, AdminCommandHandler::Fields(|c| Ok(server::is_read_only(c)))),
+    command("last_snapshot", &["lsnp"], CommandPrecondition::Serving, AdminCommandHandler::Fields(server::last_snapshot)),
+    command("leader", &["lead"], CommandPrecondition::Serving, AdminCommandHandler::Fields(ensemble::leader)),
+    command("monitor", &["mntr"], CommandPrecondition::Nothing, AdminCommandHandler::Fields(|c| Ok(server::monitor(c)))),
+    command("move_leader", &[], CommandPrecondition::Nothing, AdminCommandHandler::Action(actions::move_leader)),
     // No per-observer statistics are kept, so there is nothing to reset.
-    command("observer_connection_stat_reset", &["orst"], CommandPrecondition::Serving, AdminHandler::Fields(|_| Ok(serde_json::json!({})))),
-    command("observers", &["obsr"], CommandPrecondition::Serving, AdminHandler::Fields(ensemble::observers)),
-    command("rate_limits", &[], CommandPrecondition::Nothing, AdminHandler::RateLimits),
-    command("remove_rate_limit", &[], CommandPrecondition::Nothing, AdminHandler::Action(actions::remove_rate_limit)),
-    command("report", &[], CommandPrecondition::SuperUser, AdminHandler::Fields(server::report)),
-    command("restore", &["rest"], CommandPrecondition::Nothing, AdminHandler::Restore),
-    command("ruok", &[], CommandPrecondition::Serving, AdminHandler::Fields(|_| Ok(serde_json::json!({})))),
-    command("server_stats", &["srvr"], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(server::server_stats(c)))),
-    command("set_rate_limit", &[], CommandPrecondition::Nothing, AdminHandler::Action(actions::set_rate_limit)),
-    command("set_trace_mask", &["stmk"], CommandPrecondition::WhitelistedWord("stmk"), AdminHandler::SetTraceMask),
-    command("snapshot", &["snap"], CommandPrecondition::Nothing, AdminHandler::Snapshot),
-    command("stat_reset", &["srst"], CommandPrecondition::WhitelistedWord("srst"), AdminHandler::Fields(|c| Ok(server::reset(c)))),
-    command("stats", &["stat"], CommandPrecondition::Serving, AdminHandler::List(|c| Ok(clients::stats(c)))),
-    command("system_properties", &["sysp"], CommandPrecondition::SuperUser, AdminHandler::Fields(|c| Ok(server::system_properties(c)))),
-    command("take_snapshot", &[], CommandPrecondition::Nothing, AdminHandler::Action(|_| Ok(OperatorAction::TakeSnapshot))),
-    command("voting_view", &[], CommandPrecondition::Serving, AdminHandler::Fields(|c| Ok(ensemble::voting_view(c)))),
-    command("watch_summary", &["wchs"], CommandPrecondition::Serving, AdminHandler::List(|c| Ok(clients::watch_summary(c)))),
-    command("watches", &["wchc"], CommandPrecondition::WhitelistedWord("wchc"), AdminHandler::List(|c| Ok(clients::watches(c)))),
-    command("watches_by_path", &["wchp"], CommandPrecondition::WhitelistedWord("wchp"), AdminHandler::List(|c| Ok(clients::watches_by_path(c)))),
-    command("zabstate", &[], CommandPrecondition::Nothing, AdminHandler::Fields(|c| Ok(ensemble::zabstate(c)))),
+    command("observer_connection_stat_reset", &["orst"], CommandPrecondition::Serving, AdminCommandHandler::Fields(|_| Ok(serde_json::json!({})))),
+    command("observers", &["obsr"], CommandPrecondition::Serving, AdminCommandHandler::Fields(ensemble::observers)),
+    command("rate_limits", &[], CommandPrecondition::Nothing, AdminCommandHandler::RateLimits),
+    command("remove_rate_limit", &[], CommandPrecondition::Nothing, AdminCommandHandler::Action(actions::remove_rate_limit)),
+    command("report", &[], CommandPrecondition::SuperUser, AdminCommandHandler::Fields(server::report)),
+    command("restore", &["rest"], CommandPrecondition::Nothing, AdminCommandHandler::Restore),
+    command("ruok", &[], CommandPrecondition::Serving, AdminCommandHandler::Fields(|_| Ok(serde_json::json!({})))),
+    command("server_stats", &["srvr"], CommandPrecondition::Serving, AdminCommandHandler::Fields(|c| Ok(server::server_stats(c)))),
+    command("set_rate_limit", &[], CommandPrecondition::Nothing, AdminCommandHandler::Action(actions::set_rate_limit)),
+    command("set_trace_mask", &["stmk"], CommandPrecondition::WhitelistedWord("stmk"), AdminCommandHandler::SetTraceMask),
+    command("snapshot", &["snap"], CommandPrecondition::Nothing, AdminCommandHandler::Snapshot),
+    command("stat_reset", &["srst"], CommandPrecondition::WhitelistedWord("srst"), AdminCommandHandler::Fields(|c| Ok(server::reset(c)))),
+    command("stats", &["stat"], CommandPrecondition::Serving, AdminCommandHandler::List(|c| Ok(clients::stats(c)))),
+    command("system_properties", &["sysp"], CommandPrecondition::SuperUser, AdminCommandHandler::Fields(|c| Ok(server::system_properties(c)))),
+    command("take_snapshot", &[], CommandPrecondition::Nothing, AdminCommandHandler::Action(|_| Ok(OperatorAction::TakeSnapshot))),
+    command("voting_view", &[], CommandPrecondition::Serving, AdminCommandHandler::Fields(|c| Ok(ensemble::voting_view(c)))),
+    command("watch_summary", &["wchs"], CommandPrecondition::Serving, AdminCommandHandler::List(|c| Ok(clients::watch_summary(c)))),
+    command("watches", &["wchc"], CommandPrecondition::WhitelistedWord("wchc"), AdminCommandHandler::List(|c| Ok(clients::watches(c)))),
+    command("watches_by_path", &["wchp"], CommandPrecondition::WhitelistedWord("wchp"), AdminCommandHandler::List(|c| Ok(clients::watches_by_path(c)))),
+    command("zabstate", &[], CommandPrecondition::Nothing, AdminCommandHandler::Fields(|c| Ok(ensemble::zabstate(c)))),
 ];

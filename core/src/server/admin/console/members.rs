@@ -1,6 +1,6 @@
 //! Queries the other members for their activity and their clients, and answers their queries.
 //!
-//! Menagerie members are asked through [`PeerReportExchange`]. ZooKeeper members, and members for which that exchange
+//! Menagerie members are asked through [`PeerDiagnosticsExchange`]. ZooKeeper members, and members for which that exchange
 //! fails without a timeout, are sent four-letter words on their plaintext client port. All users share the cached
 //! results, so these ignore ACLs and each page must filter them.
 
@@ -16,7 +16,7 @@ use tokio::task::JoinSet;
 use crate::inspect::activity::MemberReport;
 use crate::inspect::connections;
 use crate::server::monitor::{four_letter, report};
-use crate::server::quorum::PeerReportExchange;
+use crate::server::quorum::PeerDiagnosticsExchange;
 use crate::server::{FourLetterClient, ServerContext, ServerId};
 use crate::wire::{HostPort, Id};
 
@@ -73,13 +73,13 @@ type MemberStatuses = BTreeMap<ServerId, MemberStatus>;
 /// Queries the members and caches their answers. The methods block while they query.
 pub(super) struct MemberQueryCache {
     /// `None` on a standalone server.
-    peers: Option<PeerReportExchange>,
+    peers: Option<PeerDiagnosticsExchange>,
     /// The latest statuses, and their monotonic expiry time in milliseconds.
     statuses: Mutex<(MemberStatuses, u64)>,
     sessions: Mutex<Option<Arc<SessionSamples>>>,
 }
 
-enum MemberAnswer {
+enum RawMemberStatusReply {
     Report(Bytes),
     Word(String),
 }
@@ -87,7 +87,7 @@ enum MemberAnswer {
 impl MemberQueryCache {
     /// Creates the cache, and starts answering the other members' queries. These do not use the HTTP port, so they are
     /// answered even if this member has none.
-    pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerReportExchange>) -> Self {
+    pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerDiagnosticsExchange>) -> Self {
         let (context, runtime) = (Arc::downgrade(context), tokio::runtime::Handle::current());
         let source = move |topic: &str| {
             let build: fn(&ServerContext) -> Vec<u8> = match topic {
@@ -109,12 +109,12 @@ impl MemberQueryCache {
         let mut cache = self.statuses.lock().unwrap_or_else(PoisonError::into_inner);
         if context.clock.monotonic_ms() >= cache.1 {
             let own = own_report(context, true);
-            let status = |answer: io::Result<MemberAnswer>| match answer {
-                Ok(MemberAnswer::Report(json)) => MemberReport::from_json(&json).map_or_else(
+            let status = |answer: io::Result<RawMemberStatusReply>| match answer {
+                Ok(RawMemberStatusReply::Report(json)) => MemberReport::from_json(&json).map_or_else(
                     |_| MemberStatus::NoAnswer("malformed report".to_owned()),
                     |report| MemberStatus::Report(Box::new(report)),
                 ),
-                Ok(MemberAnswer::Word(srvr)) => MemberStatus::Srvr(srvr),
+                Ok(RawMemberStatusReply::Word(srvr)) => MemberStatus::Srvr(srvr),
                 Err(error) if error.kind() == io::ErrorKind::Unsupported => MemberStatus::NotAsked,
                 Err(error) if error.raw_os_error().is_some() => MemberStatus::NoAnswer(error.kind().to_string()),
                 Err(error) => MemberStatus::NoAnswer(error.to_string()),
@@ -160,8 +160,8 @@ impl MemberQueryCache {
         }
         for (member, answer) in self.query_others(&own_report(context, false), CONNECTIONS_TOPIC, "cons") {
             let cons = match answer {
-                Ok(MemberAnswer::Report(cons)) => String::from_utf8_lossy(&cons).into_owned(),
-                Ok(MemberAnswer::Word(cons)) => cons,
+                Ok(RawMemberStatusReply::Report(cons)) => String::from_utf8_lossy(&cons).into_owned(),
+                Ok(RawMemberStatusReply::Word(cons)) => cons,
                 Err(_) => continue,
             };
             let listed = connections::parse(&cons);
@@ -178,7 +178,7 @@ impl MemberQueryCache {
         own: &MemberReport,
         topic: &'static str,
         word: &'static str,
-    ) -> Vec<(ServerId, io::Result<MemberAnswer>)> {
+    ) -> Vec<(ServerId, io::Result<RawMemberStatusReply>)> {
         let mut queries = JoinSet::new();
         for member in own.members.iter().filter(|member| Some(member.id) != own.id) {
             let (id, address) = (member.id, member.client.as_deref().and_then(parse_address));
@@ -186,15 +186,16 @@ impl MemberQueryCache {
                 (self.peers.clone(), self.peers.as_ref().and_then(|it| it.runs_menagerie(id)));
             queries.spawn(async move {
                 let fetched = match peers.zip(runs_menagerie) {
-                    Some((peers, true)) => peers.fetch(id, topic).await.map(MemberAnswer::Report),
+                    Some((peers, true)) => peers.fetch(id, topic).await.map(RawMemberStatusReply::Report),
                     Some((_, false)) => Err(io::ErrorKind::Unsupported.into()),
                     None => Err(io::Error::other("no contact on the election port")),
                 };
                 let answer = match (fetched, address) {
                     // After a timeout, a second query would only delay the page further.
-                    (Err(error), Some(address)) if error.kind() != io::ErrorKind::TimedOut => {
-                        FourLetterClient::Plain.query(&address, word, WORD_TIMEOUT).await.map(MemberAnswer::Word)
-                    }
+                    (Err(error), Some(address)) if error.kind() != io::ErrorKind::TimedOut => FourLetterClient::Plain
+                        .query(&address, word, WORD_TIMEOUT)
+                        .await
+                        .map(RawMemberStatusReply::Word),
                     (fetched, _) => fetched,
                 };
                 (id, answer)

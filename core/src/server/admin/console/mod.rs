@@ -31,7 +31,7 @@ use tokio::sync::Semaphore;
 use super::request::HttpRequest;
 use super::response::{HttpResponse, method_not_allowed, response, text};
 use crate::server::ServerContext;
-use crate::server::quorum::PeerReportExchange;
+use crate::server::quorum::PeerDiagnosticsExchange;
 use params::RequestParams;
 
 /// Maximum number of concurrent renders, and separately of concurrent znode writes. Further requests wait.
@@ -52,7 +52,7 @@ pub(super) struct WebConsole {
 }
 
 impl WebConsole {
-    pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerReportExchange>) -> Arc<Self> {
+    pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerDiagnosticsExchange>) -> Arc<Self> {
         Arc::new(WebConsole {
             context: Arc::clone(context),
             logins: logins::ConsoleLogins::default(),

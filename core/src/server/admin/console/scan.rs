@@ -10,7 +10,7 @@ use crate::inspect::recipes::{
     is_schedule_status, kazoo_semaphore_path,
 };
 use crate::server::ServerContext;
-use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotProgress};
+use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotTraversalStatus};
 use crate::wire::path;
 use crate::wire::quota::{self, QuotaNode};
 
@@ -74,9 +74,9 @@ fn walk(context: &ServerContext) -> Option<TreeScanResult> {
             true
         });
         match walked {
-            SnapshotProgress::More => {}
-            SnapshotProgress::Done => break,
-            SnapshotProgress::TreeReplaced => return None,
+            SnapshotTraversalStatus::More => {}
+            SnapshotTraversalStatus::Done => break,
+            SnapshotTraversalStatus::TreeReplaced => return None,
         }
     }
     scanner.leave(0);

@@ -28,19 +28,19 @@ pub(crate) struct RateLimitTable {
     /// The monotonic time of the next reload in milliseconds (high bits), and the generation of the limits (low bits).
     /// They share one word, so that a connection needs a single load to see that nothing has changed.
     state: AtomicU64,
-    schedules: Mutex<RateLimitSchedules>,
+    schedules: Mutex<IdentityRateLimiters>,
 }
 
 #[derive(Debug, Default)]
-struct RateLimitSchedules {
+struct IdentityRateLimiters {
     /// Changes whenever the limits do. It is 0 until there has been a limit.
     generation: u64,
     limits: Vec<RateLimit>,
-    by_identity: BTreeMap<String, Arc<RateLimitSchedule>>,
+    by_identity: BTreeMap<String, Arc<IdentityRateLimiter>>,
 }
 
 #[derive(Debug)]
-struct RateLimitSchedule {
+struct IdentityRateLimiter {
     interval_ns: u64,
     /// The monotonic time of the next free slot, in nanoseconds.
     next_ns: AtomicU64,
@@ -66,7 +66,7 @@ impl RateLimitTable {
             for RateLimit { identity, per_second } in &limits {
                 let interval_ns = 1_000 * NANOS_PER_MS / u64::from(per_second.unsigned_abs().max(1));
                 let kept = old.remove(identity).filter(|schedule| schedule.interval_ns == interval_ns);
-                let new = || Arc::new(RateLimitSchedule { interval_ns, next_ns: AtomicU64::new(0) });
+                let new = || Arc::new(IdentityRateLimiter { interval_ns, next_ns: AtomicU64::new(0) });
                 schedules.by_identity.insert(identity.clone(), kept.unwrap_or_else(new));
             }
             schedules.limits = limits;
@@ -75,7 +75,7 @@ impl RateLimitTable {
         self.state.store(((now_ms + RELOAD_INTERVAL_MS) << GENERATION_BITS) | schedules.generation, Ordering::Relaxed);
     }
 
-    fn lock(&self) -> MutexGuard<'_, RateLimitSchedules> {
+    fn lock(&self) -> MutexGuard<'_, IdentityRateLimiters> {
         self.schedules.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -84,7 +84,7 @@ impl RateLimitTable {
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionRequestLimits {
     generation: u64,
-    schedules: Vec<Arc<RateLimitSchedule>>,
+    schedules: Vec<Arc<IdentityRateLimiter>>,
     /// The time of the slot that is reserved for the next request, in nanoseconds.
     reserved_ns: Option<u64>,
 }
@@ -124,7 +124,7 @@ impl ConnectionRequestLimits {
     /// Admits one request, or returns the time until its slot in milliseconds. The slot stays reserved meanwhile.
     pub(crate) fn try_admit(&mut self, now_ms: u64) -> Result<(), u64> {
         let earliest_ns = now_ms.saturating_sub(BURST_MS) * NANOS_PER_MS;
-        let reserve = |schedule: &Arc<RateLimitSchedule>| {
+        let reserve = |schedule: &Arc<IdentityRateLimiter>| {
             schedule.next_ns.fetch_max(earliest_ns, Ordering::Relaxed);
             schedule.next_ns.fetch_add(schedule.interval_ns, Ordering::Relaxed)
         };

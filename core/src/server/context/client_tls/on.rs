@@ -11,7 +11,9 @@ use tokio::time::{Instant, timeout_at};
 
 use super::handshake_limiter::TlsHandshakeLimiter;
 use super::{AcceptedConnection, TlsMode};
-use crate::security::tls::{ReloadingAcceptor, TlsFailure, certificate_identity, certificate_matches_peer};
+use crate::security::tls::{
+    ReloadingAcceptor, TlsHandshakeFailureReason, certificate_identity, certificate_matches_peer,
+};
 use crate::server::config::CertificateIdField;
 use crate::server::context::socket::ClientSocket;
 use crate::server::telemetry::audit::{self, AuditRecord};
@@ -88,10 +90,10 @@ impl ClientTlsAcceptor {
             }
             Err(TlsHandshakeError::Failed(error)) => {
                 metrics.tls_handshakes_failed.add(1);
-                if TlsFailure::from_io_error(&error).is_some_and(is_certificate_failure) {
+                if TlsHandshakeFailureReason::from_io_error(&error).is_some_and(is_certificate_failure) {
                     audit_login(context, remote, "", audit::AuditOutcome::Failure(ErrorCode::AuthFailed));
                 }
-                let reason = TlsFailure::describe(&error);
+                let reason = TlsHandshakeFailureReason::describe(&error);
                 tracing::warn!(%remote, "refusing a client's TLS handshake: {reason}");
             }
         }
@@ -165,8 +167,8 @@ fn audit_login(context: &ServerContext, remote: SocketAddr, name: &str, result: 
 
 /// Returns whether `failure` concerns the client certificate. Other failures, such as port scans, are not audited as
 /// logins.
-fn is_certificate_failure(failure: TlsFailure) -> bool {
-    use TlsFailure::{NoCertificate, OutOfDate, Revoked, UnknownIssuer, WrongName, WrongPurpose};
+fn is_certificate_failure(failure: TlsHandshakeFailureReason) -> bool {
+    use TlsHandshakeFailureReason::{NoCertificate, OutOfDate, Revoked, UnknownIssuer, WrongName, WrongPurpose};
     matches!(failure, NoCertificate | OutOfDate | Revoked | UnknownIssuer | WrongName | WrongPurpose)
 }
 

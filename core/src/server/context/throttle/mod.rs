@@ -12,4 +12,4 @@ pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
 pub(crate) use memory_budget::{MemoryBudget, MemoryReservation};
 pub(crate) use new_sessions::{ConnectKind, NewSessionThrottle};
 pub(crate) use read_gate::ExpensiveReadGate;
-pub(crate) use requests::{ThrottleDecision, WritePermit, WritePermitWaiter, WriteThrottle};
+pub(crate) use requests::{QueuedWriteDecision, WritePermit, WritePermitWaiter, WriteThrottle};

@@ -50,7 +50,7 @@ impl WritePermit {
 
 /// The action to take for a write that has obtained its permit.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ThrottleDecision {
+pub(crate) enum QueuedWriteDecision {
     Execute,
     /// Execute the write, although the client has probably timed out.
     Stale,
@@ -110,13 +110,13 @@ impl WriteThrottle {
 
     /// Decides how to handle a write that waited `waited_ms` for its permit. `may_refuse` is false for a write that
     /// must not fail with `THROTTLEDOP`, such as `closeSession`.
-    pub(crate) fn decide(&self, waited_ms: u64, session_timeout_ms: u64, may_refuse: bool) -> ThrottleDecision {
+    pub(crate) fn decide(&self, waited_ms: u64, session_timeout_ms: u64, may_refuse: bool) -> QueuedWriteDecision {
         if self.stale_latency_check && waited_ms > session_timeout_ms {
-            return if self.drop_stale { ThrottleDecision::DropStale } else { ThrottleDecision::Stale };
+            return if self.drop_stale { QueuedWriteDecision::DropStale } else { QueuedWriteDecision::Stale };
         }
         match self.op_wait_ms {
-            Some(limit) if may_refuse && waited_ms > limit => ThrottleDecision::Refuse,
-            _ => ThrottleDecision::Execute,
+            Some(limit) if may_refuse && waited_ms > limit => QueuedWriteDecision::Refuse,
+            _ => QueuedWriteDecision::Execute,
         }
     }
 }
@@ -240,12 +240,12 @@ mod tests {
     fn delayed_write_is_refused_or_marked_stale() {
         let config = ThrottleConfig { op_wait_ms: Some(10), ..Default::default() };
         let throttle = WriteThrottle::new(&config);
-        assert_eq!(throttle.decide(10, 5, true), ThrottleDecision::Execute);
-        assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::Refuse);
-        assert_eq!(throttle.decide(11, 5, false), ThrottleDecision::Execute);
+        assert_eq!(throttle.decide(10, 5, true), QueuedWriteDecision::Execute);
+        assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::Refuse);
+        assert_eq!(throttle.decide(11, 5, false), QueuedWriteDecision::Execute);
         let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, ..config.clone() });
-        assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::DropStale);
+        assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::DropStale);
         let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, drop_stale: false, ..config });
-        assert_eq!(throttle.decide(11, 5, true), ThrottleDecision::Stale);
+        assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::Stale);
     }
 }

@@ -46,7 +46,7 @@ const MISSES_TO_GROW: usize = 4;
 
 /// The leader's uncommitted proposals at the end of an event-loop iteration.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct ProposalCounts {
+pub(super) struct UncommittedProposalCounts {
     /// Proposals made in this iteration.
     pub(super) new: usize,
     /// Proposals that have not been passed to the disk and the followers, including the new ones.
@@ -139,7 +139,12 @@ impl GroupCommit {
 
     /// Returns the time until which to keep the held proposals, or `None` to release them now. Call it after each
     /// iteration that ends with held proposals. `fsync` is the typical duration of an fsync.
-    pub(super) fn hold_until(&mut self, counts: ProposalCounts, fsync: Duration, now: Instant) -> Option<Instant> {
+    pub(super) fn hold_until(
+        &mut self,
+        counts: UncommittedProposalCounts,
+        fsync: Duration,
+        now: Instant,
+    ) -> Option<Instant> {
         let pending = counts.held + counts.in_flight;
         self.window.writes += counts.new;
         self.window.overlapping_writes += if counts.in_flight > 0 { counts.new } else { 0 };

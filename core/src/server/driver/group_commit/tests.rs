@@ -81,7 +81,8 @@ impl Load {
                 Event::Deadline => {}
             }
             let new = usize::from(matches!(event, Event::Arrival(_)));
-            let counts = ProposalCounts { new, held: held.len(), in_flight: in_flight.len(), must_release: false };
+            let counts =
+                UncommittedProposalCounts { new, held: held.len(), in_flight: in_flight.len(), must_release: false };
             let asks = is_enabled && !held.is_empty();
             match asks.then(|| policy.hold_until(counts, fsync, start + Duration::from_micros(now))).flatten() {
                 Some(_) if event == Event::Deadline => {}
@@ -140,10 +141,13 @@ fn forced_releases_of_incomplete_batches_end_the_delays() {
     let (now, fsync) = (Instant::now(), Duration::from_micros(200));
     let delaying = GroupCommit { phase: GroupCommitPhase::Delaying, batch_size: 8, ..GroupCommit::new(now) };
     let mut policy = GroupCommit { credit: MAX_CREDIT, ..delaying };
-    let lone = ProposalCounts { new: 1, held: 1, in_flight: 0, must_release: false };
+    let lone = UncommittedProposalCounts { new: 1, held: 1, in_flight: 0, must_release: false };
     for _ in 0..MISSES_TO_SHRINK {
         assert!(policy.hold_until(lone, fsync, now).is_some());
-        assert_eq!(policy.hold_until(ProposalCounts { new: 0, must_release: true, ..lone }, fsync, now), None);
+        assert_eq!(
+            policy.hold_until(UncommittedProposalCounts { new: 0, must_release: true, ..lone }, fsync, now),
+            None
+        );
     }
     assert!(!policy.is_delaying());
 }

@@ -10,13 +10,13 @@ use std::time::Duration;
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::sync::oneshot;
 
-use super::host::ConnectionContext;
+use super::host::ConnectionPipelineHost;
 use super::{ClientConnection, LENGTH_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
 use crate::server::context::actions::limits::{ConnectionRequestLimits, RELOAD_INTERVAL_MS};
 use crate::server::context::actions::{self, OperatorActionCaller, OperatorActionError};
 use crate::wire::jute::{Decode, Encode};
-use crate::wire::proto::{ActionResponse, OperatorAction, xid};
+use crate::wire::proto::{OperatorAction, OperatorActionResponse, xid};
 use crate::wire::{ErrorCode, OpCode, Zxid, frame};
 
 /// Offset of the record in a request frame.
@@ -47,12 +47,12 @@ struct RunningOperatorAction {
 
 impl RequestGate {
     /// Picks up changed limits. Call this before the iteration locks the tree.
-    pub(super) fn begin_iteration(&mut self, host: &ConnectionContext) {
+    pub(super) fn begin_iteration(&mut self, host: &ConnectionPipelineHost) {
         self.recheck_after = None;
         self.limits.refresh(&host.context.actions.limits, &host.context.shared, host.now_ms, &host.ids);
     }
 
-    pub(super) fn on_login(&mut self, host: &ConnectionContext) {
+    pub(super) fn on_login(&mut self, host: &ConnectionPipelineHost) {
         self.limits.select(&host.context.actions.limits, &host.ids);
     }
 
@@ -161,7 +161,7 @@ impl ClientConnection {
     fn answer_action(&mut self) -> bool {
         let Some((_, length)) = first_request(&self.host.input) else { return false };
         let Some(action) = self.gate.action.take_if(|action| action.result.is_some()) else { return false };
-        let mut response = ActionResponse::default();
+        let mut response = OperatorActionResponse::default();
         match action.result {
             Some(Ok(_)) if action.lists_limits => response.limits = self.host.context.actions.limits.current(),
             Some(Ok(message)) => response.message = message,

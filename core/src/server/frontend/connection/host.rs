@@ -8,17 +8,19 @@ use bytes::{Buf, Bytes, BytesMut};
 use super::scheduler::{RequestScheduler, ScheduledClient};
 use super::{LENGTH_BYTES, buffers};
 use crate::replica::fairness::WriteWindow;
-use crate::replica::pipeline::{PipelineHost, PipelinedRequest, REQUEST_HEADER_BYTES, ReplicaMessage, WriteAdmission};
+use crate::replica::pipeline::{
+    PipelineHost, PipelinedRequest, REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, WriteAdmission,
+};
 use crate::replica::read::ReadContext;
 use crate::replica::{ConnId, RequestRoute, route};
 use crate::server::ServerContext;
 use crate::server::context::connection_stats::{CompletedRequest, OP_NONE, op_abbreviation};
 use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
-use crate::server::context::throttle::{LargeRequestPermit, ThrottleDecision, WritePermit, WritePermitWaiter};
+use crate::server::context::throttle::{LargeRequestPermit, QueuedWriteDecision, WritePermit, WritePermitWaiter};
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
-    ActivityBatch, ActivitySampleClient, MetricsBatch, TrackedClientMessage, TrackedOperation,
+    ActivitySampleClient, ConnectionActivityCounts, MetricsBatch, TrackedClientMessage, TrackedOperation,
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -62,7 +64,7 @@ struct AuditedWrite {
 }
 
 /// The parts of a connection that its request pipeline calls into.
-pub(super) struct ConnectionContext {
+pub(super) struct ConnectionPipelineHost {
     pub(super) context: Arc<ServerContext>,
     pub(super) conn: ConnId,
     pub(super) session: i64,
@@ -89,10 +91,10 @@ pub(super) struct ConnectionContext {
     body_arena: Option<BytesPacker>,
     /// Metric updates of this iteration, published when it ends.
     metrics: MetricsBatch,
-    activity: ActivityBatch,
+    activity: ConnectionActivityCounts,
 }
 
-impl ConnectionContext {
+impl ConnectionPipelineHost {
     pub(super) fn new(
         context: Arc<ServerContext>,
         conn: ConnId,
@@ -100,7 +102,7 @@ impl ConnectionContext {
         handle: Arc<ConnectionHandle>,
         input: BytesMut,
     ) -> Self {
-        ConnectionContext {
+        ConnectionPipelineHost {
             ids: handle.ids(),
             ids_bytes: 0,
             input_capacity: input.capacity(),
@@ -112,7 +114,7 @@ impl ConnectionContext {
             finished_permits: WritePermit::default(),
             body_arena: None,
             metrics: MetricsBatch::default(),
-            activity: ActivityBatch::default(),
+            activity: ConnectionActivityCounts::default(),
             context,
             conn,
             session,
@@ -144,7 +146,7 @@ impl ConnectionContext {
     }
 
     fn scheduler_and_client(&mut self) -> (&mut RequestScheduler, ScheduledClient<'_>) {
-        let ConnectionContext { context, handle, session, now_ms, scheduler, .. } = self;
+        let ConnectionPipelineHost { context, handle, session, now_ms, scheduler, .. } = self;
         (scheduler, ScheduledClient { context, handle, session: *session, now_ms: *now_ms })
     }
 
@@ -220,7 +222,7 @@ impl ConnectionContext {
     }
 }
 
-impl PipelineHost for ConnectionContext {
+impl PipelineHost for ConnectionPipelineHost {
     type Tag = RequestMetadata;
 
     fn caller(&self) -> ReadContext<'_> {
@@ -235,15 +237,15 @@ impl PipelineHost for ConnectionContext {
         self.ids_bytes
     }
 
-    fn next_message(&mut self) -> Option<ReplicaMessage> {
+    fn next_message(&mut self) -> Option<ReplicaToConnectionMessage> {
         Some(match self.first_message.take().or_else(|| self.handle.try_recv())? {
-            OutgoingMessage::Event(frame) => ReplicaMessage::Event(frame),
-            OutgoingMessage::Reply { frames, close } => ReplicaMessage::Replies { frames, close },
+            OutgoingMessage::Event(frame) => ReplicaToConnectionMessage::Event(frame),
+            OutgoingMessage::Reply { frames, close } => ReplicaToConnectionMessage::Replies { frames, close },
             OutgoingMessage::SharedReply(parts) => {
-                ReplicaMessage::Replies { frames: parts.concat().into(), close: false }
+                ReplicaToConnectionMessage::Replies { frames: parts.concat().into(), close: false }
             }
             // The session is already established, so a second connect response is a protocol error.
-            OutgoingMessage::Connected(_) => ReplicaMessage::Abort,
+            OutgoingMessage::Connected(_) => ReplicaToConnectionMessage::Abort,
         })
     }
 
@@ -292,9 +294,9 @@ impl PipelineHost for ConnectionContext {
         let timeout_ms = self.handle.timeout_ms.load(Ordering::Relaxed);
         metrics.throttle_time.add(waited_ms);
         match self.context.write_throttle.decide(waited_ms, timeout_ms, op != OpCode::CloseSession) {
-            ThrottleDecision::Execute => {}
-            ThrottleDecision::Stale => metrics.stale_requests.add(1),
-            ThrottleDecision::DropStale => {
+            QueuedWriteDecision::Execute => {}
+            QueuedWriteDecision::Stale => metrics.stale_requests.add(1),
+            QueuedWriteDecision::DropStale => {
                 metrics.stale_requests.add(1);
                 metrics.stale_requests_dropped.add(1);
                 tracing::warn!(
@@ -304,7 +306,7 @@ impl PipelineHost for ConnectionContext {
                 );
                 return WriteAdmission::Close;
             }
-            ThrottleDecision::Refuse => {
+            QueuedWriteDecision::Refuse => {
                 metrics.throttled_ops.add(1);
                 return WriteAdmission::Throttle;
             }

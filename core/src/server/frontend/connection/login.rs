@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::ClientConnection;
 use crate::security::kerberos::{GssAcceptStep, GssAcceptor};
-use crate::security::sasl::{DigestMd5Challenge, DigestMd5Error, SaslService};
+use crate::security::sasl::{DigestMd5Challenge, DigestMd5Error, SaslServiceKind};
 use crate::server::config::sasl::{self, SaslConfig};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::SaslToken;
@@ -134,7 +134,7 @@ impl ClientConnection {
     fn send_challenge(&mut self, xid: i32) {
         match sasl::nonce() {
             Ok(nonce) => {
-                let challenge = DigestMd5Challenge::new(SaslService::Clients, nonce);
+                let challenge = DigestMd5Challenge::new(SaslServiceKind::Clients, nonce);
                 self.reply_with_token(xid, Some(challenge.token()));
                 self.set_sasl_step(SaslStep::AwaitingDigest(challenge));
             }

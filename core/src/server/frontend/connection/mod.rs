@@ -28,7 +28,7 @@ use crate::server::mailbox::LoopEvent;
 use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
 use gate::RequestGate;
-use host::{ConnectionContext, RequestMetadata};
+use host::{ConnectionPipelineHost, RequestMetadata};
 use login::SaslLoginState;
 pub(super) use resume::{ResumeIdentityDecision, catch_up_for_resume, check_resume};
 use socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES};
@@ -41,7 +41,7 @@ pub(super) const MAX_UNAUTHENTICATED_FRAME_BYTES: usize = 64 << 10;
 /// A client connection with an established session.
 pub(super) struct ClientConnection {
     pipeline: RequestPipeline<RequestMetadata>,
-    host: ConnectionContext,
+    host: ConnectionPipelineHost,
     login: SaslLoginState,
     gate: RequestGate,
     /// True once the client has stopped sending. Its earlier requests are still served.
@@ -91,7 +91,7 @@ impl ClientConnection {
         ClientConnection {
             pipeline: RequestPipeline::new(Arc::clone(&context.outstanding)),
             memory: context.registry.received.reservation(),
-            host: ConnectionContext::new(context, conn, session, handle, input),
+            host: ConnectionPipelineHost::new(context, conn, session, handle, input),
             login: SaslLoginState::default(),
             gate: RequestGate::default(),
             is_eof: false,
@@ -126,7 +126,7 @@ impl ClientConnection {
     }
 
     fn park(mut self: Box<Self>) -> ParkedConnection {
-        let ConnectionContext { ref context, conn, session, ref handle, ids_bytes, .. } = self.host;
+        let ConnectionPipelineHost { ref context, conn, session, ref handle, ids_bytes, .. } = self.host;
         let (context, handle) = (Arc::clone(context), Arc::clone(handle));
         ParkedConnection { context, conn, session, handle, ids_bytes, login: std::mem::take(&mut self.login) }
     }
@@ -309,7 +309,7 @@ impl ClientConnection {
         if !self.has_required_auth() {
             return true;
         }
-        let ConnectionContext { context, handle, input, large_request, .. } = &mut self.host;
+        let ConnectionPipelineHost { context, handle, input, large_request, .. } = &mut self.host;
         let Some(length) = input.first_chunk::<LENGTH_BYTES>() else { return true };
         let length = u32::from_be_bytes(*length) as usize;
         if length > context.config.jute_maxbuffer || !context.large_requests.is_large(length) || large_request.is_some()

@@ -11,7 +11,7 @@ use bytes::{Buf, Bytes};
 
 use super::{ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
-use crate::replica::session_identity::SessionIdentity;
+use crate::replica::session_identity::HashedSessionIdentity;
 use crate::replica::{ReplicaRequest, accept_response};
 use crate::security::tls::ClientAuth;
 use crate::server::ServerContext;
@@ -76,7 +76,7 @@ fn may_lack_record(context: &ServerContext, request: &ConnectRequest) -> bool {
     if session == 0 || !config.bind_session_identity || matches!(context.mode(), Some("standalone" | "read-only")) {
         return false;
     }
-    if SessionIdentity::recorded(&context.shared, session).is_some() {
+    if HashedSessionIdentity::recorded(&context.shared, session).is_some() {
         return !context.shared.accepts_password(request);
     }
     !context.auth.enforced_schemes.is_empty()
@@ -98,7 +98,7 @@ pub(crate) fn check_resume(
     if !context.shared.accepts_password(request) {
         // If a ZooKeeper server joins before the replica checks the password, ZooKeeper's guessable password becomes
         // valid. The session would then be resumed without an identity check, so discard the password.
-        if config.bind_session_identity && SessionIdentity::recorded(&context.shared, session).is_some() {
+        if config.bind_session_identity && HashedSessionIdentity::recorded(&context.shared, session).is_some() {
             request.password = None;
         }
         return ResumeIdentityDecision::Proceed;
@@ -137,7 +137,7 @@ pub(crate) fn check_resume(
 /// Compares `ids` with the recorded identity of `session`. If there is no record, or sessions are not bound to
 /// identities, any required authentication suffices.
 fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionIdentityMatch {
-    let recorded = SessionIdentity::recorded(&context.shared, session);
+    let recorded = HashedSessionIdentity::recorded(&context.shared, session);
     let Some(recorded) = recorded.filter(|_| context.config.bind_session_identity) else {
         return if context.auth.has_required_auth(ids) {
             SessionIdentityMatch::Proved
@@ -195,7 +195,7 @@ impl ClientConnection {
         if !context.config.bind_session_identity || self.host.handle.session.load(Ordering::Relaxed) == 0 {
             return;
         }
-        let body = SessionIdentity::of(id).into_body();
+        let body = HashedSessionIdentity::of(id).into_body();
         let request = ReplicaRequest { conn, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
         context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
         // The send fails only if the server is stopping.

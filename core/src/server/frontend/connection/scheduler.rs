@@ -21,7 +21,7 @@ const TIMEOUT_PER_PAUSE: u64 = 3;
 /// The waiting time after which pings are answered ahead of the waiting request.
 const STALL_MS: u64 = 100;
 
-type PermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>> + Send + Sync>>;
+type ReadGatePermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>> + Send + Sync>>;
 
 /// The connection whose request is scheduled, at the monotonic time `now_ms`.
 pub(super) struct ScheduledClient<'a> {
@@ -35,7 +35,7 @@ pub(super) struct ScheduledClient<'a> {
 #[derive(Default)]
 pub(super) struct RequestScheduler {
     pub(super) window: WriteWindow,
-    wait: SchedulerWait,
+    wait: RequestWaitReason,
     /// The monotonic time at which the current wait began, in milliseconds.
     since_ms: u64,
     /// The permit of the expensive read that the current iteration has served.
@@ -45,7 +45,7 @@ pub(super) struct RequestScheduler {
 
 /// The event that a connection's next request waits for. Times are monotonic, in milliseconds.
 #[derive(Default)]
-enum SchedulerWait {
+enum RequestWaitReason {
     #[default]
     Nothing,
     /// The reply to an earlier write, which lowers the cost of this connection's writes in flight.
@@ -53,20 +53,20 @@ enum SchedulerWait {
     /// The end of the delay before a very costly write, such as a large multi or a recursive delete.
     Pause { end_ms: u64 },
     /// The read gate's permit, after a pause. `queued` is the position in the gate's queue.
-    Gate { cost: usize, start_ms: u64, queued: Option<PermitFuture> },
+    Gate { cost: usize, start_ms: u64, queued: Option<ReadGatePermitFuture> },
     /// The connection's next iteration, which will serve the expensive read with the read gate's `permit`.
     Iteration { cost: usize, permit: Option<OwnedSemaphorePermit> },
 }
 
 impl RequestScheduler {
     pub(super) fn is_waiting(&self) -> bool {
-        !matches!(self.wait, SchedulerWait::Nothing)
+        !matches!(self.wait, RequestWaitReason::Nothing)
     }
 
     /// Returns true if a request has waited at least `STALL_MS` for a pause to end or for the read gate. The caller
     /// then answers pings ahead of it, so that the client does not time out.
     pub(super) fn is_stalled(&self, now_ms: u64) -> bool {
-        matches!(self.wait, SchedulerWait::Pause { .. } | SchedulerWait::Gate { .. })
+        matches!(self.wait, RequestWaitReason::Pause { .. } | RequestWaitReason::Gate { .. })
             && now_ms >= self.since_ms + STALL_MS
     }
 
@@ -83,8 +83,8 @@ impl RequestScheduler {
         };
         match &mut self.wait {
             // The timer is boxed, so that it does not enlarge the task of every connection.
-            SchedulerWait::Pause { end_ms } => Box::pin(sleep_until(*end_ms)).await,
-            SchedulerWait::Gate { cost, start_ms, queued } => {
+            RequestWaitReason::Pause { end_ms } => Box::pin(sleep_until(*end_ms)).await,
+            RequestWaitReason::Gate { cost, start_ms, queued } => {
                 if *start_ms > context.clock.monotonic_ms() {
                     Box::pin(sleep_until(*start_ms)).await;
                 }
@@ -94,10 +94,10 @@ impl RequestScheduler {
                     Box::pin(async move { registry.read_gate.acquire(cost).await })
                 });
                 let permit = queued.await;
-                self.wait = SchedulerWait::Iteration { cost, permit };
+                self.wait = RequestWaitReason::Iteration { cost, permit };
             }
-            SchedulerWait::Iteration { .. } => {}
-            SchedulerWait::Nothing | SchedulerWait::Reply => std::future::pending().await,
+            RequestWaitReason::Iteration { .. } => {}
+            RequestWaitReason::Nothing | RequestWaitReason::Reply => std::future::pending().await,
         }
     }
 
@@ -108,12 +108,12 @@ impl RequestScheduler {
         }
         let admission = self.window.admit(client.context.shared.load(), client.session, cost, client.now_ms);
         self.wait = match admission {
-            WriteWindowAdmission::Now => SchedulerWait::Nothing,
-            WriteWindowAdmission::AfterReply => SchedulerWait::Reply,
+            WriteWindowAdmission::Now => RequestWaitReason::Nothing,
+            WriteWindowAdmission::AfterReply => RequestWaitReason::Reply,
             WriteWindowAdmission::At(end_ms) => {
                 self.since_ms = received_ms;
                 let end_ms = self.limit_pause(client, end_ms, received_ms);
-                if end_ms > client.now_ms { SchedulerWait::Pause { end_ms } } else { SchedulerWait::Nothing }
+                if end_ms > client.now_ms { RequestWaitReason::Pause { end_ms } } else { RequestWaitReason::Nothing }
             }
         };
         !self.is_waiting()
@@ -122,12 +122,12 @@ impl RequestScheduler {
     /// Returns true if the connection has the permit for an expensive read. Otherwise starts to wait for it.
     pub(super) fn schedule_read(&mut self, client: &ScheduledClient<'_>, cost: usize) -> bool {
         match &mut self.wait {
-            SchedulerWait::Iteration { permit, .. } => {
+            RequestWaitReason::Iteration { permit, .. } => {
                 self.used_permit = permit.take();
-                self.wait = SchedulerWait::Nothing;
+                self.wait = RequestWaitReason::Nothing;
                 return true;
             }
-            SchedulerWait::Gate { .. } => return false,
+            RequestWaitReason::Gate { .. } => return false,
             _ => {}
         }
         let mut start_ms = client.now_ms;
@@ -136,7 +136,7 @@ impl RequestScheduler {
             start_ms = self.limit_pause(client, end_ms, client.now_ms);
         }
         self.since_ms = client.now_ms;
-        self.wait = SchedulerWait::Gate { cost, start_ms, queued: None };
+        self.wait = RequestWaitReason::Gate { cost, start_ms, queued: None };
         false
     }
 
@@ -148,9 +148,9 @@ impl RequestScheduler {
         unsent_bytes: usize,
     ) -> Option<MemoryReservation> {
         match &mut self.wait {
-            SchedulerWait::Gate { queued, .. } => *queued = None,
-            SchedulerWait::Iteration { cost, .. } => {
-                self.wait = SchedulerWait::Gate { cost: *cost, start_ms: 0, queued: None };
+            RequestWaitReason::Gate { queued, .. } => *queued = None,
+            RequestWaitReason::Iteration { cost, .. } => {
+                self.wait = RequestWaitReason::Gate { cost: *cost, start_ms: 0, queued: None };
             }
             _ => {}
         }

@@ -281,7 +281,7 @@ impl TrackedClientMessage<'_> {
 /// Each message is sampled independently of earlier ones, so an idle connection can drop its flushed batch without
 /// biasing the samples.
 #[derive(Debug, Default)]
-pub(crate) struct ActivityBatch {
+pub(crate) struct ConnectionActivityCounts {
     random: fastrand::Rng,
     /// For each operation, the number of messages and their total latency in milliseconds.
     counts: [(u32, u32); OPERATIONS],
@@ -292,7 +292,7 @@ pub(crate) struct ActivityBatch {
 
 const _: () = assert!(OPERATIONS <= u32::BITS as usize);
 
-impl ActivityBatch {
+impl ConnectionActivityCounts {
     /// Counts `message`. Calls `client` only if the message is sampled or slow.
     #[inline]
     pub(crate) fn record(
@@ -347,8 +347,8 @@ mod tests {
         TrackedClientMessage { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
     }
 
-    fn seeded() -> ActivityBatch {
-        ActivityBatch { random: fastrand::Rng::with_seed(1), ..ActivityBatch::default() }
+    fn seeded() -> ConnectionActivityCounts {
+        ConnectionActivityCounts { random: fastrand::Rng::with_seed(1), ..ConnectionActivityCounts::default() }
     }
 
     /// Returns the number of samples of `op`, and their total weight.
@@ -396,7 +396,7 @@ mod tests {
         let tracker = ActivityTracker::new(true, 0);
         tracker.settings.shifts[ActivitySamplingClass::Read as usize].store(7, Ordering::Relaxed);
         for _ in 0..100_000 {
-            ActivityBatch::default().record(&tracker, &message(TrackedOperation::Exists, 10, 0), client);
+            ConnectionActivityCounts::default().record(&tracker, &message(TrackedOperation::Exists, 10, 0), client);
         }
         // The tolerance is more than eight standard deviations.
         let (_, weight) = totals(&tracker.take_samples(), TrackedOperation::Exists);

@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ActivityBatch, ActivitySampleBuffer, ActivitySampleClient, ActivityTracker, ClientMessageSample, SlowSample,
-    TrackedClientMessage,
+    ActivitySampleBuffer, ActivitySampleClient, ActivityTracker, ClientMessageSample, ConnectionActivityCounts,
+    SlowSample, TrackedClientMessage,
 };
 pub(crate) use batch::MetricsBatch;
 pub(crate) use ensemble::{EnsembleMetrics, EnsembleMetricsRecorder, ZabProgress};
@@ -78,7 +78,7 @@ pub(crate) struct ServerMetrics {
     pub(crate) update_latency: Histogram,
     pub(crate) throttle_time: Histogram,
     pub(crate) token_deficit: Histogram,
-    pub(crate) watchers_notified: WatcherCounts,
+    pub(crate) watchers_notified: WatchFanoutMetrics,
     pub(crate) replica_queue_size: Histogram,
     pub(crate) replica_queue_time: Histogram,
     pub(crate) replica_process_time: Histogram,
@@ -241,14 +241,14 @@ pub(crate) struct BackupMetrics {
 
 /// The number of watchers notified per event, by event type.
 #[derive(Debug, Default)]
-pub(crate) struct WatcherCounts {
+pub(crate) struct WatchFanoutMetrics {
     pub(crate) created: Histogram,
     pub(crate) deleted: Histogram,
     pub(crate) changed: Histogram,
     pub(crate) children: Histogram,
 }
 
-impl WatcherCounts {
+impl WatchFanoutMetrics {
     pub(crate) fn add(&self, kind: WatchEventType, watchers: usize) {
         let summary = match kind {
             WatchEventType::NodeCreated => &self.created,
@@ -331,7 +331,7 @@ mod tests {
 
     #[test]
     fn watchers_are_counted_by_the_kind_of_event() {
-        let counts = WatcherCounts::default();
+        let counts = WatchFanoutMetrics::default();
         counts.add(WatchEventType::NodeCreated, 3);
         counts.add(WatchEventType::NodeChildrenChanged, 2);
         counts.add(WatchEventType::NodeChildrenChanged, 4);

@@ -23,10 +23,10 @@ pub(crate) struct NamespaceMetrics {
 }
 
 /// The metrics of each namespace, with the monotonic time of its last traffic in milliseconds.
-type NamespaceEntries = BTreeMap<String, (Arc<NamespaceMetrics>, u64)>;
+type NamespaceMetricsMap = BTreeMap<String, (Arc<NamespaceMetrics>, u64)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct NamespaceTable(Mutex<NamespaceEntries>);
+pub(crate) struct NamespaceTable(Mutex<NamespaceMetricsMap>);
 
 impl NamespaceTable {
     /// Records `weight` messages of `bytes` bytes in the namespace `name`. A new namespace gets its own entry if the
@@ -66,7 +66,7 @@ impl NamespaceTable {
         self.lock().clear();
     }
 
-    fn lock(&self) -> MutexGuard<'_, NamespaceEntries> {
+    fn lock(&self) -> MutexGuard<'_, NamespaceMetricsMap> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::effect::{self, LocatedNode, NewNode, OpEffect, ZnodeStore};
+use super::effect::{self, LocatedNode, NewNode, OpEffect, TxnApplyTarget};
 use super::{DataTree, NodeRef, TreeChange, TxnOutcome};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, ErrorCode, Stat, StatPersisted, Zxid};
@@ -117,7 +117,7 @@ impl DataTree {
     }
 }
 
-impl ZnodeStore for DataTree {
+impl TxnApplyTarget for DataTree {
     type NodeHandle = u32;
 
     fn find(&self, path: &str) -> Option<u32> {

@@ -14,7 +14,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use super::acl_table::AclTableIndex;
-use super::effect::{self, LocatedNode, NewNode, OpEffect, ZnodeStore, internal_path};
+use super::effect::{self, LocatedNode, NewNode, OpEffect, TxnApplyTarget, internal_path};
 use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
@@ -47,7 +47,7 @@ impl PendingNode {
 
 /// A znode changed by pending proposals, with its digest.
 #[derive(Debug, Clone)]
-struct ChangedNode {
+struct PendingNodeWithDigest {
     state: PendingNode,
     body_crc: u32,
     digest: u64,
@@ -62,7 +62,7 @@ struct PendingTreeEntry {
     /// The zxid of the newest proposal that changes this path.
     zxid: Zxid,
     /// The znode, or `None` if it will be deleted.
-    node: Option<ChangedNode>,
+    node: Option<PendingNodeWithDigest>,
 }
 
 /// The state of an entry before the current write, kept for rollback.
@@ -70,7 +70,7 @@ struct PendingTreeEntry {
 struct UndoRecord {
     key: usize,
     /// The entry's previous zxid and znode, or `None` if the entry did not exist.
-    entry: Option<(Zxid, Option<ChangedNode>)>,
+    entry: Option<(Zxid, Option<PendingNodeWithDigest>)>,
 }
 
 /// An overlay on a `DataTree` that holds the changes that are proposed but not yet applied.
@@ -264,8 +264,8 @@ impl PendingTree {
     }
 
     /// Replaces an entry's znode and returns the previous one, keeping `ephemerals` up to date.
-    fn put(&mut self, key: usize, node: Option<ChangedNode>) -> Option<ChangedNode> {
-        let owner = |node: Option<&ChangedNode>| match NodeKind::of_owner(node?.state.stat.ephemeral_owner) {
+    fn put(&mut self, key: usize, node: Option<PendingNodeWithDigest>) -> Option<PendingNodeWithDigest> {
+        let owner = |node: Option<&PendingNodeWithDigest>| match NodeKind::of_owner(node?.state.stat.ephemeral_owner) {
             NodeKind::Ephemeral(session) => Some(session),
             NodeKind::Persistent | NodeKind::Container | NodeKind::Ttl { .. } => None,
         };
@@ -288,7 +288,7 @@ impl PendingTree {
     }
 }
 
-/// A `ZnodeStore` that records one proposal's changes in the overlay.
+/// A `TxnApplyTarget` that records one proposal's changes in the overlay.
 struct PendingTreeWriter<'a> {
     pending: &'a mut PendingTree,
     tree: &'a DataTree,
@@ -297,7 +297,7 @@ struct PendingTreeWriter<'a> {
 
 /// A reference to a znode in the overlay or in the underlying tree.
 #[derive(Debug, Clone, Copy)]
-enum NodeHandle {
+enum PendingTreeNodeHandle {
     /// The key of an overlay entry.
     Changed(usize),
     /// A slot in the tree. The znode may have been copied into the overlay since the lookup.
@@ -307,25 +307,28 @@ enum NodeHandle {
 impl PendingTreeWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
-    fn entry_for_update(&mut self, at: LocatedNode<'_, NodeHandle>) -> Option<usize> {
+    fn entry_for_update(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>) -> Option<usize> {
         let found = match at.handle {
-            NodeHandle::Changed(key) => Some(key),
-            NodeHandle::Applied(_) => self.pending.find(at.path),
+            PendingTreeNodeHandle::Changed(key) => Some(key),
+            PendingTreeNodeHandle::Applied(_) => self.pending.find(at.path),
         };
         if let Some(key) = found {
             self.pending.touch(key, self.zxid);
             return found;
         }
-        let NodeHandle::Applied(slot) = at.handle else { return None };
+        let PendingTreeNodeHandle::Applied(slot) = at.handle else { return None };
         let arena = &self.tree.arena;
         let node = arena.get(slot)?;
         let key = self.pending.add(at.path, self.zxid);
         let state = PendingNode::from_applied(self.tree, node);
-        self.pending.put(key, Some(ChangedNode { state, body_crc: arena.body_crc(node), digest: arena.digest(node) }));
+        self.pending.put(
+            key,
+            Some(PendingNodeWithDigest { state, body_crc: arena.body_crc(node), digest: arena.digest(node) }),
+        );
         Some(key)
     }
 
-    fn change(&mut self, at: LocatedNode<'_, NodeHandle>, change: impl FnOnce(&mut ChangedNode)) {
+    fn change(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>, change: impl FnOnce(&mut PendingNodeWithDigest)) {
         let Some(entry) = self.entry_for_update(at).and_then(|key| self.pending.entries.get_mut(key)) else { return };
         let Some(node) = &mut entry.node else { return };
         let before = node.digest;
@@ -334,7 +337,7 @@ impl PendingTreeWriter<'_> {
         self.pending.digest = self.pending.digest.wrapping_sub(before).wrapping_add(node.digest);
     }
 
-    fn remove(&mut self, at: LocatedNode<'_, NodeHandle>) {
+    fn remove(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>) {
         let Some(key) = self.entry_for_update(at) else { return };
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
@@ -359,7 +362,7 @@ impl PendingTreeWriter<'_> {
     }
 
     /// Updates a parent's child count. The count is not part of the digest.
-    fn count_children(&mut self, parent: LocatedNode<'_, NodeHandle>, count: impl FnOnce(u32) -> u32) {
+    fn count_children(&mut self, parent: LocatedNode<'_, PendingTreeNodeHandle>, count: impl FnOnce(u32) -> u32) {
         if let Some(parent) = self.entry_for_update(parent)
             && let Some(PendingTreeEntry { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
@@ -368,17 +371,17 @@ impl PendingTreeWriter<'_> {
     }
 }
 
-impl ZnodeStore for PendingTreeWriter<'_> {
-    type NodeHandle = NodeHandle;
+impl TxnApplyTarget for PendingTreeWriter<'_> {
+    type NodeHandle = PendingTreeNodeHandle;
 
-    fn find(&self, path: &str) -> Option<NodeHandle> {
+    fn find(&self, path: &str) -> Option<PendingTreeNodeHandle> {
         match self.pending.find(path) {
-            Some(key) => self.pending.entries.get(key)?.node.as_ref().map(|_| NodeHandle::Changed(key)),
-            None => self.tree.arena.find(path).map(NodeHandle::Applied),
+            Some(key) => self.pending.entries.get(key)?.node.as_ref().map(|_| PendingTreeNodeHandle::Changed(key)),
+            None => self.tree.arena.find(path).map(PendingTreeNodeHandle::Applied),
         }
     }
 
-    fn insert(&mut self, new: NewNode<'_, NodeHandle>) -> NodeHandle {
+    fn insert(&mut self, new: NewNode<'_, PendingTreeNodeHandle>) -> PendingTreeNodeHandle {
         let NewNode { path, parent, data, acl, stat } = new;
         let parent_path = path::split(path).map_or("", |(parent, _)| parent);
         self.count_children(LocatedNode { handle: parent, path: parent_path }, |children| children + 1);
@@ -395,19 +398,19 @@ impl ZnodeStore for PendingTreeWriter<'_> {
         let acl = if **open == *acl { Arc::clone(open) } else { acl.into() };
         let state = PendingNode { stat, children: 0, acl, data_length: data.map_or(0, <[u8]>::len) };
         self.resize(0, path.len() + state.data_length);
-        self.pending.put(key, Some(ChangedNode { state, body_crc, digest }));
+        self.pending.put(key, Some(PendingNodeWithDigest { state, body_crc, digest }));
         self.pending.digest = self.pending.digest.wrapping_add(digest);
         self.count_created(path, data);
-        NodeHandle::Changed(key)
+        PendingTreeNodeHandle::Changed(key)
     }
 
-    fn update_stat(&mut self, at: LocatedNode<'_, NodeHandle>, change: impl FnOnce(&mut StatPersisted)) {
+    fn update_stat(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>, change: impl FnOnce(&mut StatPersisted)) {
         self.change(at, |node| change(&mut node.state.stat));
     }
 
     fn set_data(
         &mut self,
-        at: LocatedNode<'_, NodeHandle>,
+        at: LocatedNode<'_, PendingTreeNodeHandle>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -422,7 +425,7 @@ impl ZnodeStore for PendingTreeWriter<'_> {
         self.count_data_change(at.path, before, data);
     }
 
-    fn set_acl(&mut self, at: LocatedNode<'_, NodeHandle>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>, acl: &[Acl]) {
         self.change(at, |node| node.state.acl = acl.into());
     }
 }

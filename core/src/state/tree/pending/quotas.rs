@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use super::{PendingTree, PendingTreeWriter};
 use crate::state::tree::quota::nearest_subject;
-use crate::state::tree::{DataTree, QuotaStatus};
+use crate::state::tree::{DataTree, QuotaLimitsAndUsage};
 use crate::wire::Zxid;
 use crate::wire::quota::{self, Quota, QuotaError, QuotaNode};
 
@@ -112,7 +112,7 @@ impl PendingTree {
     ///
     /// # Errors
     /// [`QuotaError`] if the limits znode cannot be parsed.
-    pub fn quota(&self, tree: &DataTree, path: &str) -> Result<Option<QuotaStatus>, QuotaError> {
+    pub fn quota(&self, tree: &DataTree, path: &str) -> Result<Option<QuotaLimitsAndUsage>, QuotaError> {
         let Some(subject) = self.quotas.nearest(tree, path) else { return Ok(None) };
         let state = self.quotas.state(tree, subject);
         let Some(limits) = state.limits.map(Arc::unwrap_or_clone).transpose()? else { return Ok(None) };
@@ -120,7 +120,7 @@ impl PendingTree {
             QuotaStats::Used { znodes, bytes } => Some(Quota::used(znodes, bytes)),
             QuotaStats::Missing | QuotaStats::Invalid => None,
         };
-        Ok(Some(QuotaStatus { path: subject.to_owned(), limits, used }))
+        Ok(Some(QuotaLimitsAndUsage { path: subject.to_owned(), limits, used }))
     }
 }
 

@@ -39,7 +39,7 @@ pub(super) fn nearest_subject(path: &str, has_quota: impl Fn(&str) -> bool) -> O
 
 /// A quota's limits and current usage.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct QuotaStatus {
+pub struct QuotaLimitsAndUsage {
     /// The root of the subtree that the quota applies to.
     pub path: String,
     /// The configured limits.
@@ -55,7 +55,7 @@ impl DataTree {
     ///
     /// # Errors
     /// [`QuotaError`] if the limits znode cannot be parsed.
-    pub fn quota(&self, path: &str) -> Result<Option<QuotaStatus>, QuotaError> {
+    pub fn quota(&self, path: &str) -> Result<Option<QuotaLimitsAndUsage>, QuotaError> {
         let Some(subject) = self.quotas.nearest(path) else {
             return Ok(None);
         };
@@ -64,7 +64,7 @@ impl DataTree {
             return Ok(None);
         };
         let used = data(QuotaNode::Stats).and_then(Result::ok);
-        Ok(Some(QuotaStatus { path: subject.to_owned(), limits, used }))
+        Ok(Some(QuotaLimitsAndUsage { path: subject.to_owned(), limits, used }))
     }
 
     /// Returns the paths that have a quota, in ascending order. The root is the empty path.

@@ -16,7 +16,7 @@ use super::super::command::ImportArgs;
 use super::super::progress::amount;
 use super::super::record::{ZnodeKind, ZnodeRecord};
 use super::{CommandRunner, ShellExecutionError, create_if_missing};
-use crate::shell::output::{OutputFormat, OutputWriter};
+use crate::shell::output::{OutputWriter, ShellOutputSettings};
 use file::{ExportReader, ValidatedExportFile};
 
 /// Maximum number of failures that are printed individually. Conflicts have a separate limit of the same size.
@@ -75,7 +75,7 @@ impl CommandRunner<'_> {
             let totals = json!({ "file": job.options.file, "dryRun": job.options.dry_run, "created": created,
                 "updated": updated, "unchanged": unchanged, "skipped": skipped, "conflicts": conflicts,
                 "failed": failed, "bytes": bytes });
-            return Ok(OutputFormat::json(out, &totals)?);
+            return Ok(ShellOutputSettings::json(out, &totals)?);
         }
         let would = if job.options.dry_run { "would have " } else { "" };
         writeln!(out, "{would}created {}", amount(*created, *bytes))?;

@@ -3,16 +3,16 @@
 use maud::{Markup, html};
 
 use super::components::badge;
-use super::members::MemberView;
+use super::members::MemberDisplayStatus;
 use super::operator::button;
 use crate::inspect::diagnosis::{
-    DiagnosticFinding, DiagnosticFindingKind, MemberObservation, MemberQueryOutcome, diagnose,
+    DiagnosticFinding, DiagnosticFindingKind, MemberDiagnosisInput, MemberQueryOutcome, diagnose,
 };
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::MemberStatus;
 use crate::server::admin::console::params::link;
 
-pub(super) fn card(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
+pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
     // A `MemberReport` does not say whether data was lost, but this member learns that from the election.
     let knows_of_damage = request.context.damage_explanation().is_some();
     let observations = members.iter().filter_map(|member| observation(member, member.is_this && knows_of_damage));
@@ -38,10 +38,10 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
     }
 }
 
-fn observation(member: &MemberView, reports_damage: bool) -> Option<MemberObservation<'_>> {
+fn observation(member: &MemberDisplayStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {
     let state = match &member.status {
         MemberStatus::Report(report) => {
-            return Some(MemberObservation {
+            return Some(MemberDiagnosisInput {
                 id: report.id,
                 state: MemberQueryOutcome::Reported(report),
                 reports_damage,
@@ -52,7 +52,7 @@ fn observation(member: &MemberView, reports_damage: bool) -> Option<MemberObserv
         MemberStatus::NoAnswer(reason) => MemberQueryOutcome::Unreachable(reason),
         MemberStatus::NotAsked => return None,
     };
-    Some(MemberObservation { id: Some(member.id), state, reports_damage })
+    Some(MemberDiagnosisInput { id: Some(member.id), state, reports_damage })
 }
 
 /// Renders a link to the znode of a finding, and the action that remedies it.

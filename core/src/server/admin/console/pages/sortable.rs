@@ -6,19 +6,19 @@ use maud::{Markup, Render, html};
 
 use crate::server::admin::console::context::ConsoleRequest;
 
-type RowFn<'a, T, R> = Box<dyn Fn(&T) -> R + 'a>;
+type TableCellGetter<'a, T, R> = Box<dyn Fn(&T) -> R + 'a>;
 
 /// A function that returns a row's sort key in one column. Unless the order is reversed, numbers sort descending and
 /// text ascending.
 enum ColumnSortKey<'a, T> {
-    Number(RowFn<'a, T, Option<f64>>),
-    Text(RowFn<'a, T, String>),
+    Number(TableCellGetter<'a, T, Option<f64>>),
+    Text(TableCellGetter<'a, T, String>),
 }
 
 pub(super) struct SortableColumn<'a, T> {
     name: &'static str,
     key: Option<ColumnSortKey<'a, T>>,
-    cell: RowFn<'a, T, Markup>,
+    cell: TableCellGetter<'a, T, Markup>,
 }
 
 impl<'a, T: 'a> SortableColumn<'a, T> {

@@ -6,7 +6,7 @@ mod rankings;
 use maud::{Markup, html};
 
 use super::components::{decimal, number, size};
-use super::members::{self, MemberView};
+use super::members::{self, MemberDisplayStatus};
 use super::sortable::{SortableColumn, SortableTable};
 use super::{findings, operator};
 use crate::inspect::activity::{LoadHistoryPoint, MemberReport};
@@ -39,25 +39,25 @@ pub(super) fn page(request: &ConsoleRequest) -> Markup {
     }
 }
 
-fn load(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
+fn load(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
     let fsync_ms = |report: &MemberReport| Some(report.load.fsync.p99_ms.max(report.disk.fsync_in_progress_ms as f64));
     let columns = vec![
         SortableColumn::text(
             "Member",
-            |member: &&MemberView| format!("{:020}", member.id),
-            |member: &&MemberView| html! { span.time { (swatch(member.position)) (member.name()) } },
+            |member: &&MemberDisplayStatus| format!("{:020}", member.id),
+            |member: &&MemberDisplayStatus| html! { span.time { (swatch(member.position)) (member.name()) } },
         ),
-        SortableColumn::plain("Role", |member: &&MemberView| member.role()),
+        SortableColumn::plain("Role", |member: &&MemberDisplayStatus| member.role()),
         measure("Reads/s", |report| Some(report.load.reads_per_s), decimal),
         measure("Writes/s", |report| Some(report.load.writes_per_s), decimal),
         measure("Events/s", |report| Some(report.load.watch_events_per_s), decimal),
         measure("Read p99", |report| Some(report.load.read_latency.p99_ms), milliseconds),
         measure("Write p99", |report| Some(report.load.write_latency.p99_ms), milliseconds),
         measure("Fsync p99", fsync_ms, milliseconds),
-        SortableColumn::number("Lag", |member: &&MemberView| member.lag_txns.map(|lag| lag as f64), number),
+        SortableColumn::number("Lag", |member: &&MemberDisplayStatus| member.lag_txns.map(|lag| lag as f64), number),
         SortableColumn::number(
             "Clients",
-            |member: &&MemberView| member.connections().map(|count| count as f64),
+            |member: &&MemberDisplayStatus| member.connections().map(|count| count as f64),
             number,
         ),
         measure("Free disk", |report| report.disk.free_bytes.map(|free| free as f64), bytes),
@@ -82,11 +82,11 @@ fn measure<'a>(
     name: &'static str,
     value: fn(&MemberReport) -> Option<f64>,
     format: fn(f64) -> String,
-) -> SortableColumn<'a, &'a MemberView> {
-    SortableColumn::number(name, move |member: &&MemberView| member.report().and_then(value), format)
+) -> SortableColumn<'a, &'a MemberDisplayStatus> {
+    SortableColumn::number(name, move |member: &&MemberDisplayStatus| member.report().and_then(value), format)
 }
 
-fn graph(members: &[MemberView], title: &str, unit: &str, value: fn(&LoadHistoryPoint) -> f64) -> Markup {
+fn graph(members: &[MemberDisplayStatus], title: &str, unit: &str, value: fn(&LoadHistoryPoint) -> f64) -> Markup {
     let series = members.iter().filter_map(|member| {
         let report = member.report()?;
         // Ages are relative to the member's own clock, so clock differences do not shift the lines.

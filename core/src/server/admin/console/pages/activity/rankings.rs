@@ -6,12 +6,12 @@ use maud::{Markup, Render, html};
 
 use super::{bytes, milliseconds};
 use crate::inspect::activity::{
-    ClientDetails, HeavyHitters, IdentityActivity, LatencySplit, SlowRequest, TrafficRates,
+    ClientDetails, IdentityActivity, LatencySplit, SlowRequest, TrafficRankings, TrafficRates,
 };
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::pages::components::{decimal, path_link, shorten};
-use crate::server::admin::console::pages::members::MemberView;
+use crate::server::admin::console::pages::members::MemberDisplayStatus;
 use crate::server::admin::console::pages::operator;
 use crate::server::admin::console::pages::sortable::{SortableColumn, SortableTable};
 use crate::server::admin::console::params::link;
@@ -39,10 +39,10 @@ struct SlowRow<'a> {
     age_ms: i64,
 }
 
-pub(super) fn cards(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
+pub(super) fn cards(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
     let window = request.params.text("window");
     let reports = || members.iter().filter_map(|member| Some((member, member.report()?)));
-    let hitters: Vec<(&MemberView, &HeavyHitters)> = reports()
+    let hitters: Vec<(&MemberDisplayStatus, &TrafficRankings)> = reports()
         .map(|(member, report)| (member, if window == "long" { &report.long } else { &report.short }))
         .collect();
     let is_restricted = reports().any(|(_, report)| !report.visibility.identities || !report.visibility.sessions);
@@ -69,7 +69,7 @@ pub(super) fn cards(request: &ConsoleRequest, members: &[MemberView]) -> Markup 
     }
 }
 
-fn clients(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]) -> Markup {
+fn clients(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
     let rows = hitters.iter().flat_map(|(member, hitters)| {
         hitters.clients.iter().map(move |entry| TrafficRow {
             client: entry.client.clone(),
@@ -95,7 +95,7 @@ fn clients(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]) -
     ranking(request, ("clients", "Clients"), first, [mostly(), end], rows.collect())
 }
 
-fn identities(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]) -> Markup {
+fn identities(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
     let merged = IdentityActivity::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
     let rows = merged.into_iter().map(|entry| TrafficRow {
         client: ClientDetails { identity: entry.identity, ..ClientDetails::default() },
@@ -118,7 +118,7 @@ fn identities(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]
     ranking(request, ("identities", "Identities"), first, [mostly(), limit], rows.collect())
 }
 
-fn paths(request: &ConsoleRequest, hitters: &[(&MemberView, &HeavyHitters)]) -> Markup {
+fn paths(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
     let rows = hitters.iter().flat_map(|(_, hitters)| &hitters.paths).map(|entry| TrafficRow {
         client: entry.writer.clone().unwrap_or_default(),
         rates: entry.rates,
@@ -189,7 +189,7 @@ fn mostly<'a>() -> SortableColumn<'a, TrafficRow> {
     SortableColumn::plain("Mostly", |row: &TrafficRow| html! { (row.op) " " (path(row.path.as_deref())) })
 }
 
-fn slow_requests(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
+fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
     let mut rows = Vec::new();
     for (member, report) in members.iter().filter_map(|member| Some((member, member.report()?))) {
         rows.extend(report.slow_requests.iter().map(|request| SlowRow {
@@ -223,7 +223,7 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberView]) -> Markup {
     let table = SortableTable { id: "slow", default: "-Age", columns };
     table.sort(request, &mut rows);
     rows.truncate(MAX_ROWS);
-    let own = members.iter().find(|member| member.is_this).and_then(MemberView::report);
+    let own = members.iter().find(|member| member.is_this).and_then(MemberDisplayStatus::report);
     html! {
         section.card id="slow" {
             header { h2 {
