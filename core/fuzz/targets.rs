@@ -9,9 +9,9 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::client::Client;
-use menagerie_core::replica::read::{self, ReadContext};
+use menagerie_core::replica::read::{self, ReadRequestCaller};
 use menagerie_core::replica::{
-    ClientEventSink, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest,
+    MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, ReplyAndWatchEventSink,
     RequestRoute, SharedReplicaState, route,
 };
 use menagerie_core::security::sasl::{DigestLogin, DigestMd5Challenge, JaasConfig, SaslServiceKind, SaslUsers};
@@ -21,7 +21,7 @@ use menagerie_core::server::config::sasl::PrincipalMapping;
 use menagerie_core::state::auth::{self, AuthConfig};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor, TreeChange, node_digest};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
-use menagerie_core::storage::{Disk, LogReader, MemDisk, RecoverOptions, SnapshotFile, recover};
+use menagerie_core::storage::{Disk, LogReader, MemDisk, SnapshotFile, StorageRecoveryOptions, recover};
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
@@ -133,7 +133,7 @@ pub(crate) fn requests(bytes: &[u8]) {
 
 struct NullSink;
 
-impl ClientEventSink for NullSink {
+impl ReplyAndWatchEventSink for NullSink {
     fn deliver(&self, _: WatchEventType, _: &BTreeSet<u64>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: u64, _: Bytes, _: bool) {}
@@ -176,7 +176,7 @@ impl ReplicaHarness {
         let (body, xid) = (reader.rest(), header.xid);
         match route(header.op) {
             (RequestRoute::Read, Some(op)) => {
-                let caller = ReadContext { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
+                let caller = ReadRequestCaller { conn: 1, session: self.session, ids: &self.ids, auth: &self.auth };
                 let mut out = BytesMut::new();
                 read::serve(&self.shared, &self.shared.tree(), caller, xid, op, &body, &mut out);
                 // The output must be one or more complete frames.
@@ -318,7 +318,7 @@ pub(crate) fn log_file(bytes: &[u8]) {
             let _ = entry.decode();
         }
     }
-    let options = RecoverOptions { trust_empty: true, max_entry_bytes: MAX_BYTES, seed: 1 };
+    let options = StorageRecoveryOptions { trust_empty: true, max_entry_bytes: MAX_BYTES, seed: 1 };
     let _ = recover(&disk, Path::new(DIR), Path::new(DIR), &options);
 }
 

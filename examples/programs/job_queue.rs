@@ -9,7 +9,7 @@ use menagerie_recipes::Error;
 use menagerie_recipes::queue::{Delivery, Queue, QueueLayout};
 
 /// The reason that a job failed.
-enum JobError {
+enum ExampleJobError {
     /// A retry may succeed.
     Transient,
     /// A retry cannot succeed.
@@ -47,14 +47,14 @@ async fn main() -> Result<(), Error> {
     Ok(())
 }
 
-async fn retry_or_reject(job: Delivery<String>, failure: JobError) -> Result<(), Error> {
+async fn retry_or_reject(job: Delivery<String>, failure: ExampleJobError) -> Result<(), Error> {
     match failure {
-        JobError::Transient => {
+        ExampleJobError::Transient => {
             println!("will retry: {}", job.payload());
             let pause = Duration::from_millis(50) * 2_u32.pow(job.attempt());
             job.nack_after(pause).await
         }
-        JobError::Permanent(reason) => {
+        ExampleJobError::Permanent(reason) => {
             println!("rejected: {}", job.payload());
             job.reject(reason).await
         }
@@ -62,11 +62,11 @@ async fn retry_or_reject(job: Delivery<String>, failure: JobError) -> Result<(),
 }
 
 /// Simulates real work. The job `flaky NAME` succeeds on the third attempt, and the job `broken NAME` always fails.
-async fn work(job: &str, attempt: u32) -> Result<(), JobError> {
+async fn work(job: &str, attempt: u32) -> Result<(), ExampleJobError> {
     tokio::time::sleep(Duration::from_millis(5)).await;
     match job.split_once(' ') {
-        Some(("flaky", _)) if attempt < 3 => Err(JobError::Transient),
-        Some(("broken", resource)) => Err(JobError::Permanent(format!("there is no {resource}"))),
+        Some(("flaky", _)) if attempt < 3 => Err(ExampleJobError::Transient),
+        Some(("broken", resource)) => Err(ExampleJobError::Permanent(format!("there is no {resource}"))),
         _ => Ok(()),
     }
 }

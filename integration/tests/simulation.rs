@@ -1,9 +1,9 @@
 //! The consensus simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::sim::command::{Simulation, reproduce_hint};
-use menagerie_integration::sim::partitions::{GRAPHS_OF_THREE, PartitionReport, PartitionSimulation};
-use menagerie_integration::sim::{self, ConsensusBug, ConsensusOptions};
+use menagerie_integration::sim::command::{RunnableSimulation, reproduce_hint};
+use menagerie_integration::sim::partitions::{GRAPHS_OF_THREE, NetworkPartitionSimReport, NetworkPartitionSimulation};
+use menagerie_integration::sim::{self, ConsensusBug, ConsensusSimOptions};
 
 /// Number of seeds to run. For a longer search, use `cargo run -p menagerie-integration --bin simulate`.
 const SEEDS: u64 = 60;
@@ -18,7 +18,7 @@ const RARE_BUGS: [(ConsensusBug, u64); 2] =
 fn all_invariants_hold() -> TestResult {
     let (mut committed, mut epochs) = (0, 0);
     for seed in 1..=SEEDS {
-        let report = sim::run(&ConsensusOptions::for_seed(seed))
+        let report = sim::run(&ConsensusSimOptions::for_seed(seed))
             .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --seed {seed}"))))?;
         committed += report.committed;
         epochs += report.epochs;
@@ -34,7 +34,7 @@ fn all_invariants_hold() -> TestResult {
 #[test]
 fn invariants_hold_while_the_leader_is_moved() -> TestResult {
     for seed in 1..=SEEDS / 3 {
-        sim::run(&ConsensusOptions { moves_leader: true, ..ConsensusOptions::for_seed(seed) })
+        sim::run(&ConsensusSimOptions { moves_leader: true, ..ConsensusSimOptions::for_seed(seed) })
             .map_err(|violation| format!("seed {seed}: {violation}"))?;
     }
     Ok(())
@@ -46,7 +46,7 @@ fn planted_bugs_are_found() {
     for (bug, name) in ConsensusBug::ALL {
         let first = RARE_BUGS.iter().find(|(rare, _)| *rare == bug).map_or(1, |(_, seed)| *seed);
         let finds = |seed: &u64| {
-            sim::run(&ConsensusOptions { planted_bug: Some(bug), ..ConsensusOptions::for_seed(*seed) }).is_err()
+            sim::run(&ConsensusSimOptions { planted_bug: Some(bug), ..ConsensusSimOptions::for_seed(*seed) }).is_err()
         };
         let found = (first..first + SEEDS_PER_BUG).find(finds);
         println!("{name}: {found:?}");
@@ -60,7 +60,7 @@ fn planted_bugs_are_found() {
 fn never_active_pending_config_is_ignored() -> TestResult {
     for seed in 1..=SEEDS_PER_BUG {
         let report =
-            sim::run(&ConsensusOptions { reconfig_percent: 10, storm: true, ..ConsensusOptions::for_seed(seed) })
+            sim::run(&ConsensusSimOptions { reconfig_percent: 10, storm: true, ..ConsensusSimOptions::for_seed(seed) })
                 .map_err(|violation| format!("seed {seed}: {violation}"))?;
         if report.ignored_configs > 0 {
             return Ok(());
@@ -74,12 +74,12 @@ fn never_active_pending_config_is_ignored() -> TestResult {
 /// members, and 1,000 graphs of five.
 #[test]
 fn a_member_that_a_quorum_reaches_yields_a_leader() -> TestResult {
-    let mut sum = PartitionReport::default();
+    let mut sum = NetworkPartitionSimReport::default();
     for seed in (1..=GRAPHS_OF_THREE).step_by(67).chain(GRAPHS_OF_THREE + 1..=GRAPHS_OF_THREE + 20) {
-        let report = PartitionSimulation
+        let report = NetworkPartitionSimulation
             .run(seed, None)
             .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --partitions --seed {seed}"))))?;
-        PartitionSimulation::add(&mut sum, &report);
+        NetworkPartitionSimulation::add(&mut sum, &report);
     }
     assert!(sum.with_hub > 30 && sum.history_copies > 5, "{sum:?}");
     Ok(())
@@ -91,7 +91,7 @@ fn a_member_that_a_quorum_reaches_yields_a_leader() -> TestResult {
 #[test]
 fn hub_of_five_members_gets_its_turn_in_time() -> TestResult {
     for seed in [4432, 4766, 4818, 4916, 5159, 5207, 5478, 6439, 7302, 9167, 10087] {
-        PartitionSimulation
+        NetworkPartitionSimulation
             .run(seed, None)
             .map_err(|violation| format!("{violation}; {}", reproduce_hint(&format!(" --partitions --seed {seed}"))))?;
     }
@@ -100,7 +100,7 @@ fn hub_of_five_members_gets_its_turn_in_time() -> TestResult {
 
 #[test]
 fn runs_are_deterministic() -> TestResult {
-    let options = ConsensusOptions::for_seed(7);
+    let options = ConsensusSimOptions::for_seed(7);
     assert_eq!(sim::run(&options)?, sim::run(&options)?);
     Ok(())
 }

@@ -52,7 +52,7 @@ use menagerie_core::wire::Stat;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::until_answered;
-use crate::common::server_clock::ServerClock;
+use crate::common::server_clock::ServerTimeEstimator;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
@@ -89,13 +89,13 @@ pub struct RateLimit {
     count: u32,
     per: Duration,
     parents: ParentPolicy,
-    clock: ServerClock,
+    clock: ServerTimeEstimator,
 }
 
 impl RateLimit {
     /// Creates a handle for the limit at `path`, which allows `count` permits in each period `per`.
     pub fn at(path: impl Into<String>, count: u32, per: Duration) -> Self {
-        let (parents, clock) = (ParentPolicy::default(), ServerClock::default());
+        let (parents, clock) = (ParentPolicy::default(), ServerTimeEstimator::default());
         RateLimit { client: None, path: path.into(), count, per, parents, clock }
     }
 

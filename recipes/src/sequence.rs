@@ -35,7 +35,7 @@ use tracing::{Instrument, debug_span};
 use crate::common::error::Error;
 use crate::common::number::{is_overflowed, short_synthetic_number};
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::protected::{ChildNameKind, LockNaming, NamingScheme as _};
+use crate::reliable_write::protected::{LockNaming, NamingScheme as _, WaitQueueChildKind};
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
 use crate::wait_queue::queue::WaitQueue;
@@ -105,7 +105,7 @@ impl SequenceHandle {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub struct UniqueName {
+pub struct UniqueSequenceName {
     /// The unique number.
     pub number: u64,
     /// The prefix followed by the number, zero-padded to 10 digits (19 digits after the server's counter ends). Names
@@ -113,7 +113,7 @@ pub struct UniqueName {
     pub text: String,
 }
 
-impl fmt::Display for UniqueName {
+impl fmt::Display for UniqueSequenceName {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(&self.text)
     }
@@ -151,12 +151,12 @@ impl UniqueNameBuilder {
         self
     }
 
-    async fn get(self) -> Result<UniqueName, Error> {
+    async fn get(self) -> Result<UniqueSequenceName, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         across_sessions(&client, |session| self.get_in(session)).await
     }
 
-    async fn get_in(&self, client: Client) -> Result<UniqueName, Error> {
+    async fn get_in(&self, client: Client) -> Result<UniqueSequenceName, Error> {
         let naming = LockNaming::Custom { before: "_c_".to_owned(), marker: "-name-".to_owned() };
         let queue = WaitQueue {
             client,
@@ -169,10 +169,10 @@ impl UniqueNameBuilder {
         // Only the entry's sequence number is needed. The entry is dropped without waiting in the queue.
         let entry = queue.enqueue().await?;
         match naming.classify(path::name(entry.path())) {
-            ChildNameKind::Contender(sequence) => {
+            WaitQueueChildKind::Contender(sequence) => {
                 let number =
                     if is_overflowed(sequence) { short_synthetic_number(entry.czxid()) } else { sequence as u64 };
-                Ok(UniqueName { number, text: format!("{}{number:010}", self.prefix) })
+                Ok(UniqueSequenceName { number, text: format!("{}{number:010}", self.prefix) })
             }
             _ => Err(Error::Malformed { path: entry.path().to_owned(), detail: "expected a sequence number" }),
         }
@@ -180,7 +180,7 @@ impl UniqueNameBuilder {
 }
 
 impl IntoFuture for UniqueNameBuilder {
-    type Output = Result<UniqueName, Error>;
+    type Output = Result<UniqueSequenceName, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
     /// Generates the next name.

@@ -7,14 +7,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
+    FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    eventually, expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
     start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::election::{CandidateRole, ElectionProfile, LeaderContext, LeaderWatcher};
+use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme, LeaderContext, LeaderWatcher};
 use menagerie_recipes::{Election, Error, FencingToken, GuardedWorkError, Lock, LossPolicy, LossReason};
 use tokio::sync::{mpsc, watch};
 
@@ -511,9 +511,9 @@ async fn selector_shares_a_queue_with_a_lock_and_rejects_a_latch() -> TestResult
     let path = service.path("leader");
     let election = Election::at(&path).on(&client);
     let guard = Lock::acquire(&path).on(&client).payload("a").await?;
-    let leaders = election.observe_as(ElectionProfile::Selector).await?;
+    let leaders = election.observe_as(ElectionNamingScheme::Selector).await?;
     wait_for_leader(&leaders, Some("a")).await?;
-    let waiting = tokio::spawn(election.campaign("b").profile(ElectionProfile::Selector).into_future());
+    let waiting = tokio::spawn(election.campaign("b").profile(ElectionNamingScheme::Selector).into_future());
     wait_for_children(&service, &path, 2).await?;
     assert!(!waiting.is_finished());
     let latch = election.campaign("c").await;
@@ -568,13 +568,13 @@ async fn scenario_02_campaign_is_cancel_safe_even_with_lost_replies() -> TestRes
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let polled = poll_times(election.campaign("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
+            completed |= matches!(polled, LimitedPollOutcome::Ready(Ok(_)));
             drop(polled);
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             proxy.inject_all(fault);
             let run =
                 poll_times(election.run("a", lead_until_lost).into_future(), polls, Duration::from_millis(200)).await;
-            assert!(!matches!(run, PollTimesOutcome::Ready(_)));
+            assert!(!matches!(run, LimitedPollOutcome::Ready(_)));
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             if completed {
                 break;

@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy,
 };
 use futures_util::StreamExt;
@@ -164,7 +164,7 @@ async fn two_members_of_one_session_do_not_share_a_name() -> TestResult {
     let first = group.join("a").payload("first").await?;
     let before = client.get_data(first.path()).await?.1.czxid;
     let mut second = Box::pin(group.join("a").payload("second").into_future());
-    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, PollTimesOutcome::Idle));
+    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, LimitedPollOutcome::Idle));
     assert_eq!(client.get_data(first.path()).await?.0, "first");
     first.leave().await?;
     let second = soon("the second member joins", second).await??;
@@ -274,7 +274,7 @@ async fn scenario_02_join_is_cancel_safe_even_with_lost_replies() -> TestResult 
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let polled = poll_times(group.join("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
+            completed |= matches!(polled, LimitedPollOutcome::Ready(Ok(_)));
             drop(polled);
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             service.assert_no_watches().await?;

@@ -11,7 +11,7 @@ use crate::support::{
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::election::{CandidateRole, ElectionProfile};
+use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme};
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::rw_lock::RwNaming;
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
@@ -339,7 +339,7 @@ async fn contender_stream_includes_a_holder_that_is_replaced_during_the_read() -
 async fn candidates_are_listed_and_watched_in_queue_order() -> TestResult {
     let service = TestService::start().await?;
     let (client, other) = (service.client().await?, service.client().await?);
-    for (name, profile) in [("latch", ElectionProfile::Latch), ("selector", ElectionProfile::Selector)] {
+    for (name, profile) in [("latch", ElectionNamingScheme::Latch), ("selector", ElectionNamingScheme::Selector)] {
         let path = service.path(name);
         let election = Election::at(&path).on(&client);
         let mut contenders = Election::at(&path).on(&other).watch_candidates_as(profile).await?;

@@ -9,7 +9,7 @@ use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon, start_with_client,
     start_with_proxy, wait_for_children, wait_for_fault,
 };
-use menagerie_core::client::{Client, MultiOutcome, Version};
+use menagerie_core::client::{Client, MultiOpOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::lock::{Lock, LockGuard};
 use menagerie_recipes::{Error, GuardedWorkError, LockNaming, LossPolicy, LossReason, ParentPolicy, with_client};
@@ -376,7 +376,7 @@ async fn fenced_writes_apply_only_while_held() -> TestResult {
     let guard = Lock::acquire(service.path("lock")).on(&client).await?;
     let state = service.path("state");
     let done = guard.fenced().create(&state, "1", CreateMode::Persistent).commit().await?;
-    assert!(matches!(&done[..], [MultiOutcome::Created { path, .. }] if *path == state), "{done:?}");
+    assert!(matches!(&done[..], [MultiOpOutcome::Created { path, .. }] if *path == state), "{done:?}");
     // A failure of the caller's own operation is not a loss, and its index does not count the fencing check.
     let missing = guard.fenced().check(&state, 0).delete(&service.path("none"), Version::Any).commit().await;
     let own = matches!(&missing, Err(Error::Client(error)) if error.multi_failure() == Some((1, ErrorCode::NoNode)));

@@ -10,7 +10,7 @@ use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::{Queue, QueueLayout};
-use menagerie_recipes::topic::{StartPosition, Topic};
+use menagerie_recipes::topic::{Topic, TopicStartPosition};
 use menagerie_recipes::{Counter, Error, Lock, RwLock, Sequence, SharedValue, TxnRunner};
 
 /// Data versions just before two boundaries: the overflow to negative numbers, and the wrap to -1, which means "any
@@ -219,14 +219,14 @@ async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
     .await?;
     let client = preloaded.service.client().await?;
     let topic = Topic::<u32>::at("/news").on(&client);
-    let mut news = topic.subscribe(StartPosition::Beginning).await?;
+    let mut news = topic.subscribe(TopicStartPosition::Beginning).await?;
     for number in 0..6 {
         topic.publish(&number).await?;
         let message = soon("a message arrives", news.try_next()).await??.ok_or("no message")?;
         assert_eq!((message.payload, message.missed), (number, 0));
     }
     let all: Vec<_> = topic
-        .subscribe(StartPosition::Beginning)
+        .subscribe(TopicStartPosition::Beginning)
         .await?
         .take(6)
         .map_ok(|message| message.payload)
@@ -250,7 +250,7 @@ async fn message_is_visible_without_a_delete_after_sequence_overflow() -> TestRe
     client.create("/news/messages/message-", "0", CreateMode::PersistentSequential).await?;
     let topic = Topic::<u32>::at("/news").on(&client);
     topic.publish(&1).await?;
-    let mut news = topic.subscribe(StartPosition::Beginning).await?;
+    let mut news = topic.subscribe(TopicStartPosition::Beginning).await?;
     assert_eq!(soon("the message is read", news.try_next()).await??.map(|message| message.payload), Some(1));
     Ok(())
 }
@@ -265,7 +265,7 @@ async fn concurrent_messages_are_not_missed_after_sequence_overflow() -> TestRes
     ])
     .await?;
     let reader = Topic::<(u32, u32)>::at("/news").on(&preloaded.service.client().await?);
-    let news = reader.subscribe(StartPosition::Beginning).await?.take(60).map_ok(|message| message.payload);
+    let news = reader.subscribe(TopicStartPosition::Beginning).await?.take(60).map_ok(|message| message.payload);
     let publish = async |publisher| {
         let topic = Topic::at("/news").on(&preloaded.service.client().await?);
         for number in 0..15 {

@@ -11,7 +11,7 @@ use crate::support::{
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
-use menagerie_recipes::topic::StartPosition;
+use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{Counter, Election, Error, Lock, Queue, Topic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -159,9 +159,9 @@ async fn recipes_back_off_on_a_read_only_server() -> TestResult {
         let work = async {
             let client = builder.connect().await?;
             let is_waiting = match recipe {
-                "topic" => {
-                    timeout(WINDOW, Topic::<u32>::at("/a").on(&client).subscribe(StartPosition::Now)).await.is_err()
-                }
+                "topic" => timeout(WINDOW, Topic::<u32>::at("/a").on(&client).subscribe(TopicStartPosition::Now))
+                    .await
+                    .is_err(),
                 "counter" => timeout(WINDOW, Counter::at("/a").on(&client).add(1)).await.is_err(),
                 _ => timeout(WINDOW, Lock::acquire("/a").on(&client)).await.is_err(),
             };

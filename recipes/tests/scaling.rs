@@ -12,7 +12,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::cache::CacheEvent;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceResolver};
 use menagerie_recipes::queue::QueueLayout;
-use menagerie_recipes::topic::{RetentionPolicy, StartPosition};
+use menagerie_recipes::topic::{TopicRetentionPolicy, TopicStartPosition};
 use menagerie_recipes::{Cache, Election, Group, Lock, Queue, Topic};
 
 const SIZE: usize = 200;
@@ -117,8 +117,8 @@ async fn resolver_examines_only_changed_instances() -> TestResult {
 #[tokio::test]
 async fn topic_message_does_not_list_retained_messages() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let topic = Topic::<usize>::at(service.path("topic")).on(&client).retention(RetentionPolicy::Last(EVENTS));
-    let mut messages = topic.subscribe(StartPosition::Now).await?;
+    let topic = Topic::<usize>::at(service.path("topic")).on(&client).retention(TopicRetentionPolicy::Last(EVENTS));
+    let mut messages = topic.subscribe(TopicStartPosition::Now).await?;
     let before = listings(&proxy);
     for number in 0..3 * EVENTS {
         topic.publish(&number).await?;
@@ -127,7 +127,7 @@ async fn topic_message_does_not_list_retained_messages() -> TestResult {
     }
     assert!(listings(&proxy) - before <= 3, "{} listings", listings(&proxy) - before);
     assert_eq!(topic.len().await?, EVENTS);
-    topic.clone().retention(RetentionPolicy::Last(7)).publish(&0).await?;
+    topic.clone().retention(TopicRetentionPolicy::Last(7)).publish(&0).await?;
     assert_eq!(topic.len().await?, 7, "a lower limit applies at once");
     Ok(())
 }

@@ -8,7 +8,9 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::master_worker::TaskClient;
-use menagerie_recipes::schedule::{ScheduleOverlapPolicy, ScheduleStatus, Tick, TickOutcome, TimeZone, Timestamp};
+use menagerie_recipes::schedule::{
+    ScheduleOverlapPolicy, ScheduleStatus, ScheduleTick, ScheduleTickOutcome, TimeZone, Timestamp,
+};
 use menagerie_recipes::{Error, HandlerError, Schedule};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
@@ -33,7 +35,7 @@ fn at(seconds: i64) -> Timestamp {
 type Runners = JoinSet<Result<(), Error>>;
 
 /// A run that ends when the test sends its result.
-type PendingRun = (Tick, oneshot::Sender<Result<(), HandlerError>>);
+type PendingRun = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
 
 /// A schedule that ticks at the start of every hour of a manual clock.
 struct Hourly {
@@ -55,7 +57,7 @@ impl Hourly {
 
     fn add_runner(&mut self, shutdown: impl Future<Output = ()> + Send + 'static) {
         let (schedule, started) = (self.schedule.clone(), self.started.0.clone());
-        let handler = move |tick: Tick| {
+        let handler = move |tick: ScheduleTick| {
             let (finish, finished) = oneshot::channel();
             drop(started.try_send((tick, finish)));
             async move { finished.await.unwrap_or(Ok(())) }
@@ -73,7 +75,7 @@ impl Hourly {
     }
 
     /// Waits until the history has exactly these outcomes.
-    async fn outcomes(&self, expected: &[TickOutcome]) -> TestResult<ScheduleStatus> {
+    async fn outcomes(&self, expected: &[ScheduleTickOutcome]) -> TestResult<ScheduleStatus> {
         let is_expected =
             |status: &ScheduleStatus| status.history.iter().map(|record| &record.outcome).eq(expected.iter());
         wait_for_status(&self.schedule, is_expected).await
@@ -115,7 +117,7 @@ fn invalid_expressions_are_rejected_at_once() {
 
 #[tokio::test]
 async fn forbid_delays_the_latest_tick_and_reports_the_others() -> TestResult {
-    use TickOutcome::{Failed, Missed, Running};
+    use ScheduleTickOutcome::{Failed, Missed, Running};
     let (service, client) = start_with_client().await?;
     let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
     let (first, finish) = hourly.run_at(HOUR).await?;
@@ -130,7 +132,7 @@ async fn forbid_delays_the_latest_tick_and_reports_the_others() -> TestResult {
 
 #[tokio::test]
 async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
-    use TickOutcome::{Running, Succeeded};
+    use ScheduleTickOutcome::{Running, Succeeded};
     let (service, client) = start_with_client().await?;
     let mut hourly =
         Hourly::start(&service, &client, |schedule| schedule.overlap(ScheduleOverlapPolicy::Allow).history(1)).await?;
@@ -151,10 +153,10 @@ async fn replace_waits_for_the_stopped_run() -> TestResult {
     let (first, finish) = hourly.run_at(HOUR).await?;
     hourly.clock.send_replace(at(2 * HOUR));
     soon("the first run is asked to stop", first.stop_requested()).await?;
-    hourly.outcomes(&[TickOutcome::Running]).await?;
+    hourly.outcomes(&[ScheduleTickOutcome::Running]).await?;
     assert!(finish.send(Ok(())).is_ok(), "the handler lives during the grace period");
     let _second = hourly.next_run().await?;
-    hourly.outcomes(&[TickOutcome::Replaced, TickOutcome::Running]).await?;
+    hourly.outcomes(&[ScheduleTickOutcome::Replaced, ScheduleTickOutcome::Running]).await?;
     Ok(())
 }
 
@@ -164,7 +166,7 @@ async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestRe
     let options = |schedule: Schedule| schedule.starting_deadline(Duration::from_mins(1));
     let mut hourly = Hourly::start(&service, &client, options).await?;
     hourly.clock.send_replace(at(HOUR + 61));
-    hourly.outcomes(&[TickOutcome::Missed]).await?;
+    hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
     hourly.runners.shutdown().await;
     hourly.clock.send_replace(at(0));
     let path = service.path("hourly");
@@ -172,7 +174,7 @@ async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestRe
     let before = read_version().await?;
     hourly.add_runner(pending());
     eventually("the new leader writes the status", read_version, |version| *version > before).await?;
-    assert_eq!(hourly.outcomes(&[TickOutcome::Missed]).await?.next, at(2 * HOUR));
+    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?.next, at(2 * HOUR));
     assert_eq!(hourly.run_at(2 * HOUR + 60).await?.0.scheduled(), at(2 * HOUR));
     Ok(())
 }
@@ -184,7 +186,7 @@ async fn lost_reply_starts_the_tick_once() -> TestResult {
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     drop(hourly.run_at(HOUR).await?);
     wait_for_fault(&proxy).await?;
-    assert_eq!(hourly.outcomes(&[TickOutcome::Succeeded]).await?.started, 1);
+    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Succeeded]).await?.started, 1);
     assert!(hourly.started.1.is_empty());
     Ok(())
 }
@@ -206,7 +208,7 @@ async fn interrupted_run_is_retried_three_times_and_submits_one_task() -> TestRe
         soon("the handler is dropped", finish.closed()).await?;
         assert!(tick.fenced().check("/", -1).commit().await.is_err());
     }
-    assert_eq!(hourly.outcomes(&[TickOutcome::Interrupted]).await?.history[0].attempts, 3);
+    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Interrupted]).await?.history[0].attempts, 3);
     assert!(names.iter().all(|name| *name == names[0]));
     Ok(())
 }
@@ -224,7 +226,7 @@ async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
     hourly.clock.send_replace(at(2 * HOUR));
     drop(finish);
     soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")???;
-    assert_eq!(hourly.outcomes(&[TickOutcome::Succeeded]).await?.next, at(2 * HOUR));
+    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Succeeded]).await?.next, at(2 * HOUR));
     assert!(service.children(&service.path("hourly/runners")).await?.is_empty());
     Ok(())
 }
@@ -239,10 +241,10 @@ async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
     hourly.add_runner(async move { stopped.await.unwrap_or(()) });
     let now = at(1000 * 365 * DAY);
     hourly.clock.send_replace(now);
-    hourly.outcomes(&[TickOutcome::Missed]).await?;
+    hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
     drop(stop);
     soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")???;
-    assert!(hourly.outcomes(&[TickOutcome::Missed]).await?.next < now);
+    assert!(hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?.next < now);
     Ok(())
 }
 
@@ -257,7 +259,7 @@ async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestRes
     let daily = Schedule::at(service.path("hourly"), "@daily")?;
     hourly.schedule = daily.on(&client).manual_clock(hourly.clock.subscribe());
     hourly.add_runner(pending());
-    let status = hourly.outcomes(&[TickOutcome::Missed]).await?;
+    let status = hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
     assert_eq!((status.history[0].scheduled, status.missed, status.next), (at(HOUR), 3, at(DAY)));
     Ok(())
 }
@@ -304,7 +306,7 @@ impl Fleet {
             let client = self.service.client().await?;
             let schedule = self.schedule.clone().on(&client).id(index.to_string());
             let (schedule, calls) = (schedule.manual_clock(self.clocks[index].subscribe()), Arc::clone(&self.calls));
-            let handler = move |tick: Tick| {
+            let handler = move |tick: ScheduleTick| {
                 lock_ignoring_poison(&calls).push((tick.scheduled(), tick.token().number()));
                 let hangs = is_hanging(tick.scheduled());
                 async move { if hangs { pending().await } else { Ok::<(), HandlerError>(()) } }
@@ -372,7 +374,8 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
             fleet.set_time(day * DAY);
             fleet.crash(status.history.last().ok_or("no record")?.runner.parse()?).await?;
         }
-        let is_idle = |status: &ScheduleStatus| status.history.iter().all(|it| it.outcome != TickOutcome::Running);
+        let is_idle =
+            |status: &ScheduleStatus| status.history.iter().all(|it| it.outcome != ScheduleTickOutcome::Running);
         let status = wait_for_status(&schedule, is_idle).await?;
         records.extend(status.history.into_iter().map(|record| (record.scheduled, record)));
     }
@@ -388,9 +391,9 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
         assert_eq!(record.scheduled, tick_of(day), "the records leave no gap");
         let was_called = calls.iter().any(|call| call.0 == record.scheduled);
         match record.outcome {
-            TickOutcome::Succeeded => assert!(was_called && !is_hanging(record.scheduled), "{record:?}"),
-            TickOutcome::Interrupted => assert!(is_hanging(record.scheduled) || day % 7 == 3, "{record:?}"),
-            outcome => assert!(outcome == TickOutcome::Missed && !was_called, "{record:?}"),
+            ScheduleTickOutcome::Succeeded => assert!(was_called && !is_hanging(record.scheduled), "{record:?}"),
+            ScheduleTickOutcome::Interrupted => assert!(is_hanging(record.scheduled) || day % 7 == 3, "{record:?}"),
+            outcome => assert!(outcome == ScheduleTickOutcome::Missed && !was_called, "{record:?}"),
         }
         day += record.ticks as i64;
     }

@@ -13,10 +13,10 @@ use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceReso
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::master_worker::{Master, MasterEvent, TaskClient, TaskContext, TaskStatus, Worker};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
-use menagerie_recipes::schedule::{Schedule, TickOutcome};
+use menagerie_recipes::schedule::{Schedule, ScheduleTickOutcome};
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::shared::ValueChange;
-use menagerie_recipes::topic::StartPosition;
+use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::two_phase::TwoPhaseVote;
 use menagerie_recipes::{
     Barrier, Cache, Counter, CreateMode, DoubleBarrier, Election, Error, Group, HeldResource, Latch, Lock, LossPolicy,
@@ -447,7 +447,7 @@ async fn schedule(f: &Fixture) -> TestResult {
         first.stop_requested().await;
         assert!(ticks.recv().await.ok_or("ended")?.token() > first.token());
         let status = schedule.status().await?.ok_or("no status")?;
-        assert!(status.history.iter().any(|record| record.outcome == TickOutcome::Interrupted));
+        assert!(status.history.iter().any(|record| record.outcome == ScheduleTickOutcome::Interrupted));
         f.close().await
     };
     let (ended, closed) = tokio::join!(run, disrupt);
@@ -457,7 +457,7 @@ async fn schedule(f: &Fixture) -> TestResult {
 
 async fn topic(f: &Fixture) -> TestResult {
     let topic = on!(f, Topic::<u32>::at("/topic"));
-    let mut messages = topic.subscribe(StartPosition::Now).await?;
+    let mut messages = topic.subscribe(TopicStartPosition::Now).await?;
     for number in [1, 2] {
         topic.publish(&number).await?;
         f.expire().await?;

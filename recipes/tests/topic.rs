@@ -10,7 +10,9 @@ use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::topic::{ResumeToken, RetentionPolicy, StartPosition, Topic, TopicMessage, TopicSubscription};
+use menagerie_recipes::topic::{
+    Topic, TopicMessage, TopicResumeToken, TopicRetentionPolicy, TopicStartPosition, TopicSubscription,
+};
 use menagerie_recipes::{Error, ParentPolicy, with_client};
 
 async fn next(subscription: &mut TopicSubscription<i32>) -> TestResult<TopicMessage<i32>> {
@@ -29,12 +31,12 @@ async fn read(subscription: &mut TopicSubscription<i32>, count: usize) -> TestRe
 async fn subscribers_read_in_order_from_their_start_position() -> TestResult {
     let (service, client) = start_with_client().await?;
     let topic = Topic::<i32>::at(service.path("deep/topic")).on(&client);
-    let mut first = topic.subscribe(StartPosition::Now).await?;
+    let mut first = topic.subscribe(TopicStartPosition::Now).await?;
     for number in 0..100 {
         topic.publish(&number).await?;
     }
-    let mut late = topic.subscribe(StartPosition::Now).await?;
-    let mut all = topic.subscribe(StartPosition::Beginning).await?;
+    let mut late = topic.subscribe(TopicStartPosition::Now).await?;
+    let mut all = topic.subscribe(TopicStartPosition::Beginning).await?;
     topic.publish(&100).await?;
     let expected: Vec<_> = (0..=100).collect();
     assert_eq!(read(&mut first, 101).await?, expected);
@@ -42,11 +44,11 @@ async fn subscribers_read_in_order_from_their_start_position() -> TestResult {
     let last = next(&mut late).await?;
     assert_eq!((last.payload, last.missed), (100, 0));
     // A token survives a round trip through a string, so another process can resume from it.
-    let mut third = topic.subscribe(StartPosition::Beginning).await?;
-    let token: ResumeToken = read_to(&mut third, 41).await?.token.to_string().parse()?;
-    let mut resumed = topic.subscribe(StartPosition::Token(token)).await?;
+    let mut third = topic.subscribe(TopicStartPosition::Beginning).await?;
+    let token: TopicResumeToken = read_to(&mut third, 41).await?.token.to_string().parse()?;
+    let mut resumed = topic.subscribe(TopicStartPosition::Token(token)).await?;
     assert_eq!(read(&mut resumed, 59).await?, expected[42..]);
-    let mut resumed = topic.subscribe(StartPosition::Token(last.token)).await?;
+    let mut resumed = topic.subscribe(TopicStartPosition::Token(last.token)).await?;
     topic.publish(&101).await?;
     assert_eq!(next(&mut resumed).await?.payload, 101);
     Ok(())
@@ -64,8 +66,8 @@ async fn read_to(subscription: &mut TopicSubscription<i32>, payload: i32) -> Tes
 #[tokio::test]
 async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(RetentionPolicy::Last(3));
-    let mut slow = topic.subscribe(StartPosition::Now).await?;
+    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(TopicRetentionPolicy::Last(3));
+    let mut slow = topic.subscribe(TopicStartPosition::Now).await?;
     topic.publish(&0).await?;
     let first = next(&mut slow).await?;
     assert_eq!((first.payload, first.missed), (0, 0));
@@ -73,7 +75,7 @@ async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestRes
         topic.publish(&number).await?;
     }
     assert_eq!(topic.len().await?, 3);
-    let mut resumed = topic.subscribe(StartPosition::Token(first.token)).await?;
+    let mut resumed = topic.subscribe(TopicStartPosition::Token(first.token)).await?;
     let second = next(&mut resumed).await?;
     assert_eq!((second.payload, second.missed), (8, 7));
     let third = next(&mut resumed).await?;
@@ -85,15 +87,16 @@ async fn retention_keeps_the_newest_messages_and_counts_missed_ones() -> TestRes
 #[tokio::test]
 async fn ttl_retention_requires_server_support() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let topic =
-        Topic::<i32>::at(service.path("topic")).on(&client).retention(RetentionPolicy::For(Duration::from_hours(1)));
+    let topic = Topic::<i32>::at(service.path("topic"))
+        .on(&client)
+        .retention(TopicRetentionPolicy::For(Duration::from_hours(1)));
     topic.publish(&1).await?;
-    let mut subscription = topic.subscribe(StartPosition::Beginning).await?;
+    let mut subscription = topic.subscribe(TopicStartPosition::Beginning).await?;
     assert_eq!(next(&mut subscription).await?.payload, 1);
 
     let plain = Server::start().await?;
     let client = Client::connect(plain.connect_string()).await?;
-    let topic = Topic::<i32>::at("/topic").on(&client).retention(RetentionPolicy::For(Duration::from_hours(1)));
+    let topic = Topic::<i32>::at("/topic").on(&client).retention(TopicRetentionPolicy::For(Duration::from_hours(1)));
     let refused = topic.publish(&1).await;
     assert!(matches!(refused, Err(Error::Unsupported(_))), "{refused:?}");
     assert!(topic.is_empty().await?, "a rejected message was published");
@@ -106,7 +109,7 @@ async fn scenario_18_publish_applies_once_despite_a_lost_reply() -> TestResult {
     let other = service.client().await?;
     let path = service.path("topic");
     let (own_topic, other_topic) = (Topic::<i32>::at(&path).on(&client), Topic::<i32>::at(&path).on(&other));
-    let mut subscription = other_topic.subscribe(StartPosition::Now).await?;
+    let mut subscription = other_topic.subscribe(TopicStartPosition::Now).await?;
     own_topic.publish(&0).await?;
     for (number, fault) in [(1, ProxyFault::BeforeReply(OpCode::Multi)), (2, ProxyFault::BeforeRequest(OpCode::Multi))]
     {
@@ -129,7 +132,7 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     let messages = format!("{path}/messages");
     let (own_topic, other_topic) =
         (Topic::<i32>::at(&path).on(&client.bind_session()), Topic::<i32>::at(&path).on(&other));
-    let mut subscription = own_topic.subscribe(StartPosition::Beginning).await?;
+    let mut subscription = own_topic.subscribe(TopicStartPosition::Beginning).await?;
     other_topic.publish(&1).await?;
     let first = next(&mut subscription).await?;
     proxy.partition().await;
@@ -147,7 +150,7 @@ async fn scenario_15_and_21_a_subscription_survives_reconnects_and_reaped_direct
     other_topic.publish(&50).await?;
     other_topic.publish(&51).await?;
     assert_eq!(read(&mut subscription, 2).await?, [50, 51]);
-    let mut resumed = own_topic.subscribe(StartPosition::Token(first.token)).await?;
+    let mut resumed = own_topic.subscribe(TopicStartPosition::Token(first.token)).await?;
     assert_eq!(read(&mut resumed, 2).await?, [50, 51], "a token from the deleted directory must still work");
     // Session expiry ends a subscription that is bound to the session.
     expire_while_partitioned(&service, &client, &proxy).await?;
@@ -166,7 +169,7 @@ async fn undecodable_message_yields_an_error_in_order() -> TestResult {
     client.create(&format!("{path}/messages/message-"), "one", CreateMode::PersistentSequential).await?;
     client.create(&format!("{path}/messages/other"), "", CreateMode::Persistent).await?;
     topic.publish(&3).await?;
-    let mut subscription = topic.subscribe(StartPosition::Beginning).await?;
+    let mut subscription = topic.subscribe(TopicStartPosition::Beginning).await?;
     assert_eq!(next(&mut subscription).await?.payload, 1);
     let bad = soon("the undecodable message is reported", subscription.next()).await?;
     assert!(matches!(bad, Some(Err(Error::Payload { .. }))), "{bad:?}");
@@ -179,10 +182,10 @@ async fn subscription_honours_the_parents_option_and_leaves_no_watch() -> TestRe
     let (service, client) = start_with_client().await?;
     let path = service.path("topic");
     let refused =
-        Topic::<i32>::at(&path).on(&client).parents(ParentPolicy::Require).subscribe(StartPosition::Now).await;
+        Topic::<i32>::at(&path).on(&client).parents(ParentPolicy::Require).subscribe(TopicStartPosition::Now).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     let subscription =
-        with_client(client.clone(), async { Topic::<i32>::at(&path).subscribe(StartPosition::Now).await }).await?;
+        with_client(client.clone(), async { Topic::<i32>::at(&path).subscribe(TopicStartPosition::Now).await }).await?;
     // The subscription's initial read has already set its watch.
     drop(subscription);
     service.assert_no_watches().await?;

@@ -2,7 +2,7 @@
 
 use crate::support::{PreloadedZnode, TestResult, soon, start_with_client};
 use futures_util::StreamExt;
-use menagerie_recipes::topic::{RetentionPolicy, StartPosition, Topic, TopicMessage, TopicSubscription};
+use menagerie_recipes::topic::{Topic, TopicMessage, TopicRetentionPolicy, TopicStartPosition, TopicSubscription};
 
 async fn next(subscription: &mut TopicSubscription<i32>) -> TestResult<TopicMessage<i32>> {
     Ok(soon("a message arrives", subscription.next()).await?.ok_or("the topic ended")??)
@@ -19,18 +19,18 @@ async fn publish_all(topic: &Topic<i32>, numbers: std::ops::Range<i32>) -> TestR
 #[tokio::test]
 async fn gap_before_the_first_message_is_reported() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(RetentionPolicy::Last(2));
+    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(TopicRetentionPolicy::Last(2));
     let mut subscriptions = Vec::new();
     // The topic is new in the first round. In the second, it is empty after it has had messages.
     for round in [0..10, 10..20] {
-        subscriptions.push(topic.subscribe(StartPosition::Now).await?);
-        subscriptions.push(topic.subscribe(StartPosition::Beginning).await?);
+        subscriptions.push(topic.subscribe(TopicStartPosition::Now).await?);
+        subscriptions.push(topic.subscribe(TopicStartPosition::Beginning).await?);
         publish_all(&topic, round.clone()).await?;
         for mut subscription in subscriptions.drain(..) {
             let message = next(&mut subscription).await?;
             assert_eq!((message.payload, message.missed), (round.end - 2, 8));
         }
-        topic.clone().retention(RetentionPolicy::Last(0)).publish(&-1).await?;
+        topic.clone().retention(TopicRetentionPolicy::Last(0)).publish(&-1).await?;
     }
     Ok(())
 }
@@ -39,9 +39,9 @@ async fn gap_before_the_first_message_is_reported() -> TestResult {
 #[tokio::test]
 async fn gap_at_the_beginning_is_reported() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(RetentionPolicy::Last(2));
+    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(TopicRetentionPolicy::Last(2));
     publish_all(&topic, 0..5).await?;
-    let mut subscription = topic.subscribe(StartPosition::Beginning).await?;
+    let mut subscription = topic.subscribe(TopicStartPosition::Beginning).await?;
     publish_all(&topic, 5..7).await?;
     let message = next(&mut subscription).await?;
     assert_eq!((message.payload, message.missed), (5, 2));
@@ -53,13 +53,13 @@ async fn gap_at_the_beginning_is_reported() -> TestResult {
 async fn gap_across_a_recreated_directory_is_reported() -> TestResult {
     let (service, client) = start_with_client().await?;
     let topic = Topic::<i32>::at(service.path("topic")).on(&client);
-    let mut live = topic.subscribe(StartPosition::Now).await?;
+    let mut live = topic.subscribe(TopicStartPosition::Now).await?;
     topic.publish(&0).await?;
     let token = next(&mut live).await?.token;
-    topic.clone().retention(RetentionPolicy::Last(0)).publish(&1).await?;
+    topic.clone().retention(TopicRetentionPolicy::Last(0)).publish(&1).await?;
     client.delete(&service.path("topic/messages"), -1).await?;
     publish_all(&topic, 2..4).await?;
-    for mut subscription in [live, topic.subscribe(StartPosition::Token(token)).await?] {
+    for mut subscription in [live, topic.subscribe(TopicStartPosition::Token(token)).await?] {
         let (first, second) = (next(&mut subscription).await?, next(&mut subscription).await?);
         assert_eq!([(first.payload, first.missed), (second.payload, second.missed)], [(2, 1), (3, 0)]);
         assert!(!first.is_missed_exact && second.is_missed_exact);
@@ -72,13 +72,14 @@ async fn gap_across_a_recreated_directory_is_reported() -> TestResult {
 async fn gap_after_sequence_overflow_is_reported() -> TestResult {
     let znodes = [PreloadedZnode::znode("/news", "", 0), PreloadedZnode::directory("/news/messages", i32::MAX - 1)];
     let preloaded = PreloadedZnode::start(znodes).await?;
-    let topic = Topic::<i32>::at("/news").on(&preloaded.service.client().await?).retention(RetentionPolicy::Last(2));
-    let mut live = topic.subscribe(StartPosition::Now).await?;
+    let topic =
+        Topic::<i32>::at("/news").on(&preloaded.service.client().await?).retention(TopicRetentionPolicy::Last(2));
+    let mut live = topic.subscribe(TopicStartPosition::Now).await?;
     for (round, missed) in [(0..2, 0), (2..5, 1), (5..7, 0)] {
         publish_all(&topic, round.clone()).await?;
         let (first, second) = (next(&mut live).await?, next(&mut live).await?);
         assert_eq!((first.payload, first.missed, second.missed), (round.end - 2, missed, 0));
-        let resumed = next(&mut topic.subscribe(StartPosition::Token(first.token)).await?).await?;
+        let resumed = next(&mut topic.subscribe(TopicStartPosition::Token(first.token)).await?).await?;
         assert_eq!((resumed.payload, resumed.missed), (second.payload, 0));
     }
     Ok(())

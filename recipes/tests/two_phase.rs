@@ -4,15 +4,15 @@
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 use futures_util::future::try_join_all;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::two_phase::{
-    TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseTxn, TwoPhaseTxnHandle, TwoPhaseVote,
-    VoteOutcome,
+    TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseRootHandle, TwoPhaseTxn, TwoPhaseVote,
+    TwoPhaseVoteOutcome,
 };
 use menagerie_recipes::{Error, with_client};
 use tokio::task::JoinHandle;
@@ -23,7 +23,7 @@ const ZERO_TIMEOUT: Duration = Duration::ZERO;
 const MAX_POLLS: usize = 60;
 
 /// Starts a service and returns it with a client and a handle to its transaction directory.
-async fn setup() -> TestResult<(TestService, Client, TwoPhaseTxnHandle)> {
+async fn setup() -> TestResult<(TestService, Client, TwoPhaseRootHandle)> {
     let (service, client) = start_with_client().await?;
     let transactions = TwoPhaseTxn::at(service.path("tx")).on(&client);
     Ok((service, client, transactions))
@@ -31,7 +31,7 @@ async fn setup() -> TestResult<(TestService, Client, TwoPhaseTxnHandle)> {
 
 /// Returns a participant of `tx` for each of `names`.
 async fn join(
-    transactions: &TwoPhaseTxnHandle,
+    transactions: &TwoPhaseRootHandle,
     tx: &TwoPhaseCoordinator,
     names: &[&str],
 ) -> TestResult<Vec<TwoPhaseParticipant>> {
@@ -44,7 +44,7 @@ async fn join(
 
 async fn vote(participants: &[TwoPhaseParticipant], vote: TwoPhaseVote) -> TestResult {
     for participant in participants {
-        assert_eq!(participant.vote(vote, "test reason").await?, VoteOutcome::Counted);
+        assert_eq!(participant.vote(vote, "test reason").await?, TwoPhaseVoteOutcome::Counted);
     }
     Ok(())
 }
@@ -103,11 +103,11 @@ async fn single_no_vote_aborts_with_its_reason() -> TestResult {
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
     vote(&participants[..1], TwoPhaseVote::Yes).await?;
-    assert_eq!(participants[1].vote(TwoPhaseVote::No, "no money").await?, VoteOutcome::Counted);
+    assert_eq!(participants[1].vote(TwoPhaseVote::No, "no money").await?, TwoPhaseVoteOutcome::Counted);
     // A vote cannot be changed, but repeating it is idempotent.
     let changed = participants[1].vote(TwoPhaseVote::Yes, "").await;
     assert!(matches!(changed, Err(Error::Invalid(message)) if message.contains("voted no")));
-    assert_eq!(participants[1].vote(TwoPhaseVote::No, "still none").await?, VoteOutcome::Counted);
+    assert_eq!(participants[1].vote(TwoPhaseVote::No, "still none").await?, TwoPhaseVoteOutcome::Counted);
     assert_eq!(soon("the coordinator decides", tx.decision()).await??, aborted("b: no money"));
     assert_eq!(soon("the participant sees the decision", participants[0].decision()).await??, aborted("b: no money"));
     let id = tx.id().to_owned();
@@ -176,9 +176,12 @@ async fn vote_after_the_decision_is_rejected() -> TestResult {
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
     vote(&participants[..1], TwoPhaseVote::Yes).await?;
     assert_eq!(tx.abort("changed my mind").await?, aborted("changed my mind"));
-    assert_eq!(participants[1].vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::TooLate(aborted("changed my mind")));
+    assert_eq!(
+        participants[1].vote(TwoPhaseVote::Yes, "").await?,
+        TwoPhaseVoteOutcome::TooLate(aborted("changed my mind"))
+    );
     // A vote that was cast in time still counts when it is repeated after the decision.
-    assert_eq!(participants[0].vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::Counted);
+    assert_eq!(participants[0].vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::Counted);
     assert_eq!(tx.votes().await?["b"], None);
     acknowledge(&service, tx, &participants).await
 }
@@ -201,7 +204,7 @@ async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResu
     assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
     participants[0].done().await?;
     proxy.heal();
-    assert_eq!(soon("the vote returns", voting).await???, VoteOutcome::TooLate(TwoPhaseDecision::Committed));
+    assert_eq!(soon("the vote returns", voting).await???, TwoPhaseVoteOutcome::TooLate(TwoPhaseDecision::Committed));
     acknowledge(&service, tx, &participants[1..]).await
 }
 
@@ -211,7 +214,7 @@ async fn restarted_participant_recovers_its_vote_and_the_decision() -> TestResul
     let tx = transactions.coordinate(["a"]).payload("p").begin().await?;
     let before = transactions.participant(tx.id(), "a").await?;
     assert_eq!((before.voted(), before.name(), before.id()), (None, "a", tx.id()));
-    assert_eq!(before.vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::Counted);
+    assert_eq!(before.vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::Counted);
     assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
     drop(before);
     let back = transactions.participant(tx.id(), "a").await?;
@@ -301,8 +304,8 @@ async fn concurrent_deciders_agree() -> TestResult {
         let decision = ours?;
         assert_eq!((&theirs?, &observed?), (&decision, &decision), "round {round}");
         match last? {
-            VoteOutcome::Counted => {}
-            VoteOutcome::TooLate(known) => assert_eq!(known, decision, "round {round}"),
+            TwoPhaseVoteOutcome::Counted => {}
+            TwoPhaseVoteOutcome::TooLate(known) => assert_eq!(known, decision, "round {round}"),
         }
         let votes = tx.votes().await?.into_values().flatten().count();
         assert!(!decision.is_committed() || votes == 2, "round {round}: committed with {votes} votes");
@@ -344,11 +347,11 @@ async fn cancelled_begin_is_rolled_back() -> TestResult {
             proxy.inject_all(fault);
             let begin = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
             let polled = poll_times(begin, polls, WAIT_TIMEOUT).await;
-            let begun = matches!(polled, PollTimesOutcome::Ready(_));
+            let begun = matches!(polled, LimitedPollOutcome::Ready(_));
             let path = service.path("tx");
             eventually("the cleanup finishes", || service.children(&path), |left| left.len() == usize::from(begun))
                 .await?;
-            if let PollTimesOutcome::Ready(tx) = polled {
+            if let LimitedPollOutcome::Ready(tx) = polled {
                 assert!(matches!(tx?.abort("").await?, TwoPhaseDecision::Aborted { .. }));
                 break;
             }
@@ -370,7 +373,7 @@ async fn cancelled_begin_is_kept_once_a_participant_has_voted() -> TestResult {
     let begun = async || Ok(transactions.unfinished().await?);
     let found = eventually("the transaction is created", begun, |found| found.len() == 1).await?;
     let participants = [transactions.participant(&found[0].id, "a").await?];
-    assert_eq!(participants[0].vote(TwoPhaseVote::No, "").await?, VoteOutcome::Counted);
+    assert_eq!(participants[0].vote(TwoPhaseVote::No, "").await?, TwoPhaseVoteOutcome::Counted);
     beginning.abort();
     assert!(beginning.await.is_err());
     let sent = proxy.request_count(OpCode::Multi);
@@ -412,8 +415,8 @@ async fn cancelled_operations_can_be_repeated() -> TestResult {
     Ok(())
 }
 
-fn is_ready<T>(polled: &PollTimesOutcome<T>) -> bool {
-    matches!(polled, PollTimesOutcome::Ready(_))
+fn is_ready<T>(polled: &LimitedPollOutcome<T>) -> bool {
+    matches!(polled, LimitedPollOutcome::Ready(_))
 }
 
 #[tokio::test]
@@ -585,7 +588,7 @@ async fn all_operations_work_with_the_ambient_client() -> TestResult {
         assert!(TwoPhaseTxn::unfinished(&path).await?.is_empty());
         let tx = TwoPhaseTxn::coordinate(&path, ["a"]).begin().await?;
         let participant = TwoPhaseTxn::participant(&path, tx.id(), "a").await?;
-        assert_eq!(participant.vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::Counted);
+        assert_eq!(participant.vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::Counted);
         let tx = TwoPhaseTxn::resume(&path, tx.id()).await?;
         assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
         acknowledge(&service, tx, &[participant]).await

@@ -4,13 +4,13 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::codec::Text;
-use menagerie_recipes::txn::{TxnContext, TxnRunner};
+use menagerie_recipes::txn::{OptimisticTxnContext, TxnRunner};
 use menagerie_recipes::{Error, with_client};
 
 /// Starts a service with the znodes `a` and `b`, both set to 0. Returns the service, a client and the two paths.
@@ -24,7 +24,7 @@ async fn setup() -> TestResult<(TestService, Client, String, String)> {
     Ok((service, client, a, b))
 }
 
-async fn add(t: &TxnContext, path: &str, amount: i64) -> Result<i64, Error> {
+async fn add(t: &OptimisticTxnContext, path: &str, amount: i64) -> Result<i64, Error> {
     let sum = t.get::<i64>(path).await?.unwrap_or(0) + amount;
     t.set(path, &sum)?;
     Ok(sum)
@@ -119,7 +119,7 @@ async fn session_expiry_after_a_lost_reply_is_indeterminate() -> TestResult {
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let (path, session) = (a.clone(), client.session());
     let adding = tokio::spawn(async move {
-        let work = |t: TxnContext| {
+        let work = |t: OptimisticTxnContext| {
             let path = path.clone();
             async move { add(&t, &path, 1).await }
         };
@@ -350,10 +350,10 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
         let run = transactions(&service, &client);
         let adding = run.run(|t| async move { add(&t, a, 1).await });
         let polled = poll_times(Box::pin(adding), polls, WAIT_TIMEOUT).await;
-        if matches!(polled, PollTimesOutcome::Ready(_)) {
+        if matches!(polled, LimitedPollOutcome::Ready(_)) {
             break;
         }
-        assert!(polls < 60 && matches!(polled, PollTimesOutcome::LimitReached), "{polls}");
+        assert!(polls < 60 && matches!(polled, LimitedPollOutcome::LimitReached), "{polls}");
         // An idle witness znode may remain, because the next commit reuses it.
         eventually("at most one witness remains", async || service.children(&witnesses).await, |left| left.len() <= 1)
             .await?;

@@ -6,8 +6,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::replica::{
-    ClientEventSink, ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest,
-    SharedReplicaState,
+    ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest,
+    ReplyAndWatchEventSink, SharedReplicaState,
 };
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, SetDataRequest};
@@ -18,10 +18,10 @@ use crate::zab_network::TestNetwork;
 
 const NOW: MonotonicAndWallTime = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1 };
 
-/// A `ClientEventSink` that discards all replies and watch events.
+/// A `ReplyAndWatchEventSink` that discards all replies and watch events.
 struct NullSink;
 
-impl ClientEventSink for NullSink {
+impl ReplyAndWatchEventSink for NullSink {
     fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         black_box(frame);
     }

@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use menagerie_core::server::{ServerConfig, version_dir};
-use menagerie_core::storage::{self, Disk, RealDisk, RecoverOptions};
+use menagerie_core::storage::{self, Disk, RealDisk, StorageRecoveryOptions};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::MemberRole;
 
@@ -81,6 +81,6 @@ fn last_readable_zxid(config: &ServerConfig) -> Result<Zxid, storage::Error> {
     let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
     let (trust_empty, max_entry_bytes) = (config.snapshot_trust_empty, config.max_entry_bytes());
     let (disk, options): (Arc<dyn Disk>, _) =
-        (Arc::new(RealDisk), RecoverOptions { trust_empty, max_entry_bytes, seed: 0 });
+        (Arc::new(RealDisk), StorageRecoveryOptions { trust_empty, max_entry_bytes, seed: 0 });
     Ok(storage::readable_prefix(&disk, &snap_dir, &log_dir, &options)?.tree.last_zxid())
 }

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use tokio::sync::oneshot;
 
 use super::chroot::Chroot;
-use super::error::ErrorCause;
+use super::error::ClientErrorCause;
 use super::session::request::RawResult;
 use super::task::chroot_state::{self, ChrootStatus};
 use super::watch::WatchEventReceiver;
@@ -31,17 +31,17 @@ pub struct Call<T> {
 }
 
 /// Function that converts the raw reply into the call's result.
-pub(super) type ReplyDecoder<T> = fn(&mut CallMeta, RawResult) -> Result<T, Error>;
+pub(super) type ReplyDecoder<T> = fn(&mut ReplyDecodeContext, RawResult) -> Result<T, Error>;
 
 enum CallState {
-    Waiting(CallMeta, oneshot::Receiver<RawResult>),
+    Waiting(ReplyDecodeContext, oneshot::Receiver<RawResult>),
     Failed(Error),
     Done,
 }
 
 /// Context needed to decode a call's reply and to build its errors.
 #[derive(Debug)]
-pub(super) struct CallMeta {
+pub(super) struct ReplyDecodeContext {
     pub(super) op: OpCode,
     /// The path as the application passed it, for error messages.
     pub(super) path: Box<str>,
@@ -68,10 +68,10 @@ pub(super) struct SentMultiOps {
     pub(super) hidden: Vec<usize>,
 }
 
-impl CallMeta {
-    pub(super) fn error(&self, cause: ErrorCause) -> Error {
+impl ReplyDecodeContext {
+    pub(super) fn error(&self, cause: ClientErrorCause) -> Error {
         let cause = match cause {
-            ErrorCause::SessionExpired if self.follows_renewal => ErrorCause::SessionReplaced,
+            ClientErrorCause::SessionExpired if self.follows_renewal => ClientErrorCause::SessionReplaced,
             cause => cause,
         };
         let cause = chroot_state::refine_no_node(cause, self.chroot_status.as_deref(), || {
@@ -81,8 +81,8 @@ impl CallMeta {
     }
 
     /// Builds the error for the operation at index `at` of a multi, naming that operation's opcode and path. Falls back
-    /// to [`CallMeta::error`] if no operation is recorded at that index.
-    pub(super) fn operation_error(&self, at: usize, cause: ErrorCause) -> Error {
+    /// to [`ReplyDecodeContext::error`] if no operation is recorded at that index.
+    pub(super) fn operation_error(&self, at: usize, cause: ClientErrorCause) -> Error {
         let sent = self.multi_ops.as_ref().and_then(|sent| sent.operations.get(at));
         let Some((op, path)) = sent else { return self.error(cause) };
         let cause = chroot_state::refine_no_node(cause, self.chroot_status.as_deref(), || path.into());
@@ -96,7 +96,7 @@ impl CallMeta {
 
     /// Takes the watch that the call has set. Fails with `Closed` if the call has none.
     pub(super) fn take_registration(&mut self) -> Result<WatchEventReceiver, Error> {
-        self.registration.take().map(|registration| *registration).ok_or_else(|| self.error(ErrorCause::Closed))
+        self.registration.take().map(|registration| *registration).ok_or_else(|| self.error(ClientErrorCause::Closed))
     }
 
     fn is_withdrawn(&self) -> bool {
@@ -104,12 +104,16 @@ impl CallMeta {
     }
 
     fn decode_error(&self, error: DecodeError) -> Error {
-        self.error(ErrorCause::MalformedReply { error, write: self.write })
+        self.error(ClientErrorCause::MalformedReply { error, write: self.write })
     }
 }
 
 impl<T> Call<T> {
-    pub(super) fn waiting(meta: CallMeta, result: oneshot::Receiver<RawResult>, decode_reply: ReplyDecoder<T>) -> Self {
+    pub(super) fn waiting(
+        meta: ReplyDecodeContext,
+        result: oneshot::Receiver<RawResult>,
+        decode_reply: ReplyDecoder<T>,
+    ) -> Self {
         Call { state: CallState::Waiting(meta, result), decode_reply }
     }
 
@@ -123,7 +127,7 @@ impl<T> Call<T> {
 
     /// Returns a call that fails without being sent.
     pub(super) fn failed(error: Error) -> Self {
-        Call { state: CallState::Failed(error), decode_reply: |meta, _| Err(meta.error(ErrorCause::Closed)) }
+        Call { state: CallState::Failed(error), decode_reply: |meta, _| Err(meta.error(ClientErrorCause::Closed)) }
     }
 }
 
@@ -147,7 +151,7 @@ impl Call<CreatedNode> {
     /// # Ok(()) }
     /// ```
     pub fn withdraw(&self) {
-        if let CallState::Waiting(CallMeta { withdrawn: Some(withdrawn), .. }, _) = &self.state {
+        if let CallState::Waiting(ReplyDecodeContext { withdrawn: Some(withdrawn), .. }, _) = &self.state {
             withdrawn.store(true, Ordering::Relaxed);
         }
     }
@@ -163,7 +167,7 @@ impl<T> Future for Call<T> {
                 // The sender is dropped without a result only if the request was withdrawn before it was sent, or if
                 // the session task panicked.
                 let may_have_applied = meta.write && !meta.is_withdrawn();
-                Some(result.unwrap_or(Err(ErrorCause::ConnectionLoss { may_have_applied, reason: None })))
+                Some(result.unwrap_or(Err(ClientErrorCause::ConnectionLoss { may_have_applied, reason: None })))
             }
             CallState::Failed(_) | CallState::Done => None,
         };
@@ -189,10 +193,10 @@ impl<T> fmt::Debug for Call<T> {
 }
 
 /// Maps NONODE to `None`, for operations where a missing znode is a normal result.
-pub(super) fn missing_is_none(result: RawResult) -> Result<Option<Bytes>, ErrorCause> {
+pub(super) fn missing_is_none(result: RawResult) -> Result<Option<Bytes>, ClientErrorCause> {
     match result {
         Ok(record) => Ok(Some(record)),
-        Err(ErrorCause::Code { code: ErrorCode::NoNode, .. }) => Ok(None),
+        Err(ClientErrorCause::Code { code: ErrorCode::NoNode, .. }) => Ok(None),
         Err(cause) => Err(cause),
     }
 }

@@ -5,20 +5,20 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use super::call::{Call, CallMeta, ReplyDecoder};
+use super::call::{Call, ReplyDecodeContext, ReplyDecoder};
 use super::chroot::Chroot;
-use super::error::ErrorCause;
+use super::error::ClientErrorCause;
 use super::net::connect_string;
 use super::net::connector::ServerConnector;
 use super::session::request::{
-    QueuedRequest, SessionCommand, SessionControlRequestKind, WatchId, WatchKind, WatchRequest,
+    SessionCommand, SessionControlRequestKind, UnsentRequest, WatchId, WatchKind, WatchRequest,
 };
 use super::task::chain::ClientSessionChain;
 use super::task::chroot_state::ChrootStatus;
 use super::task::close_delay::ClientCloseDelayGuard;
 use super::task::completion::CallCompletion;
 use super::task::event_queue::WatchEventQueue;
-use super::task::executor::SessionExecutor;
+use super::task::executor::ClientTaskSpawner;
 use super::task::extensions::ClientExtensionMap;
 use super::task::shared::SharedSessionState;
 use super::task::trace::RequestTrace;
@@ -62,7 +62,7 @@ pub(super) struct ClientInner {
     pub(super) connector: ServerConnector,
     /// The path of the connect string's chroot and whether that znode exists. `None` if there is no chroot.
     pub(super) chroot_status: Option<Arc<ChrootStatus>>,
-    executor: SessionExecutor,
+    executor: ClientTaskSpawner,
     extensions: ClientExtensionMap,
     watch_serial: AtomicU64,
 }
@@ -82,7 +82,7 @@ impl Client {
         chain: Arc<ClientSessionChain>,
         chroot: Chroot,
         defaults: RequestDefaults,
-        executor: SessionExecutor,
+        executor: ClientTaskSpawner,
         connector: ServerConnector,
     ) -> Self {
         let inner = ClientInner {
@@ -431,7 +431,7 @@ impl Client {
         decode_reply: ReplyDecoder<T>,
     ) -> Call<T> {
         let OutgoingRequest { op, write, special, path, record, watch } = outgoing;
-        let mut request = QueuedRequest::new(op, write, special, &record);
+        let mut request = UnsentRequest::new(op, write, special, &record);
         if let Err(error) = self.check_request_size(op, path, &request.frame) {
             return Call::failed(error);
         }
@@ -451,7 +451,7 @@ impl Client {
         request.watch = registration
             .as_ref()
             .map(|registration| WatchRequest { id: registration.id.clone(), watcher: Arc::clone(&registration.queue) });
-        let meta = CallMeta {
+        let meta = ReplyDecodeContext {
             op,
             path: path.into(),
             write,
@@ -473,7 +473,7 @@ impl Client {
         let (length, limit) = (frame.len() - 4, self.inner.defaults.max_request_bytes);
         if length > limit {
             let cause =
-                ErrorCause::Invalid(format!("a request of {length} bytes is above the limit of {limit}").into());
+                ClientErrorCause::Invalid(format!("a request of {length} bytes is above the limit of {limit}").into());
             return Err(Error::for_call(cause, op, path));
         }
         Ok(())
@@ -484,7 +484,9 @@ impl Client {
     pub(super) fn server_path<T>(&self, op: OpCode, path: &str) -> Result<String, Call<T>> {
         match path::validate(path) {
             Ok(()) => Ok(self.chroot.to_server_path(path).into_owned()),
-            Err(error) => Err(Call::failed(Error::for_call(ErrorCause::Invalid(error.to_string().into()), op, path))),
+            Err(error) => {
+                Err(Call::failed(Error::for_call(ClientErrorCause::Invalid(error.to_string().into()), op, path)))
+            }
         }
     }
 

@@ -67,7 +67,7 @@ pub use handle::{Client, WeakClient};
 pub use net::connector::{Connect, ConnectFuture, Duplex};
 pub use net::hosts::{CONNECT_VARIABLE, DEFAULT_HOSTS};
 pub use ops::membership::ReconfigBuilder;
-pub use ops::multi::{MultiBuilder, MultiOutcome, MultiReadBuilder, MultiReadOutcome};
+pub use ops::multi::{MultiBuilder, MultiOpOutcome, MultiReadBuilder, MultiReadOutcome};
 pub use ops::options::{CreateOptions, Version};
 pub use ops::subtree::ChildStream;
 pub use ops::walk::{TreeWalk, VisitedNode};

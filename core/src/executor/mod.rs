@@ -24,29 +24,29 @@ use tokio::runtime::EnterGuard;
 use tokio_util::task::TaskTracker;
 
 pub(crate) use run_queue::ExecutorTaskClass;
-use worker::WorkerPool;
+use worker::ExecutorThreadPool;
 
 /// The owner of an executor's threads. After it is dropped, they exit once every task has finished.
-pub(crate) struct Executor {
+pub(crate) struct ServerTaskExecutor {
     spawner: TaskSpawner,
 }
 
-/// A handle that spawns tasks on an [`Executor`], from any thread.
+/// A handle that spawns tasks on an [`ServerTaskExecutor`], from any thread.
 #[derive(Clone)]
 pub(crate) struct TaskSpawner {
-    pool: Arc<WorkerPool>,
+    pool: Arc<ExecutorThreadPool>,
     tasks: TaskTracker,
 }
 
-impl Executor {
+impl ServerTaskExecutor {
     /// Starts an executor that runs client tasks on at most as many threads as the process has cores.
     pub(crate) fn start() -> io::Result<Self> {
         Self::with_client_threads(std::thread::available_parallelism().map_or(1, usize::from))
     }
 
     fn with_client_threads(max_client_threads: usize) -> io::Result<Self> {
-        Ok(Executor {
-            spawner: TaskSpawner { pool: WorkerPool::start(max_client_threads)?, tasks: TaskTracker::new() },
+        Ok(ServerTaskExecutor {
+            spawner: TaskSpawner { pool: ExecutorThreadPool::start(max_client_threads)?, tasks: TaskTracker::new() },
         })
     }
 
@@ -62,7 +62,7 @@ impl Executor {
     }
 }
 
-impl Drop for Executor {
+impl Drop for ServerTaskExecutor {
     fn drop(&mut self) {
         let TaskSpawner { pool, tasks } = self.spawner.clone();
         tasks.close();

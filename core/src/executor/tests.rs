@@ -16,7 +16,7 @@ const TIMEOUT: Duration = Duration::from_mins(1);
 impl TaskSpawner {
     /// Returns an executor that all unit tests share.
     pub(crate) fn for_tests() -> Self {
-        static EXECUTOR: LazyLock<Executor> = LazyLock::new(|| Executor::start().unwrap());
+        static EXECUTOR: LazyLock<ServerTaskExecutor> = LazyLock::new(|| ServerTaskExecutor::start().unwrap());
         EXECUTOR.spawner().clone()
     }
 }
@@ -113,7 +113,7 @@ fn consensus_sockets_and_timers_are_served_while_other_tasks_block() {
 }
 
 fn serve_consensus_while_other_tasks_block() {
-    let executor = Executor::with_client_threads(1).unwrap();
+    let executor = ServerTaskExecutor::with_client_threads(1).unwrap();
     let (spawner, release) = (executor.spawner(), Arc::new(Barrier::new(4)));
     let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
     let (address, (done, finished)) = (listener.local_addr().unwrap(), mpsc::channel());
@@ -142,7 +142,7 @@ fn serve_consensus_while_other_tasks_block() {
 
 #[test]
 fn busy_client_tasks_run_in_parallel() {
-    let executor = Executor::with_client_threads(2).unwrap();
+    let executor = ServerTaskExecutor::with_client_threads(2).unwrap();
     let (running, (done, finished)) = (Arc::new(std::sync::Mutex::new(())), mpsc::channel());
     let stop = tokio_util::sync::CancellationToken::new();
     for _ in 0..8 {
@@ -166,7 +166,7 @@ fn busy_client_tasks_run_in_parallel() {
 
 #[test]
 fn join_waits_for_every_task_and_a_panic_ends_only_its_task() {
-    let executor = Executor::with_client_threads(1).unwrap();
+    let executor = ServerTaskExecutor::with_client_threads(1).unwrap();
     let (done, finished) = mpsc::channel();
     (0..10).for_each(|_| executor.spawner().spawn(Client, async { "planted".parse::<u8>().unwrap() }));
     executor.spawner().spawn(Client, async move {
@@ -179,7 +179,7 @@ fn join_waits_for_every_task_and_a_panic_ends_only_its_task() {
 
 #[test]
 fn no_wakeup_from_another_thread_is_lost() {
-    let executor = Executor::with_client_threads(2).unwrap();
+    let executor = ServerTaskExecutor::with_client_threads(2).unwrap();
     let ((ping, mut pings), (pong, pongs)) = (tokio::sync::mpsc::unbounded_channel(), mpsc::channel());
     executor.spawner().spawn(Batch, async move {
         while let Some(round) = pings.recv().await {

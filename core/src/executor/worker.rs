@@ -32,8 +32,8 @@ const RESERVED_THREADS: usize = 3;
 const SPAWN_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The threads of an executor, and the state that they share.
-pub(super) struct WorkerPool {
-    state: Mutex<WorkerPoolState>,
+pub(super) struct ExecutorThreadPool {
+    state: Mutex<ExecutorThreadPoolState>,
     /// Wakes a sleeping thread.
     sleeper_wanted: Condvar,
     /// Wakes the watchdog.
@@ -42,7 +42,7 @@ pub(super) struct WorkerPool {
     max_threads: usize,
 }
 
-struct WorkerPoolState {
+struct ExecutorThreadPoolState {
     queue: RunQueue<Runnable>,
     /// The runtime whose I/O driver is polled. The thread that polls takes it, so it is `None` meanwhile.
     driver: Option<Runtime>,
@@ -60,12 +60,12 @@ struct WorkerPoolState {
     sleeping: usize,
     /// The number of wake-ups for work that no sleeping thread has consumed yet.
     wakeups: usize,
-    watchdog: WatchdogState,
+    watchdog: ExecutorWatchdogState,
     is_stopped: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum WatchdogState {
+enum ExecutorWatchdogState {
     /// No thread has the role. The next one to sleep takes it.
     Vacant,
     /// The watchdog checks for a stall every [`STALL_TIMEOUT`].
@@ -81,13 +81,13 @@ enum PoolThreadRole {
     Watchdog,
 }
 
-type WorkerPoolMutexGuard<'a> = MutexGuard<'a, WorkerPoolState>;
+type WorkerPoolMutexGuard<'a> = MutexGuard<'a, ExecutorThreadPoolState>;
 
-impl WorkerPool {
+impl ExecutorThreadPool {
     pub(super) fn start(max_client_threads: usize) -> io::Result<Arc<Self>> {
         let driver = Builder::new_current_thread().enable_io().enable_time().thread_name("menagerie-block").build()?;
         let (runtime, now) = (driver.handle().clone(), Instant::now());
-        let state = WorkerPoolState {
+        let state = ExecutorThreadPoolState {
             queue: RunQueue::new(max_client_threads, now),
             driver: Some(driver),
             poller: None,
@@ -98,10 +98,10 @@ impl WorkerPool {
             awake: 0,
             sleeping: 0,
             wakeups: 0,
-            watchdog: WatchdogState::Vacant,
+            watchdog: ExecutorWatchdogState::Vacant,
             is_stopped: false,
         };
-        let pool = Arc::new(WorkerPool {
+        let pool = Arc::new(ExecutorThreadPool {
             state: Mutex::new(state),
             sleeper_wanted: Condvar::new(),
             watchdog_wanted: Condvar::new(),
@@ -124,7 +124,7 @@ impl WorkerPool {
         self.lock().queue.is_busy()
     }
 
-    /// Queues a task that has been woken. After [`WorkerPool::stop`], drops it.
+    /// Queues a task that has been woken. After [`ExecutorThreadPool::stop`], drops it.
     pub(super) fn schedule(&self, class: ExecutorTaskClass, task: Runnable) {
         let mut state = self.lock();
         if state.is_stopped {
@@ -167,7 +167,7 @@ impl WorkerPool {
         }
     }
 
-    fn add_thread(self: &Arc<Self>, state: &mut WorkerPoolState, role: PoolThreadRole) -> io::Result<()> {
+    fn add_thread(self: &Arc<Self>, state: &mut ExecutorThreadPoolState, role: PoolThreadRole) -> io::Result<()> {
         let pool = Arc::clone(self);
         state.threads.push(std::thread::Builder::new().name("menagerie-io".to_owned()).spawn(move || pool.work(role))?);
         state.awake += 1;
@@ -176,7 +176,7 @@ impl WorkerPool {
 
     /// Starts a thread, unless `max_threads` is reached or a recent attempt failed. A failure is only logged, because
     /// the executor can continue with its existing threads.
-    fn try_add_thread(self: &Arc<Self>, state: &mut WorkerPoolState, role: PoolThreadRole) {
+    fn try_add_thread(self: &Arc<Self>, state: &mut ExecutorThreadPoolState, role: PoolThreadRole) {
         if state.threads.len() < self.max_threads
             && Instant::now() >= state.next_spawn
             && let Err(error) = self.add_thread(state, role)
@@ -242,14 +242,14 @@ impl WorkerPool {
     }
 
     /// Prepares for running a task: resumes the watchdog, and wakes another thread if the load needs one.
-    fn wake_helpers(self: &Arc<Self>, state: &mut WorkerPoolState, class: ExecutorTaskClass) {
-        if state.watchdog == WatchdogState::Suspended {
-            state.watchdog = WatchdogState::Checking;
+    fn wake_helpers(self: &Arc<Self>, state: &mut ExecutorThreadPoolState, class: ExecutorTaskClass) {
+        if state.watchdog == ExecutorWatchdogState::Suspended {
+            state.watchdog = ExecutorWatchdogState::Checking;
             self.watchdog_wanted.notify_all();
         }
         if state.queue.wants_another_thread(state.awake, class) {
             // A sleeping thread that was woken to become the watchdog must not be given other work.
-            let successors = usize::from(state.watchdog == WatchdogState::Vacant);
+            let successors = usize::from(state.watchdog == ExecutorWatchdogState::Vacant);
             if state.sleeping > state.wakeups + successors {
                 (state.wakeups, state.awake) = (state.wakeups + 1, state.awake + 1);
                 self.sleeper_wanted.notify_one();
@@ -267,7 +267,7 @@ impl WorkerPool {
                 state.wakeups -= 1;
                 break;
             }
-            if state.watchdog == WatchdogState::Vacant {
+            if state.watchdog == ExecutorWatchdogState::Vacant {
                 return self.watch_for_stall(state);
             }
             state.sleeping += 1;
@@ -280,14 +280,14 @@ impl WorkerPool {
     /// Acts as the watchdog until the awake threads have stalled for `STALL_TIMEOUT` or the pool stops. After a stall,
     /// wakes or starts another thread as the next watchdog, so that this one can run tasks.
     fn watch_for_stall<'a>(self: &'a Arc<Self>, mut state: WorkerPoolMutexGuard<'a>) -> WorkerPoolMutexGuard<'a> {
-        state.watchdog = WatchdogState::Checking;
+        state.watchdog = ExecutorWatchdogState::Checking;
         while !state.is_stopped {
             let (is_polling, waited) = (state.driver.is_none(), state.last_dispatch.elapsed());
             let timeout = match STALL_TIMEOUT.checked_sub(waited) {
                 Some(remaining) if !is_polling => remaining,
                 None if !is_polling => break,
                 None if state.awake == 1 && state.poller.is_some() => {
-                    state.watchdog = WatchdogState::Suspended;
+                    state.watchdog = ExecutorWatchdogState::Suspended;
                     state = self.watchdog_wanted.wait(state).unwrap_or_else(PoisonError::into_inner);
                     continue;
                 }
@@ -295,7 +295,7 @@ impl WorkerPool {
             };
             state = self.watchdog_wanted.wait_timeout(state, timeout).unwrap_or_else(PoisonError::into_inner).0;
         }
-        (state.watchdog, state.awake) = (WatchdogState::Vacant, state.awake + 1);
+        (state.watchdog, state.awake) = (ExecutorWatchdogState::Vacant, state.awake + 1);
         if state.sleeping > state.wakeups {
             self.sleeper_wanted.notify_one();
         } else if !state.is_stopped {

@@ -69,7 +69,7 @@ pub struct MemberReport {
     /// One point per five seconds for up to 15 minutes, oldest first. Empty unless requested.
     pub history: Vec<LoadHistoryPoint>,
     /// The details of other clients that the caller may see.
-    pub visibility: ClientVisibility,
+    pub visibility: ReportRedactionPolicy,
 }
 
 impl MemberReport {
@@ -229,7 +229,7 @@ pub struct TrafficRankings {
     /// The traffic of all clients, including the ones that are not listed.
     pub total: TrafficRates,
     /// The heaviest sessions.
-    pub clients: Vec<ClientActivity>,
+    pub clients: Vec<SessionTrafficReport>,
     /// The heaviest identities.
     pub identities: Vec<IdentityActivity>,
     /// The heaviest paths. A request counts for only one entry, so entries can be added up.
@@ -266,7 +266,7 @@ impl std::ops::AddAssign for TrafficRates {
     }
 }
 
-/// The details of a client. A field is `None` if it is unknown, or hidden as [`ClientVisibility`] says.
+/// The details of a client. A field is `None` if it is unknown, or hidden as [`ReportRedactionPolicy`] says.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ClientDetails {
@@ -281,7 +281,7 @@ pub struct ClientDetails {
 /// The traffic of one session.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ClientActivity {
+pub struct SessionTrafficReport {
     /// The session's client.
     pub client: ClientDetails,
     /// The session's requests, and the watch events that it received.
@@ -433,7 +433,7 @@ pub struct LoadHistoryPoint {
 /// The details of clients that a caller may see. The super user sees all of them.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct ClientVisibility {
+pub struct ReportRedactionPolicy {
     /// Whether addresses and `ip:` identities are shown. Needs the `ADMIN` permission on `/`, or `cons` in
     /// `4lw.commands.whitelist`.
     pub addresses: bool,

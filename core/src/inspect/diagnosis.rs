@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::activity::{ClientActivity, ClientDetails, ContendedLock, MemberReport, TrafficRates, WATCH_EVENT_OP};
+use super::activity::{ClientDetails, ContendedLock, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP};
 use super::text::duration;
 use crate::wire::path;
 
@@ -368,7 +368,7 @@ fn watch_storms(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
 /// Reports the few clients that send far more requests than the rest. Many equally busy clients are normal load.
 fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<DiagnosticFinding> {
     let total: f64 = reports.iter().map(|report| report.short.total.requests_per_s).sum();
-    let mut clients: Vec<&ClientActivity> = reports.iter().flat_map(|report| &report.short.clients).collect();
+    let mut clients: Vec<&SessionTrafficReport> = reports.iter().flat_map(|report| &report.short.clients).collect();
     clients.sort_by(|a, b| b.rates.requests_per_s.total_cmp(&a.rates.requests_per_s));
     let rate = |rank: usize| clients.get(rank).map_or(0.0, |client| client.rates.requests_per_s);
     let outliers = (1..=MAX_PER_RULE).find(|&count| rate(count - 1) >= OUTLIER_FACTOR * rate(count)).unwrap_or(0);
@@ -395,7 +395,7 @@ fn busy_clients(reports: &[&MemberReport], paths: &PathTrafficMap<'_>) -> Vec<Di
 
 /// Returns whether the client polls `znode`: it reads the znode itself, not its subtree, at least `MIN_POLL_RATE` times
 /// per second and at least ten times per write.
-fn is_polling(activity: &ClientActivity, znode: &str, paths: &PathTrafficMap<'_>) -> bool {
+fn is_polling(activity: &SessionTrafficReport, znode: &str, paths: &PathTrafficMap<'_>) -> bool {
     let reads = activity.rates.requests_per_s - activity.rates.writes_per_s;
     reads >= MIN_POLL_RATE.max(10.0 * writes_near(paths, znode))
         && activity.op != WATCH_EVENT_OP
@@ -507,7 +507,7 @@ mod tests {
         report.short.total += rates;
         let path = path.to_owned();
         report.short.paths.push(PathActivity { path: path.clone(), rates, ..PathActivity::default() });
-        report.short.clients.push(ClientActivity { client: client(number), rates, op, path: Some(path) });
+        report.short.clients.push(SessionTrafficReport { client: client(number), rates, op, path: Some(path) });
     }
 
     fn observation(id: Option<i64>, state: MemberQueryOutcome<'_>) -> MemberDiagnosisInput<'_> {

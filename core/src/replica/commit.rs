@@ -14,7 +14,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::extension_writes;
 use super::io::FatalTxnApplyError;
-use super::read::{self, ReadContext};
+use super::read::{self, ReadRequestCaller};
 use super::reply::{DeferredReply, ReplyBatch, accept_response, event_frame, put_reply, sync_reply};
 use super::{PendingTxn, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, SharedReplicaState, TxnOrigin, work};
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
@@ -447,7 +447,7 @@ impl Replica {
                 out.extend_from_slice(&sync_reply(xid, tree.last_zxid(), &answer));
             }
             DeferredReply::Read(ReplicaRequest { session, xid, op, ids, body, .. }) => {
-                let caller = ReadContext { conn, session, ids: &ids, auth: &self.config.auth };
+                let caller = ReadRequestCaller { conn, session, ids: &ids, auth: &self.config.auth };
                 // The result can be ignored: only `setWatches` asks to close the connection, and the connection's task
                 // always serves that request itself.
                 read::serve(&self.shared, tree, caller, xid, op, &body, out);

@@ -1,8 +1,9 @@
 //! Cost-based admission, which protects clients that write little from clients that write or read a lot.
 //!
 //! One unit of *cost* is a small write, one operation of a multi, or 256 bytes of a write. Every member sees every
-//! committed transaction, so [`SessionFairnessTracker`] also knows the sessions of other members. A heavy client is therefore
-//! slowed down on its own member, before its requests reach any queue that they would share with other clients.
+//! committed transaction, so [`SessionFairnessTracker`] also knows the sessions of other members. A heavy client is
+//! therefore slowed down on its own member, before its requests reach any queue that they would share with other
+//! clients.
 //!
 //! The following limits apply to a session only while another session with a lighter load has written within
 //! `ACTIVE_MS`:

@@ -8,9 +8,9 @@ use std::collections::VecDeque;
 
 use bytes::Bytes;
 
-use super::extension_writes::{DELETE_OVERHEAD_BYTES, OpResultMapping, reply_steps};
+use super::extension_writes::{DELETE_OVERHEAD_BYTES, MultiOpResultKind, reply_steps};
 use super::reply::DeferredReply;
-use super::request::{RequestRoute, WriteRequest, decode_body, route};
+use super::request::{DecodedWriteRequest, RequestRoute, decode_body, route};
 use super::session_identity::creates_identity_record;
 use super::sessions::RequestAwaitingSessionClose;
 use super::validate::WriteValidator;
@@ -210,7 +210,7 @@ impl Replica {
         &mut self,
         now: MonotonicAndWallTime,
         request: &ReplicaRequest,
-    ) -> (Txn, Option<Box<[OpResultMapping]>>) {
+    ) -> (Txn, Option<Box<[MultiOpResultKind]>>) {
         let (mut steps, mut op_sizes) = (None, Vec::new());
         self.leading.pending.begin();
         // Sessions can be opened at the data size limit. Without its record, a session is not bound to its identity.
@@ -230,7 +230,7 @@ impl Replica {
         &mut self,
         now: MonotonicAndWallTime,
         request: &ReplicaRequest,
-        steps: &mut Option<Box<[OpResultMapping]>>,
+        steps: &mut Option<Box<[MultiOpResultKind]>>,
         op_sizes: &mut Vec<u64>,
     ) -> Result<Txn, ErrorCode> {
         if request.op == OpCode::Reconfig && !self.config.reconfig_enabled {
@@ -239,9 +239,9 @@ impl Replica {
         // Skip the session check for the leader's own writes, which have no session.
         let is_internal = request.op == OpCode::DeleteContainer || request.session == 0;
         let ephemeral_error = if is_internal { None } else { self.check_write_session(request.session)? };
-        let write = WriteRequest::decode(&self.config, request.op, &request.body)?;
+        let write = DecodedWriteRequest::decode(&self.config, request.op, &request.body)?;
         let members = match &write {
-            WriteRequest::Reconfig(reconfig) => self.next_members(now, reconfig)?,
+            DecodedWriteRequest::Reconfig(reconfig) => self.next_members(now, reconfig)?,
             _ => EnsembleConfig::default(),
         };
         let tree = self.shared.tree();
@@ -259,13 +259,13 @@ impl Replica {
             now,
         };
         match write {
-            WriteRequest::Create { op, mode, request, ttl_ms } => validator.create(op, mode, request, ttl_ms),
-            WriteRequest::Delete(delete) => validator.delete(&delete),
-            WriteRequest::SetData(set) => validator.set_data(set),
-            WriteRequest::SetAcl(set) => validator.set_acl(set),
-            WriteRequest::Reap(node) => validator.reap(&node.path),
-            WriteRequest::Reconfig(_) => validator.reconfig(&members),
-            WriteRequest::Multi(multi) => {
+            DecodedWriteRequest::Create { op, mode, request, ttl_ms } => validator.create(op, mode, request, ttl_ms),
+            DecodedWriteRequest::Delete(delete) => validator.delete(&delete),
+            DecodedWriteRequest::SetData(set) => validator.set_data(set),
+            DecodedWriteRequest::SetAcl(set) => validator.set_acl(set),
+            DecodedWriteRequest::Reap(node) => validator.reap(&node.path),
+            DecodedWriteRequest::Reconfig(_) => validator.reconfig(&members),
+            DecodedWriteRequest::Multi(multi) => {
                 *steps = reply_steps(&multi);
                 let budget = validator.walk_budget;
                 let prepared = validator.multi(multi, op_sizes);

@@ -7,7 +7,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::extension_writes::reply_steps;
 use super::reply::{DeferredReply, accept_response};
-use super::request::{WriteRequest, decode_body};
+use super::request::{DecodedWriteRequest, decode_body};
 use super::{
     ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin,
 };
@@ -99,9 +99,9 @@ impl Replica {
         let (body, create2, steps) = match request.op {
             OpCode::Sync => return self.forward_sync(request, decode_body(&request.body)),
             OpCode::CloseSession => plain(),
-            op => match WriteRequest::decode(&self.config, op, &request.body) {
+            op => match DecodedWriteRequest::decode(&self.config, op, &request.body) {
                 Err(code) => return self.forward_sync(request, Err(code)),
-                Ok(WriteRequest::Multi(multi)) => match reply_steps(&multi) {
+                Ok(DecodedWriteRequest::Multi(multi)) => match reply_steps(&multi) {
                     // Re-encode the multi without null strings, because the leader may be a ZooKeeper server that
                     // treats them differently.
                     None => (multi.to_bytes(), create2_indexes(&multi), None),

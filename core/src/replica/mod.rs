@@ -10,7 +10,7 @@
 //!                              pending tree      SharedReplicaState (tree, watches) ◀── reads (connection tasks)
 //!                                                        │
 //!                                                        ▼
-//!                                                    ClientEventSink: replies and events, in order
+//!                                                    ReplyAndWatchEventSink: replies and events, in order
 //! ```
 //!
 //! The caller passes inputs to [`Replica::handle`] and then drains [`Replica::poll_output`]. The current time comes
@@ -58,19 +58,19 @@ use crate::wire::{OpCode, Secret, Zxid};
 use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq, ZabPeer, ZabRole};
 use backlog::ZabOutputBacklog;
 use digests::DigestCheck;
-use extension_writes::OpResultMapping;
+use extension_writes::MultiOpResultKind;
 use freshness::StalenessTracker;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
-use role::{LeaderState, LearnerState, ReadOnlyState, ReplicaSessionTable};
-use work::ReplicaWorkCounter;
+use role::{ReadOnlyState, ReplicaLeaderState, ReplicaLearnerState, ReplicaSessionTable};
+use work::ReplicaCpuCostCounter;
 
 pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
 #[cfg(feature = "server")]
 pub(crate) use reply::accept_response;
 pub use request::{ReplicaRequest, RequestRoute, route};
-pub use shared::{ClientEventSink, ReplicaCounters, SharedReplicaState, TreeIntegrityStatus};
+pub use shared::{ReplicaCounters, ReplyAndWatchEventSink, SharedReplicaState, TreeIntegrityStatus};
 
 /// The id of a client connection to this member.
 pub type ConnId = u64;
@@ -190,7 +190,7 @@ enum TxnOrigin {
     Internal,
     /// A request from a client of this member. `steps` is set if the request uses an operation that ZooKeeper lacks,
     /// such as `removeRecursive`, and maps the transaction to each operation's result.
-    Request { conn: ConnId, xid: i32, op: OpCode, steps: Option<Box<[OpResultMapping]>> },
+    Request { conn: ConnId, xid: i32, op: OpCode, steps: Option<Box<[MultiOpResultKind]>> },
     /// A connect request that opens a new session.
     Connect { conn: ConnId, timeout_ms: i32, read_only: Option<bool> },
     /// An operator action. `conn` has no session, and gets only the error code.
@@ -231,8 +231,8 @@ pub struct Replica {
     /// Sessions and client connections, in any role.
     clients: ReplicaSessionTable,
     /// State that is used only as leader. It is reset between epochs.
-    leading: LeaderState,
-    learning: LearnerState,
+    leading: ReplicaLeaderState,
+    learning: ReplicaLearnerState,
     read_only: ReadOnlyState,
     freshness: StalenessTracker,
     /// The time of the most recent input.
@@ -242,7 +242,7 @@ pub struct Replica {
     digests: DigestCheck,
     /// Whether [`ReplicaOutput::FatalError`] has been emitted.
     failed: bool,
-    work: ReplicaWorkCounter,
+    work: ReplicaCpuCostCounter,
     /// While the state is being reloaded, the sequence number of the disk write that the reload must reflect.
     pending_reload: Option<WriteSeq>,
     /// Zab outputs that have not been processed yet.
@@ -311,8 +311,8 @@ impl Replica {
             peer,
             role,
             clients: ReplicaSessionTable::new(&config),
-            leading: LeaderState::new(now, &config, pending),
-            learning: LearnerState::new(now, &config),
+            leading: ReplicaLeaderState::new(now, &config, pending),
+            learning: ReplicaLearnerState::new(now, &config),
             read_only: ReadOnlyState::default(),
             freshness: StalenessTracker::default(),
             config,
@@ -321,7 +321,7 @@ impl Replica {
             applied,
             digests: DigestCheck::default(),
             failed: false,
-            work: ReplicaWorkCounter::default(),
+            work: ReplicaCpuCostCounter::default(),
             pending_reload: None,
             backlog: ZabOutputBacklog::default(),
             snapshot_pending: false,

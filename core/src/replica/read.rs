@@ -38,7 +38,7 @@ const ACL_BYTES: usize = 4 + 2 * LENGTH_BYTES;
 
 /// The client that sent a read request.
 #[derive(Debug, Clone, Copy)]
-pub struct ReadContext<'a> {
+pub struct ReadRequestCaller<'a> {
     /// The client's connection, which owns any watch that the request sets.
     pub conn: ConnId,
     /// The client's session id.
@@ -61,13 +61,13 @@ pub struct ReadContext<'a> {
 pub fn serve(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     xid: i32,
     op: OpCode,
     body: &Bytes,
     out: &mut BytesMut,
 ) -> bool {
-    serve_within(shared, tree, caller, ReadRequest { xid, op, body }, usize::MAX, out) != ReadOutcome::Close
+    serve_within(shared, tree, caller, ReadRequest { xid, op, body }, usize::MAX, out) != CostLimitedReadOutcome::Close
 }
 
 /// A read request.
@@ -80,7 +80,7 @@ pub(super) struct ReadRequest<'a> {
 
 /// The result of [`serve_within`]. Costs are in the unit of [`super::read_cost`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ReadOutcome {
+pub(super) enum CostLimitedReadOutcome {
     Served {
         cost: usize,
     },
@@ -97,11 +97,11 @@ pub(super) enum ReadOutcome {
 pub(super) fn serve_within(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     ReadRequest { xid, op, body }: ReadRequest<'_>,
     max_cost: usize,
     out: &mut BytesMut,
-) -> ReadOutcome {
+) -> CostLimitedReadOutcome {
     let (zxid, start, mut meter) = (tree.last_zxid(), out.len(), ReadCostMeter::new(max_cost));
     let byte_cost = match op {
         OpCode::SetWatches | OpCode::SetWatches2 => SET_WATCHES_BYTE_COST,
@@ -115,7 +115,7 @@ pub(super) fn serve_within(
         _ if result.is_err() => {}
         OpCode::SetWatches | OpCode::SetWatches2 => {
             if !set_watches(shared, tree, caller, xid, op, body, out) {
-                return ReadOutcome::Close;
+                return CostLimitedReadOutcome::Close;
             }
         }
         _ => frame::put(out, |out| {
@@ -128,11 +128,11 @@ pub(super) fn serve_within(
         out.truncate(start);
         if meter.is_exceeded() {
             let is_partial = matches!(op, OpCode::MultiRead | OpCode::GetAllChildrenNumber);
-            return ReadOutcome::TooExpensive { estimated_cost: if is_partial { usize::MAX } else { cost } };
+            return CostLimitedReadOutcome::TooExpensive { estimated_cost: if is_partial { usize::MAX } else { cost } };
         }
         frame::put(out, |out| ReplyHeader { xid, zxid, err: code.code() }.encode(out));
     }
-    ReadOutcome::Served { cost }
+    CostLimitedReadOutcome::Served { cost }
 }
 
 /// Estimates the size of the reply to a read, in bytes, from the current tree.
@@ -159,7 +159,7 @@ pub fn estimate_reply_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option
 fn read(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     op: OpCode,
     body: &Bytes,
     meter: &mut ReadCostMeter,
@@ -233,7 +233,7 @@ fn read(
 fn exists(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     body: &Bytes,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
@@ -252,7 +252,7 @@ fn exists(
 
 fn get_acl(
     tree: &DataTree,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     body: &Bytes,
     meter: &mut ReadCostMeter,
     out: &mut BytesMut,
@@ -279,7 +279,7 @@ fn get_acl(
 fn filtered_list(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     body: &Bytes,
     meter: &mut ReadCostMeter,
     out: &mut BytesMut,
@@ -296,7 +296,7 @@ fn filtered_list(
 fn multi_read(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     body: &Bytes,
     meter: &mut ReadCostMeter,
     out: &mut BytesMut,
@@ -341,7 +341,7 @@ fn multi_read(
 
 fn watch_op(
     shared: &SharedReplicaState,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     op: OpCode,
     body: &Bytes,
     out: &mut BytesMut,
@@ -381,7 +381,7 @@ fn watch_op(
 fn set_watches(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     xid: i32,
     op: OpCode,
     body: &Bytes,
@@ -458,7 +458,7 @@ fn put_children(node: &NodeRef<'_>, path: &str, out: &mut BytesMut) {
 
 fn set_watch(
     shared: &SharedReplicaState,
-    caller: ReadContext<'_>,
+    caller: ReadRequestCaller<'_>,
     wanted: bool,
     kind: OneShotWatchKind,
     path: &str,
@@ -469,7 +469,7 @@ fn set_watch(
 
 /// Logs that the client's watch limit was reached, and returns `BADARGUMENTS`, the closest error code that all clients
 /// know.
-fn report_watch_limit(caller: ReadContext<'_>, error: WatchLimitExceeded) -> ErrorCode {
+fn report_watch_limit(caller: ReadRequestCaller<'_>, error: WatchLimitExceeded) -> ErrorCode {
     if error.is_first {
         let session = format_args!("0x{:x}", caller.session);
         tracing::warn!(
@@ -481,13 +481,13 @@ fn report_watch_limit(caller: ReadContext<'_>, error: WatchLimitExceeded) -> Err
     ErrorCode::BadArguments
 }
 
-fn readable_node<'t>(tree: &'t DataTree, caller: ReadContext<'_>, path: &str) -> Result<NodeRef<'t>, ErrorCode> {
+fn readable_node<'t>(tree: &'t DataTree, caller: ReadRequestCaller<'_>, path: &str) -> Result<NodeRef<'t>, ErrorCode> {
     let node = tree.node(path).ok_or(ErrorCode::NoNode)?;
     check_permission(caller, node.acl(), Perms::READ)?;
     Ok(node)
 }
 
-fn check_permission(caller: ReadContext<'_>, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
+fn check_permission(caller: ReadRequestCaller<'_>, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
     if auth::permits(caller.auth, acl, caller.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
 }
 

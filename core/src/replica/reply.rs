@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bytes::{Bytes, BytesMut};
 
-use super::shared::ClientEventSink;
+use super::shared::ReplyAndWatchEventSink;
 use super::{ConnId, ReplicaRequest};
 use crate::wire::jute::{Encode, JuteWrite};
 use crate::wire::proto::{ConnectResponse, ReplyHeader, WatcherEvent, xid};
@@ -63,7 +63,7 @@ pub(crate) fn accept_response(
 pub(super) struct ReplyBatch {
     conn: ConnId,
     frames: BytesMut,
-    /// The bodies that were passed to [`ClientEventSink::reply_shared`], and their total size.
+    /// The bodies that were passed to [`ReplyAndWatchEventSink::reply_shared`], and their total size.
     shared: BTreeSet<Bytes>,
     shared_bytes: usize,
 }
@@ -71,7 +71,7 @@ pub(super) struct ReplyBatch {
 impl ReplyBatch {
     /// Returns the buffer to append the next reply for `conn` to. Flushes first if the batch is full or belongs to
     /// another connection.
-    pub(super) fn buffer_for(&mut self, conn: ConnId, sink: &dyn ClientEventSink) -> &mut BytesMut {
+    pub(super) fn buffer_for(&mut self, conn: ConnId, sink: &dyn ReplyAndWatchEventSink) -> &mut BytesMut {
         if conn != self.conn || self.frames.len() >= BATCH_BYTES {
             self.flush(sink, false);
             self.conn = conn;
@@ -83,7 +83,7 @@ impl ReplyBatch {
     ///
     /// A read is dispatched because its reply is expected to be small, but other clients can enlarge the znode before
     /// the read is answered. Hundreds of pipelined reads then need one copy of each version, not one each.
-    pub(super) fn share_if_large(&mut self, start: usize, sink: &dyn ClientEventSink) {
+    pub(super) fn share_if_large(&mut self, start: usize, sink: &dyn ReplyAndWatchEventSink) {
         let body_start = start + HEADER_BYTES;
         let length = self.frames.len().saturating_sub(body_start);
         if length <= MAX_UNSHARED_BYTES {
@@ -118,7 +118,7 @@ impl ReplyBatch {
 
     /// Passes the buffered replies to `sink`. Must be called before delivering a watch event and before unlocking the
     /// tree. If `close` is set, the connection is closed after these replies.
-    pub(super) fn flush(&mut self, sink: &dyn ClientEventSink, close: bool) {
+    pub(super) fn flush(&mut self, sink: &dyn ReplyAndWatchEventSink, close: bool) {
         if !self.frames.is_empty() {
             sink.reply(self.conn, Bytes::copy_from_slice(&self.frames), close);
             self.frames.clear();
@@ -185,7 +185,7 @@ mod tests {
     #[derive(Default)]
     struct QueueSink(Mutex<Vec<(Bytes, Option<Bytes>)>>);
 
-    impl ClientEventSink for QueueSink {
+    impl ReplyAndWatchEventSink for QueueSink {
         fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
 
         fn reply(&self, _: ConnId, frames: Bytes, _: bool) {

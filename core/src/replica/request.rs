@@ -120,7 +120,7 @@ pub(super) fn decode_body<T: Decode>(body: &Bytes) -> Result<T, ErrorCode> {
 
 /// A decoded write request.
 #[derive(Debug)]
-pub(super) enum WriteRequest {
+pub(super) enum DecodedWriteRequest {
     Create {
         op: OpCode,
         mode: CreateMode,
@@ -136,7 +136,7 @@ pub(super) enum WriteRequest {
     Reap(PathRecord),
 }
 
-impl WriteRequest {
+impl DecodedWriteRequest {
     /// Decodes the request record of a write.
     ///
     /// # Errors

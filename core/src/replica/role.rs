@@ -41,7 +41,7 @@ impl Replica {
             ZabRole::Looking => self.stop_serving(),
             ZabRole::Leading { .. } => self.start_leading(),
             ZabRole::Following { .. } | ZabRole::Observing { .. } => {
-                self.learning = LearnerState::new(self.now, &self.config);
+                self.learning = ReplicaLearnerState::new(self.now, &self.config);
             }
         }
         if role != ZabRole::Looking {
@@ -57,8 +57,8 @@ impl Replica {
         self.shared.set_local_session_count(0);
         self.shared.local_identities().clear();
         *self.shared.local_passwords() = SessionPasswords::default();
-        let learning = std::mem::replace(&mut self.learning, LearnerState::new(self.now, &self.config));
-        self.leading = LeaderState::new(self.now, &self.config, PendingTree::new(&self.shared.tree()));
+        let learning = std::mem::replace(&mut self.learning, ReplicaLearnerState::new(self.now, &self.config));
+        self.leading = ReplicaLeaderState::new(self.now, &self.config, PendingTree::new(&self.shared.tree()));
         let waiting = learning.revalidating.into_values().map(|waiting| waiting.conn);
         let waiting = waiting.chain(learning.catching_up.into_keys());
         let connections = clients.connections.sorted().map(|(conn, _)| conn).chain(waiting);
@@ -129,7 +129,7 @@ impl ReplicaSessionTable {
 
 /// State that a replica uses as leader. On a learner it is empty.
 #[derive(Debug)]
-pub(super) struct LeaderState {
+pub(super) struct ReplicaLeaderState {
     /// This leader's proposals that are not yet applied to the tree, in zxid order.
     pub(super) proposals: VecDeque<PendingTxn>,
     /// The syncs of this member's clients that Zab has not answered, oldest first. Each entry holds the zxid of the
@@ -158,10 +158,10 @@ pub(super) struct LeaderState {
     pub(super) protection: SessionPasswordProtection,
 }
 
-impl LeaderState {
+impl ReplicaLeaderState {
     /// Creates the state for a new epoch, with `pending` based on the current tree.
     pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig, pending: PendingTree) -> Self {
-        LeaderState {
+        ReplicaLeaderState {
             proposals: VecDeque::new(),
             syncs: VecDeque::new(),
             proposal_rejected: false,
@@ -181,7 +181,7 @@ impl LeaderState {
 
 /// State that a replica uses as follower or observer.
 #[derive(Debug)]
-pub(super) struct LearnerState {
+pub(super) struct ReplicaLearnerState {
     /// Each session's requests that are waiting for the leader, in request order.
     pub(super) forwarded: BTreeMap<i64, VecDeque<PendingLearnerRequest>>,
     /// The session id of each forwarded sync, in the order in which the leader will answer them.
@@ -192,9 +192,9 @@ pub(super) struct LearnerState {
     pub(super) touch_timer: SessionTouchTimer,
 }
 
-impl LearnerState {
+impl ReplicaLearnerState {
     pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig) -> Self {
-        LearnerState {
+        ReplicaLearnerState {
             forwarded: BTreeMap::new(),
             syncs: VecDeque::new(),
             revalidating: PendingRevalidations::default(),

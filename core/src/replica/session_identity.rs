@@ -83,8 +83,8 @@ fn record_path(session: i64) -> String {
 }
 
 impl Replica {
-    /// Records the identity of the session of `request`, whose body is a [`HashedSessionIdentity`]. The first identity of a
-    /// session is never replaced.
+    /// Records the identity of the session of `request`, whose body is a [`HashedSessionIdentity`]. The first identity
+    /// of a session is never replaced.
     pub(super) fn record_identity(&mut self, now: MonotonicAndWallTime, request: &ReplicaRequest) {
         let session = request.session;
         // A session in read-only mode is unknown to the ensemble.

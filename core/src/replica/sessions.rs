@@ -295,7 +295,7 @@ impl Replica {
                 RequestAwaitingSessionClose::Forwarded(link, request) => self.on_forwarded_request(link, request),
                 RequestAwaitingSessionClose::Connect(conn, request) => self.connect(self.now, conn, &request),
                 RequestAwaitingSessionClose::Revalidate(link, timeout_ms) => {
-                    self.revalidate_session(link, session, timeout_ms)
+                    self.revalidate_session(link, session, timeout_ms);
                 }
             }
         }

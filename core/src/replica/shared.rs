@@ -24,7 +24,7 @@ use crate::wire::{Acl, WatchEventType, Zxid};
 ///
 /// Events and replies share one sink because their order matters: a transaction's reply and events must precede the
 /// events of the next transaction.
-pub trait ClientEventSink: Send + Sync {
+pub trait ReplyAndWatchEventSink: Send + Sync {
     /// Queues the event `frame` on each of `connections` that `acl` grants read permission. It must be sent before
     /// anything queued later.
     fn deliver(&self, kind: WatchEventType, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes);
@@ -40,8 +40,8 @@ pub trait ClientEventSink: Send + Sync {
     /// connection is closed after these frames.
     fn reply(&self, conn: ConnId, frames: Bytes, close: bool);
 
-    /// Like [`ClientEventSink::reply`], for one frame that consists of `header` and `body`. Other replies may share
-    /// `body`. The replica limits the memory of all such bodies, so a sink need not count it.
+    /// Like [`ReplyAndWatchEventSink::reply`], for one frame that consists of `header` and `body`. Other replies may
+    /// share `body`. The replica limits the memory of all such bodies, so a sink need not count it.
     fn reply_shared(&self, conn: ConnId, header: Bytes, body: Bytes) {
         self.reply(conn, [header, body].concat().into(), false);
     }
@@ -58,7 +58,7 @@ pub struct SharedReplicaState {
     local_identities: Mutex<BTreeMap<i64, Option<Bytes>>>,
     /// The passwords of the sessions that were opened here as local sessions. An upgraded session keeps its entry.
     local_passwords: Mutex<SessionPasswords>,
-    sink: Box<dyn ClientEventSink>,
+    sink: Box<dyn ReplyAndWatchEventSink>,
     counters: ReplicaCounters,
     extensions: ProtocolExtensionState,
     load: SessionFairnessTracker,
@@ -148,7 +148,7 @@ impl std::fmt::Debug for SharedReplicaState {
 
 impl SharedReplicaState {
     /// Creates the shared state from a recovered tree and a map of session ids to timeouts in milliseconds.
-    pub fn new(tree: DataTree, sessions: BTreeMap<i64, i32>, sink: Box<dyn ClientEventSink>) -> Self {
+    pub fn new(tree: DataTree, sessions: BTreeMap<i64, i32>, sink: Box<dyn ReplyAndWatchEventSink>) -> Self {
         SharedReplicaState {
             watches: Mutex::new(WatchTable::with_seed(tree.seed())),
             tree: RwLock::new(tree),
@@ -312,7 +312,7 @@ impl SharedReplicaState {
         &self.extensions
     }
 
-    pub(super) fn sink(&self) -> &dyn ClientEventSink {
+    pub(super) fn sink(&self) -> &dyn ReplyAndWatchEventSink {
         self.sink.as_ref()
     }
 }

@@ -3,7 +3,7 @@
 //! ```text
 //!  sockets ─ connection tasks ──LoopEvent──▶ event loop (Replica) ──DiskTask──▶ log task or disk thread
 //!     ▲          │ reads: SharedReplicaState      │ ▲  ▲                             │
-//!     └──────────┴───────◀──OutgoingMessage───────┘ │  └────────── Persisted ────────┘
+//!     └──────────┴───────◀──ConnectionOutboxMessage───────┘ │  └────────── Persisted ────────┘
 //!                                                   └──PeerInputBatch── quorum ⇄ other members
 //! ```
 //!
@@ -37,7 +37,7 @@ use std::time::Duration;
 use tokio::sync::{oneshot, watch};
 use tokio_util::sync::CancellationToken;
 
-use crate::executor::Executor;
+use crate::executor::ServerTaskExecutor;
 use context::ServerContext;
 use mailbox::LoopEvent;
 use quorum::QuorumTransport;
@@ -71,7 +71,7 @@ const DEFAULT_TRACE_MASK: i64 = 306;
 pub struct Server {
     context: Arc<ServerContext>,
     /// `None` only while [`Server::abort`] joins it.
-    executor: Option<Executor>,
+    executor: Option<ServerTaskExecutor>,
     threads: Vec<std::thread::JoinHandle<()>>,
     /// The connections to the other members. `None` for a standalone server.
     quorum: Option<Arc<QuorumTransport>>,
@@ -164,7 +164,7 @@ impl Server {
                 let _ = thread.join();
             }
             snapshotter.shutdown();
-            executor.into_iter().for_each(Executor::join);
+            executor.into_iter().for_each(ServerTaskExecutor::join);
         })
         .await;
     }

@@ -30,7 +30,7 @@ use super::disk::space::DiskSpaceMonitor;
 use super::disk::writer::DiskWorker;
 use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::GroupCommit;
-use super::driver::held_proposals::HeldProposals;
+use super::driver::held_proposals::GroupCommitProposalBuffer;
 use super::driver::loop_task;
 use super::driver::peers::{LocalReconfigTargets, ReceivedSnapshots, ZabNetworkOutputExecutor};
 use super::frontend::client_port::ClientPorts;
@@ -41,7 +41,7 @@ use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{ActivityTracker, EnsembleMetricsRecorder, ServerMetrics};
 use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError};
-use crate::executor::{Executor, ExecutorTaskClass, TaskSpawner};
+use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
 use crate::storage::{self, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
@@ -57,7 +57,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     // Bind the port before reading data, so that a second server started by mistake with the same configuration fails
     // here.
     let (client_address_tx, client_address_rx) = watch::channel(None);
-    let executor = Executor::start().map_err(ServerError::Thread)?;
+    let executor = ServerTaskExecutor::start().map_err(ServerError::Thread)?;
     let ports = {
         let _executor = executor.spawner().enter();
         ClientPorts::open(&config, client_address_rx)?
@@ -143,7 +143,7 @@ async fn blocking<T: Send + 'static>(
 
 /// The resources that startup creates independently of the recovered state.
 struct PreRecoveryServerResources {
-    executor: Executor,
+    executor: ServerTaskExecutor,
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
     tls: Option<ClientTlsAcceptor>,
@@ -217,7 +217,7 @@ fn assemble(
         resigned: None,
         tasks: Vec::new(),
         group_commit: config.adaptive_commit_delay.then(|| GroupCommit::new(Instant::now())),
-        held: HeldProposals::default(),
+        held: GroupCommitProposalBuffer::default(),
         new_proposals: 0,
         release_ms: u64::MAX,
         to_close: VecDeque::new(),

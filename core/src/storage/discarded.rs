@@ -24,7 +24,7 @@ const COPY_CHUNK_BYTES: u64 = 64 << 10;
 
 /// How long the data that a sync removes is kept.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DiscardRetention {
+pub enum DiscardedHistoryRetention {
     /// Until the operator deletes it, because it may be the only copy.
     Permanent,
     /// Until the next sync of the same kind or a purge, because the leader's history supersedes it.
@@ -35,20 +35,20 @@ pub enum DiscardRetention {
 pub(super) struct DiscardDirectory<'a> {
     disk: &'a dyn Disk,
     name: String,
-    retention: DiscardRetention,
+    retention: DiscardedHistoryRetention,
 }
 
 impl<'a> DiscardDirectory<'a> {
-    /// Chooses a subdirectory name that is unused in both `dirs`. For [`DiscardRetention::Latest`], reuses
+    /// Chooses a subdirectory name that is unused in both `dirs`. For [`DiscardedHistoryRetention::Latest`], reuses
     /// `<prefix>.latest` and deletes its earlier contents.
     pub(super) fn new(
         disk: &'a dyn Disk,
         dirs: [&Path; 2],
         prefix: &str,
         zxid: Zxid,
-        retention: DiscardRetention,
+        retention: DiscardedHistoryRetention,
     ) -> Result<Self, Error> {
-        if retention == DiscardRetention::Latest {
+        if retention == DiscardedHistoryRetention::Latest {
             let name = latest(prefix);
             dirs.iter().try_for_each(|dir| clear(disk, &dir.join(&name)))?;
             return Ok(DiscardDirectory { disk, name, retention });
@@ -87,12 +87,12 @@ impl<'a> DiscardDirectory<'a> {
             let (files, directory) = (list_file_names(self.disk, &aside)?.len(), aside.display());
             match self.retention {
                 _ if files == 0 => {}
-                DiscardRetention::Permanent => tracing::warn!(
+                DiscardedHistoryRetention::Permanent => tracing::warn!(
                     %directory,
                     files,
                     "moved data aside to sync with the leader; it may be the only copy, and stays until you delete it"
                 ),
-                DiscardRetention::Latest => tracing::warn!(
+                DiscardedHistoryRetention::Latest => tracing::warn!(
                     %directory,
                     files,
                     "moved data aside to sync with the leader; it is superseded, and is deleted automatically"
@@ -126,13 +126,13 @@ impl<'a> DiscardDirectory<'a> {
     }
 }
 
-/// Returns the paths of the subdirectories of `dir` for files kept with [`DiscardRetention::Latest`]. They may not
-/// exist.
+/// Returns the paths of the subdirectories of `dir` for files kept with [`DiscardedHistoryRetention::Latest`]. They may
+/// not exist.
 pub fn superseded_directories(dir: &Path) -> [PathBuf; 2] {
     [REPLACED, TRUNCATED].map(|prefix| dir.join(latest(prefix)))
 }
 
-/// Deletes the files that were kept with [`DiscardRetention::Latest`].
+/// Deletes the files that were kept with [`DiscardedHistoryRetention::Latest`].
 ///
 /// # Errors
 /// Returns [`Error::Io`]. Some files may already have been deleted.

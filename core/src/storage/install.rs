@@ -12,11 +12,11 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::discarded::{DiscardDirectory, DiscardRetention, REPLACED};
+use super::discarded::{DiscardDirectory, DiscardedHistoryRetention, REPLACED};
 use super::disk::{TEMPORARY_PREFIX, sync_dir};
 use super::file_names::{install_files, install_name, log_files, snapshot_files, snapshot_name};
 use super::snapshot::{self, SnapshotImage};
-use super::{Disk, Error, RecoverOptions, commit_marker, damage};
+use super::{Disk, Error, StorageRecoveryOptions, commit_marker, damage};
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
 
@@ -83,7 +83,7 @@ pub fn receive_snapshot(
     link: u64,
     zxid: Zxid,
     image: &mut dyn Read,
-    options: &RecoverOptions,
+    options: &StorageRecoveryOptions,
 ) -> Result<ReceivedSnapshot, Error> {
     let path = snap_dir.join(format!("{TEMPORARY_PREFIX}install.{link:x}.{:x}", zxid.0));
     let received_image =
@@ -110,7 +110,7 @@ pub(super) fn commit(disk: &dyn Disk, snap_dir: &Path, received: &ReceivedSnapsh
 /// Completes a committed installation, resuming it if it was interrupted. Returns the zxid of the installed snapshot,
 /// or `None` if no installation was pending.
 pub(super) fn finish(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<Option<Zxid>, Error> {
-    finish_with(disk, snap_dir, log_dir, DiscardRetention::Permanent)
+    finish_with(disk, snap_dir, log_dir, DiscardedHistoryRetention::Permanent)
 }
 
 /// Completes a committed installation like [`finish`], but `retention` sets how long the replaced files are kept.
@@ -118,7 +118,7 @@ pub(super) fn finish_with(
     disk: &dyn Disk,
     snap_dir: &Path,
     log_dir: &Path,
-    retention: DiscardRetention,
+    retention: DiscardedHistoryRetention,
 ) -> Result<Option<Zxid>, Error> {
     let mut committed = install_files(disk, snap_dir)?;
     let Some((zxid, path)) = committed.pop() else {

@@ -65,7 +65,7 @@ pub use backup_restore::{
 pub use base_snapshot::{TruncationBaseSnapshot, base_snapshot, oldest_snapshot};
 pub use copy_marker::{has_copy_marker, set_copy_marker};
 pub use damage::{DAMAGED_FILE, accept_loss, forget_history, is_loss_accepted};
-pub use discarded::{DiscardRetention, purge_superseded, superseded_directories};
+pub use discarded::{DiscardedHistoryRetention, purge_superseded, superseded_directories};
 pub use disk::{DirLock, Disk, MemDisk, RealDisk, lock};
 pub use epoch_files::EpochFile;
 pub use epochs::{StoredEpochs, read_epochs};
@@ -94,7 +94,7 @@ pub const DEFAULT_MAX_ENTRY_BYTES: usize = 16 << 20;
 
 /// Options for recovering state from snapshots and logs.
 #[derive(Debug, Clone)]
-pub struct RecoverOptions {
+pub struct StorageRecoveryOptions {
     /// Whether to accept logs without a snapshot and replay them from the start (`snapshot.trust.empty`).
     pub trust_empty: bool,
     /// Maximum size in bytes of a string, buffer or log entry.
@@ -103,8 +103,8 @@ pub struct RecoverOptions {
     pub seed: u64,
 }
 
-impl Default for RecoverOptions {
+impl Default for StorageRecoveryOptions {
     fn default() -> Self {
-        RecoverOptions { trust_empty: false, max_entry_bytes: DEFAULT_MAX_ENTRY_BYTES, seed: 0 }
+        StorageRecoveryOptions { trust_empty: false, max_entry_bytes: DEFAULT_MAX_ENTRY_BYTES, seed: 0 }
     }
 }

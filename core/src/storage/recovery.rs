@@ -17,7 +17,7 @@ use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::report::{LoadedSnapshotReport, RecoveryDigestReport, RecoveryReport};
 use super::snapshot::{self, SnapshotDigest, SnapshotImage};
 use super::watermarks::DurableZxidWatermarks;
-use super::{Disk, Error, RecoverOptions, SnapshotFile, install};
+use super::{Disk, Error, SnapshotFile, StorageRecoveryOptions, install};
 use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
 use crate::wire::Zxid;
 use crate::wire::txn::{DIGEST_VERSION, TxnDigest, TxnRecord};
@@ -50,7 +50,7 @@ pub fn recover(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
-    options: &RecoverOptions,
+    options: &StorageRecoveryOptions,
 ) -> Result<RecoveredData, Error> {
     prepare(disk.as_ref(), snap_dir, log_dir)?;
     load(disk, snap_dir, log_dir, options)
@@ -76,7 +76,7 @@ pub(super) fn load(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
-    options: &RecoverOptions,
+    options: &StorageRecoveryOptions,
 ) -> Result<RecoveredData, Error> {
     let mut report = RecoveryReport::default();
     let has_logs = !log_files(disk.as_ref(), log_dir)?.is_empty();
@@ -112,7 +112,7 @@ pub fn readable_prefix(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
-    options: &RecoverOptions,
+    options: &StorageRecoveryOptions,
 ) -> Result<Backup, Error> {
     let mut report = RecoveryReport::default();
     let image = match load_snapshot(disk.as_ref(), snap_dir, options, &mut report) {
@@ -147,7 +147,7 @@ pub fn recover_from_snapshot(
     disk: &Arc<dyn Disk>,
     file: &SnapshotFile,
     log_dir: Option<&Path>,
-    options: &RecoverOptions,
+    options: &StorageRecoveryOptions,
 ) -> Result<RecoveredData, Error> {
     let image = try_snapshot(disk.as_ref(), file, options)?;
     let mut report = RecoveryReport { snapshot: Some(snapshot_report(file, &image)), ..RecoveryReport::default() };
@@ -176,7 +176,7 @@ pub fn state_at(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
-    options: &RecoverOptions,
+    options: &StorageRecoveryOptions,
     target_zxid: impl FnOnce() -> Zxid,
 ) -> Result<Backup, Error> {
     let image = load_snapshot(disk.as_ref(), snap_dir, options, &mut RecoveryReport::default())?;
@@ -196,7 +196,7 @@ pub fn state_at(
 
 type LogFileEndStates = Vec<(PathBuf, LogFileEndState)>;
 
-fn empty_image(options: &RecoverOptions) -> SnapshotImage {
+fn empty_image(options: &StorageRecoveryOptions) -> SnapshotImage {
     let tree = DataTree::with_seed(options.seed);
     SnapshotImage { tree, sessions: BTreeMap::new(), digest: None, max_node_zxid: Zxid::ZERO }
 }
@@ -206,7 +206,7 @@ fn open_log(
     disk: &Arc<dyn Disk>,
     image: &SnapshotImage,
     log_dir: &Path,
-    options: &RecoverOptions,
+    options: &StorageRecoveryOptions,
 ) -> Result<LogIterator, Error> {
     LogIterator::from_zxid(disk, log_dir, image.tree.last_zxid().next(), options.max_entry_bytes)
 }
@@ -297,7 +297,7 @@ fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
 fn load_snapshot(
     disk: &dyn Disk,
     dir: &Path,
-    options: &RecoverOptions,
+    options: &StorageRecoveryOptions,
     report: &mut RecoveryReport,
 ) -> Result<Option<SnapshotImage>, Error> {
     let mut newest_failure = None;
@@ -322,7 +322,11 @@ fn load_snapshot(
     }
 }
 
-fn try_snapshot(disk: &dyn Disk, file: &SnapshotFile, options: &RecoverOptions) -> Result<SnapshotImage, Error> {
+fn try_snapshot(
+    disk: &dyn Disk,
+    file: &SnapshotFile,
+    options: &StorageRecoveryOptions,
+) -> Result<SnapshotImage, Error> {
     if !snapshot::appears_complete(disk, file)? {
         let length = disk.len(&file.path).map_err(Error::io("read", &file.path))?;
         return Err(Error::corrupt(&file.path, length, "it was not written to its end"));

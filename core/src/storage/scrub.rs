@@ -202,7 +202,7 @@ mod tests {
     use super::*;
     use crate::state::tree::{DataTree, SnapshotCursor};
     use crate::storage::snapshot::{self, SnapshotOptions};
-    use crate::storage::{MemDisk, RecoverOptions, TxnLog, TxnLogOptions, recover};
+    use crate::storage::{MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions, recover};
     use crate::wire::jute::Encode;
     use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 
@@ -295,7 +295,8 @@ mod tests {
         assert_eq!(files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap(), [Path::new("/d/damaged")]);
         assert_eq!(disk.list(Path::new("/d/damaged")).unwrap().len(), NEEDED.len());
         assert!(scrub(&files).is_none());
-        let recovered = recover(&files.disk, &files.snap_dir, &files.log_dir, &RecoverOptions::default()).unwrap();
+        let recovered =
+            recover(&files.disk, &files.snap_dir, &files.log_dir, &StorageRecoveryOptions::default()).unwrap();
         assert_eq!(recovered.last_zxid, DURABLE[1]);
     }
 }

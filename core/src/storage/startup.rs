@@ -88,7 +88,7 @@ pub fn start(
     options: &StorageStartOptions,
 ) -> Result<StartedStorage, Error> {
     recovery::prepare(disk.as_ref(), snap_dir, log_dir)?;
-    let startup = StorageStartup { disk, snap_dir, log_dir, options };
+    let startup = StorageStartupContext { disk, snap_dir, log_dir, options };
     let mut checked = startup.check();
     if checked.as_ref().is_err_and(Error::is_damage) && damage::is_loss_accepted(disk.as_ref(), snap_dir)? {
         startup.salvage()?;
@@ -105,14 +105,14 @@ pub fn start(
     }
 }
 
-struct StorageStartup<'a> {
+struct StorageStartupContext<'a> {
     disk: &'a Arc<dyn Disk>,
     snap_dir: &'a Path,
     log_dir: &'a Path,
     options: &'a StorageStartOptions,
 }
 
-impl StorageStartup<'_> {
+impl StorageStartupContext<'_> {
     /// Loads the state, and fails if anything is missing.
     fn check(&self) -> Result<(RecoveredData, LocalHistoryIntegrity), Error> {
         let (disk, snap_dir) = (self.disk.as_ref(), self.snap_dir);

@@ -9,11 +9,12 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::base_snapshot::{base_snapshot, check_replay};
-use super::discarded::{DiscardDirectory, DiscardRetention, TRUNCATED};
+use super::discarded::{DiscardDirectory, DiscardedHistoryRetention, TRUNCATED};
 use super::install::{self, ReceivedSnapshot};
 use super::watermarks::DurableZxidWatermarkWriter;
 use super::{
-    Disk, EpochFile, Error, RecoverOptions, RecoveredData, TxnLog, TxnLogOptions, commit_marker, damage, recovery,
+    Disk, EpochFile, Error, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions, commit_marker, damage,
+    recovery,
 };
 use crate::wire::Zxid;
 
@@ -23,7 +24,7 @@ pub struct StoreOptions {
     /// Options for writing the transaction log.
     pub log: TxnLogOptions,
     /// Options for reading snapshots and logs.
-    pub recover: RecoverOptions,
+    pub recover: StorageRecoveryOptions,
 }
 
 /// The persistent state of one server: its transaction log, snapshots and, in an ensemble, its epoch files.
@@ -44,7 +45,7 @@ pub struct DurableStore {
     /// The accepted epoch of a member whose loss is evident only from its damaged files. The loss is recorded in the
     /// epoch files before the first epoch write or snapshot installation, which could remove that evidence.
     unrecorded_loss: Option<u32>,
-    retention: DiscardRetention,
+    retention: DiscardedHistoryRetention,
     stopped: bool,
 }
 
@@ -63,7 +64,7 @@ impl DurableStore {
             log,
             watermarks: None,
             unrecorded_loss: None,
-            retention: DiscardRetention::Permanent,
+            retention: DiscardedHistoryRetention::Permanent,
             stopped: false,
         }
     }
@@ -74,8 +75,8 @@ impl DurableStore {
     }
 
     /// Sets how long later truncations and installations keep the data that they remove. The default is
-    /// [`DiscardRetention::Permanent`].
-    pub fn set_retention(&mut self, retention: DiscardRetention) {
+    /// [`DiscardedHistoryRetention::Permanent`].
+    pub fn set_retention(&mut self, retention: DiscardedHistoryRetention) {
         self.retention = retention;
     }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Backup, BackupError, Disk, MemDisk, RecoverOptions, RestoreOptions, TxnLog, TxnLogOptions,
+    self, Backup, BackupError, Disk, MemDisk, RestoreOptions, StorageRecoveryOptions, TxnLog, TxnLogOptions,
 };
 use menagerie_core::wire::Zxid;
 
@@ -86,7 +86,7 @@ fn a_crash_during_a_restore_leaves_the_old_state_or_the_new_one() {
         mem.crash(crash);
 
         storage::finish_restore(&mem, snapshots, logs).unwrap();
-        let found = storage::recover(&disk, snapshots, logs, &RecoverOptions::default()).unwrap();
+        let found = storage::recover(&disk, snapshots, logs, &StorageRecoveryOptions::default()).unwrap();
         let expected = if is_decided || found.last_zxid != old.zxid { &new.tree } else { &old.tree };
         assert_eq!((found.last_zxid, dump(&found.tree)), (expected.last_zxid(), dump(expected)), "at {failing}");
         assert_eq!(

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, NodeKind, SnapshotCursor, node_digest};
 use menagerie_core::storage::{
-    self, Disk, LogIterator, MemDisk, RecoverOptions, RecoveredData, TxnLog, TxnLogOptions, recover, snapshot,
+    self, Disk, LogIterator, MemDisk, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions, recover, snapshot,
 };
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnRecord};
 use menagerie_core::wire::{Acl, StatPersisted, Zxid};
@@ -165,7 +165,7 @@ fn disk() -> (MemDisk, Arc<dyn Disk>) {
 }
 
 fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
-    recover(disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default()).unwrap()
+    recover(disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap()
 }
 
 fn write_snapshot(disk: &Arc<dyn Disk>, history: &TxnHistory) {
@@ -271,7 +271,7 @@ proptest! {
             }
             for bad in [bytes.clone(), spliced, flipped] {
                 mem.insert_file(&path, &bad);
-                let _ = recover(&disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default());
+                let _ = recover(&disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default());
                 let _ = snapshot::read_stream(&bad[..], Zxid(1), 1 << 20, 0);
             }
             mem.insert_file(&path, &good);
@@ -401,7 +401,7 @@ fn torn_record_in_an_earlier_log_file_is_corruption() {
     let path = Path::new(DIR).join("log.1");
     let bytes = mem.contents(&path).unwrap();
     mem.insert_file(&path, &bytes[..bytes.len() - 1]);
-    let error = recover(&disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default()).unwrap_err();
+    let error = recover(&disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap_err();
     assert!(error.is_corruption(), "{error}");
     assert_eq!(error.offset(), Some(16 + 61));
     assert!(error.to_string().contains("log.1"), "{error}");

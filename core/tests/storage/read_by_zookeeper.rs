@@ -16,7 +16,7 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::embedded::port;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    Disk, RealDisk, RecoverOptions, SnapshotPolicy, SnapshotTrigger, TxnLog, TxnLogOptions, recover, snapshot,
+    Disk, RealDisk, SnapshotPolicy, SnapshotTrigger, StorageRecoveryOptions, TxnLog, TxnLogOptions, recover, snapshot,
 };
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
@@ -238,7 +238,7 @@ fn zookeeper_and_menagerie_read_each_others_files() {
     drop(zookeeper);
 
     // ZooKeeper took a snapshot at startup and logged the creation of the test's session.
-    let recovered = recover(&disk, &version_2, &version_2, &RecoverOptions::default()).unwrap();
+    let recovered = recover(&disk, &version_2, &version_2, &StorageRecoveryOptions::default()).unwrap();
     assert_eq!(dump(&recovered.tree), dump(&history.tree));
     assert_eq!(recovered.last_zxid, history.zxid.next());
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::{
-    self, Disk, DurableStore, Error, LocalHistoryIntegrity, MemDisk, RecoverOptions, StartedStorage,
+    self, Disk, DurableStore, Error, LocalHistoryIntegrity, MemDisk, StartedStorage, StorageRecoveryOptions,
     StorageStartOptions, StoreOptions, TxnLog, TxnLogOptions, snapshot,
 };
 use menagerie_core::wire::Zxid;
@@ -24,7 +24,7 @@ const INTACT: LocalHistoryIntegrity = LocalHistoryIntegrity::Intact { accepted: 
 
 fn options() -> StorageStartOptions {
     let log = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
-    let store = StoreOptions { log, recover: RecoverOptions::default() };
+    let store = StoreOptions { log, recover: StorageRecoveryOptions::default() };
     StorageStartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
 }
 
@@ -91,7 +91,7 @@ fn resync(mem: &MemDisk, store: &mut DurableStore, history: &TxnHistory) -> Resu
     let cursor = SnapshotCursor::new(&history.tree);
     snapshot::write_stream(&mut image, cursor, &history.sessions, |visit| visit(&history.tree))?;
     store.set_accepted_epoch(4)?;
-    let options = RecoverOptions::default();
+    let options = StorageRecoveryOptions::default();
     let received = storage::receive_snapshot(&shared(mem), Path::new(SNAP), 1, LAST, &mut &image[..], &options)?;
     store.install(&received)?;
     store.set_current_epoch(4)
@@ -324,7 +324,8 @@ fn recovered_transactions_survive_a_power_failure() {
     let mut log = TxnLog::open(shared(&mem), LOG, TxnLogOptions { force_sync: false, ..options().store.log });
     let entry = next_entry(&mut history);
     log.append(history.zxid, &entry).and_then(|()| log.sync()).unwrap();
-    let recover = || storage::recover(&shared(&mem), Path::new(SNAP), Path::new(LOG), &RecoverOptions::default());
+    let recover =
+        || storage::recover(&shared(&mem), Path::new(SNAP), Path::new(LOG), &StorageRecoveryOptions::default());
     recover().unwrap();
     mem.crash(|_| 0);
     assert_eq!(recover().unwrap().last_zxid, history.zxid);

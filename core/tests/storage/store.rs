@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    DiscardRetention, Disk, DurableStore, EpochFile, Error, LogIterator, MemDisk, RecoverOptions, RecoveredData,
-    StoreOptions, TxnLogOptions, base_snapshot, purge_superseded, read_epochs, receive_snapshot, recover, snapshot,
-    snapshot_files,
+    DiscardedHistoryRetention, Disk, DurableStore, EpochFile, Error, LogIterator, MemDisk, RecoveredData,
+    StorageRecoveryOptions, StoreOptions, TxnLogOptions, base_snapshot, purge_superseded, read_epochs,
+    receive_snapshot, recover, snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
@@ -67,7 +67,7 @@ impl StoreFixture {
     }
 
     fn recover(&self) -> Result<RecoveredData, Error> {
-        recover(&self.disk, Path::new(SNAP), Path::new(self.log_dir), &RecoverOptions::default())
+        recover(&self.disk, Path::new(SNAP), Path::new(self.log_dir), &StorageRecoveryOptions::default())
     }
 
     fn files(&self) -> Vec<String> {
@@ -79,7 +79,7 @@ impl StoreFixture {
     }
 
     fn install(&mut self, link: u64, image: &LeaderSnapshot) -> Result<(), Error> {
-        let options = RecoverOptions::default();
+        let options = StorageRecoveryOptions::default();
         let received =
             receive_snapshot(&self.disk, Path::new(SNAP), link, image.zxid, &mut &image.bytes[..], &options)?;
         let installed = self.store.install(&received);
@@ -90,7 +90,7 @@ impl StoreFixture {
 
 fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> DurableStore {
     let log = TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
-    let options = StoreOptions { log, recover: RecoverOptions::default() };
+    let options = StoreOptions { log, recover: StorageRecoveryOptions::default() };
     DurableStore::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
 }
 
@@ -166,7 +166,8 @@ fn at_every_operation(
             for again in 0.. {
                 let mem = fixture.mem.fork();
                 let disk: Arc<dyn Disk> = Arc::new(mem.clone());
-                let restarted = || recover(&disk, Path::new(SNAP), Path::new(log_dir), &RecoverOptions::default());
+                let restarted =
+                    || recover(&disk, Path::new(SNAP), Path::new(log_dir), &StorageRecoveryOptions::default());
                 mem.fail_after(again, ErrorKind::StorageFull);
                 let recovered_at_once = restarted().is_ok();
                 mem.crash(crash);
@@ -252,7 +253,7 @@ fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
 fn only_the_latest_superseded_data_is_kept() {
     let mut fixture = StoreFixture::new(LOG);
     fixture.store.truncate(Zxid(11)).unwrap();
-    fixture.store.set_retention(DiscardRetention::Latest);
+    fixture.store.set_retention(DiscardedHistoryRetention::Latest);
     for to in [10, 9] {
         fixture.store.truncate(Zxid(to)).unwrap();
         assert_eq!(logged(&fixture, &["/truncated.latest"]), [to + 1].into());
@@ -396,8 +397,8 @@ fn truncation_removes_a_fuzzy_snapshot_with_later_transactions() {
 fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
     let fixture = StoreFixture::new(SNAP);
     let (image, before) = (LeaderSnapshot::new(Zxid(50), 9), fixture.files());
-    let options = RecoverOptions::default();
-    let receive = |mut bytes: &[u8], options: &RecoverOptions| {
+    let options = StorageRecoveryOptions::default();
+    let receive = |mut bytes: &[u8], options: &StorageRecoveryOptions| {
         let received = receive_snapshot(&fixture.disk, Path::new(SNAP), 3, image.zxid, &mut bytes, options);
         (received, bytes.len())
     };
@@ -407,7 +408,8 @@ fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
         assert_eq!(fixture.files(), before, "{end}");
     }
     // The znodes hold 20 bytes of data, which exceeds a limit of 19.
-    let (too_long, _) = receive(&image.bytes, &RecoverOptions { max_entry_bytes: 19, ..RecoverOptions::default() });
+    let (too_long, _) =
+        receive(&image.bytes, &StorageRecoveryOptions { max_entry_bytes: 19, ..StorageRecoveryOptions::default() });
     assert!(too_long.unwrap_err().to_string().contains("unreasonable length"));
     let with_more = [&image.bytes[..], b"signature"].concat();
     let (received, left) = receive(&with_more, &options);
@@ -425,7 +427,7 @@ fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
 fn received_snapshot_survives_truncation_and_reload() {
     let mut fixture = StoreFixture::new(SNAP);
     let image = LeaderSnapshot::new(Zxid(50), 9);
-    let (disk, options) = (Arc::clone(&fixture.disk), RecoverOptions::default());
+    let (disk, options) = (Arc::clone(&fixture.disk), StorageRecoveryOptions::default());
     let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
     fixture.store.truncate(Zxid(4)).unwrap();
     assert_eq!(state(&fixture.store.reload().unwrap()), fixture.states[4]);
@@ -441,7 +443,7 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
     let fixture = StoreFixture::new(LOG);
     let traced = TracedDisk { disk: fixture.mem.clone(), trace: Arc::default() };
     let (disk, trace): (Arc<dyn Disk>, _) = (Arc::new(traced.clone()), traced.trace);
-    let (image, options) = (LeaderSnapshot::new(Zxid(50), 9), RecoverOptions::default());
+    let (image, options) = (LeaderSnapshot::new(Zxid(50), 9), StorageRecoveryOptions::default());
     let mut store = open(&disk, LOG);
     let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
     let steps = |trace: &mut Vec<String>| std::mem::take(trace);
@@ -526,7 +528,7 @@ fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
         let sealed = &whole[..whole.len() - DIGEST_TRAILER_BYTES];
         let mut fixture = StoreFixture::new(LOG);
         let image = &sealed[HEADER_BYTES..sealed.len() - SEAL_BYTES];
-        let (options, dir) = (RecoverOptions::default(), Path::new(SNAP));
+        let (options, dir) = (StorageRecoveryOptions::default(), Path::new(SNAP));
         let received = receive_snapshot(&fixture.disk, dir, 1, file.zxid, &mut { image }, &options).unwrap();
         fixture.store.install(&received).unwrap();
         assert_eq!(fixture.mem.contents(&file.path).unwrap(), sealed);

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use bytes::Bytes;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    self, Disk, LogIterator, MemDisk, RecoverOptions, RecoveredData, SnapshotFile, TxnLog, TxnLogOptions, recover,
-    snapshot,
+    self, Disk, LogIterator, MemDisk, RecoveredData, SnapshotFile, StorageRecoveryOptions, TxnLog, TxnLogOptions,
+    recover, snapshot,
 };
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::txn::TxnRecord;
@@ -41,7 +41,7 @@ fn zookeeper_disk() -> (MemDisk, Arc<dyn Disk>) {
 }
 
 fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
-    recover(disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default()).unwrap()
+    recover(disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap()
 }
 
 /// The client-visible state of a znode: data, `Stat` and ACL.
@@ -116,9 +116,9 @@ fn every_zookeeper_snapshot_recovers_to_the_same_tree() {
         replayed = recovered.report.txns_replayed;
         mem.remove(&file.path).unwrap();
     }
-    let error = recover(&disk, Path::new(DIR), Path::new(DIR), &RecoverOptions::default()).unwrap_err();
+    let error = recover(&disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap_err();
     assert!(error.to_string().contains("snapshot.trust.empty"), "{error}");
-    let trusting = RecoverOptions { trust_empty: true, ..RecoverOptions::default() };
+    let trusting = StorageRecoveryOptions { trust_empty: true, ..StorageRecoveryOptions::default() };
     let recovered = recover(&disk, Path::new(DIR), Path::new(DIR), &trusting).unwrap();
     assert_serves(&recovered.tree, &expected());
 }
@@ -289,7 +289,7 @@ fn snapshot_aborts_if_the_tree_is_replaced() {
 
 #[test]
 fn files_in_the_wrong_directory_are_refused_and_leftovers_removed() {
-    let options = RecoverOptions::default();
+    let options = StorageRecoveryOptions::default();
     for (name, dir) in [("snapshot.0", "/logs"), ("log.1", "/snaps")] {
         let mem = MemDisk::new();
         mem.insert_file(&Path::new(dir).join(name), b"");

@@ -4,12 +4,12 @@
 //! Usage: `menagerie-rival HOSTS CONTENDERS`
 
 use menagerie_integration::TestResult;
-use menagerie_integration::bench::handover::contenders::{self, Contender, SESSION_TIMEOUT};
+use menagerie_integration::bench::handover::contenders::{self, LockBenchClient, SESSION_TIMEOUT};
 use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix, OwnedLockClient};
 
 struct ZooKeeperClientContender(Client);
 
-impl Contender for ZooKeeperClientContender {
+impl LockBenchClient for ZooKeeperClientContender {
     type Held = OwnedLockClient;
 
     async fn acquire(&self, path: &str) -> TestResult<OwnedLockClient> {

@@ -7,7 +7,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::scenarios::recipes;
 use menagerie_integration::sim::command::SimulateArgs;
 use menagerie_integration::sim::consensus::ConsensusSimulation;
-use menagerie_integration::sim::partitions::PartitionSimulation;
+use menagerie_integration::sim::partitions::NetworkPartitionSimulation;
 use menagerie_integration::sim::recipes::command::RecipeSimulation;
 use menagerie_integration::sim::service::ServerSimulation;
 
@@ -18,7 +18,7 @@ fn main() -> TestResult<ExitCode> {
         return arguments.search(&ServerSimulation { damages_storage: arguments.storage_faults }, selector);
     }
     if arguments.partitions {
-        return arguments.search(&PartitionSimulation, " --partitions");
+        return arguments.search(&NetworkPartitionSimulation, " --partitions");
     }
     let Some(names) = &arguments.recipes else { return arguments.search(&ConsensusSimulation, "") };
     for scenario in recipes::named(names.as_deref())? {

@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, VecDeque};
 
 use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
-use super::history::{ClientEvent, ClientLog, ModelRequest, ModelResponse};
-use super::replay::ReplayResult;
+use super::history::{ClientHistoryEvent, ClientLog, ModelRequest, ModelResponse};
+use super::replay::ModelReplayResult;
 use super::{HistorySummary, HistoryViolation, violation};
 
 /// The number of preceding log entries that a violation message includes.
@@ -21,7 +21,7 @@ enum ModelWatchKind {
 
 struct ClientLogChecker<'a> {
     log: &'a ClientLog,
-    replay: &'a ReplayResult,
+    replay: &'a ModelReplayResult,
     session: i64,
     in_flight: VecDeque<(i32, &'a ModelRequest)>,
     /// The highest zxid that the client has observed.
@@ -34,7 +34,11 @@ struct ClientLogChecker<'a> {
 ///
 /// # Errors
 /// Returns the first violated invariant.
-pub fn check(log: &ClientLog, replay: &ReplayResult, summary: &mut HistorySummary) -> Result<(), HistoryViolation> {
+pub fn check(
+    log: &ClientLog,
+    replay: &ModelReplayResult,
+    summary: &mut HistorySummary,
+) -> Result<(), HistoryViolation> {
     let (in_flight, watches) = Default::default();
     let mut client = ClientLogChecker { log, replay, session: 0, in_flight, last_zxid: Zxid::ZERO, watches };
     for (index, entry) in log.entries.iter().enumerate() {
@@ -53,19 +57,23 @@ pub fn check(log: &ClientLog, replay: &ReplayResult, summary: &mut HistorySummar
 }
 
 impl<'a> ClientLogChecker<'a> {
-    fn check_event(&mut self, event: &'a ClientEvent, summary: &mut HistorySummary) -> Result<(), HistoryViolation> {
+    fn check_event(
+        &mut self,
+        event: &'a ClientHistoryEvent,
+        summary: &mut HistorySummary,
+    ) -> Result<(), HistoryViolation> {
         match event {
-            ClientEvent::Connected { session } => {
+            ClientHistoryEvent::Connected { session } => {
                 self.session = *session;
                 self.reset_connection();
             }
-            ClientEvent::Disconnected | ClientEvent::SessionExpired => self.reset_connection(),
-            ClientEvent::Request { xid, request } => self.in_flight.push_back((*xid, request)),
-            ClientEvent::PingReply { zxid } => return self.observe_zxid(*zxid),
-            ClientEvent::Response { xid, zxid, response } => {
+            ClientHistoryEvent::Disconnected | ClientHistoryEvent::SessionExpired => self.reset_connection(),
+            ClientHistoryEvent::Request { xid, request } => self.in_flight.push_back((*xid, request)),
+            ClientHistoryEvent::PingReply { zxid } => return self.observe_zxid(*zxid),
+            ClientHistoryEvent::Response { xid, zxid, response } => {
                 return self.check_response(*xid, *zxid, response, summary);
             }
-            ClientEvent::WatchEvent { zxid, kind, path } => {
+            ClientHistoryEvent::WatchEvent { zxid, kind, path } => {
                 summary.events += 1;
                 return self.check_watch_event(*zxid, *kind, path);
             }

@@ -19,21 +19,21 @@ pub struct ClientLog {
     /// The client's name, for violation messages.
     pub name: String,
     /// The entries, in the order in which the client recorded them.
-    pub entries: Vec<ClientLogEntry>,
+    pub entries: Vec<TimestampedClientEvent>,
 }
 
 /// A timestamped entry of a client's log.
 #[derive(Clone, Debug)]
-pub struct ClientLogEntry {
+pub struct TimestampedClientEvent {
     /// The time of the event. The unit is arbitrary, but all clients must share one clock.
     pub at: u64,
     /// The recorded event.
-    pub event: ClientEvent,
+    pub event: ClientHistoryEvent,
 }
 
 /// A message that a client sent or received, or a change of its connection.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ClientEvent {
+pub enum ClientHistoryEvent {
     /// A session was opened, or resumed on a new connection.
     Connected {
         /// The session id.

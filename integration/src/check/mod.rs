@@ -32,7 +32,8 @@ mod tests;
 use std::fmt;
 
 pub use history::{
-    ClientEvent, ClientLog, ClientLogEntry, ConsistencyCheckHistory, ModelRequest, ModelResponse, ModelStat,
+    ClientHistoryEvent, ClientLog, ConsistencyCheckHistory, ModelRequest, ModelResponse, ModelStat,
+    TimestampedClientEvent,
 };
 pub use model_client::SansIoRecordingClient;
 
@@ -68,7 +69,7 @@ pub struct HistorySummary {
 
 /// The writes that a `sync` must cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncGuarantee {
+pub enum SyncOpConsistencyLevel {
     /// Everything that any client had seen when the `sync` was sent. This holds if the leader is a Menagerie server.
     Linearizable,
     /// The writes acknowledged in the leader's own epoch. A deposed ZooKeeper leader still answers `sync`.
@@ -80,7 +81,7 @@ pub enum SyncGuarantee {
 /// # Errors
 /// Returns the first violation found.
 pub fn check(history: &ConsistencyCheckHistory) -> Result<HistorySummary, HistoryViolation> {
-    check_with(history, SyncGuarantee::Linearizable)
+    check_with(history, SyncOpConsistencyLevel::Linearizable)
 }
 
 /// Checks a complete history, in which `sync` has the given guarantee.
@@ -89,7 +90,7 @@ pub fn check(history: &ConsistencyCheckHistory) -> Result<HistorySummary, Histor
 /// Returns the first violation found.
 pub fn check_with(
     history: &ConsistencyCheckHistory,
-    guarantee: SyncGuarantee,
+    guarantee: SyncOpConsistencyLevel,
 ) -> Result<HistorySummary, HistoryViolation> {
     let replayed = replay::replay(history)?;
     let mut summary = HistorySummary::default();

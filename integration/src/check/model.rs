@@ -17,13 +17,13 @@ struct ModelNode {
 }
 
 /// A path and the type of watch event that its change triggers.
-pub type NodeChange = (String, WatchEventType);
+pub type ModelWatchTrigger = (String, WatchEventType);
 
 /// The state of the tree after a prefix of the transactions.
 #[derive(Clone, Debug)]
 pub struct TreeModel {
     nodes: BTreeMap<String, ModelNode>,
-    changes: Vec<NodeChange>,
+    changes: Vec<ModelWatchTrigger>,
 }
 
 impl Default for TreeModel {
@@ -43,7 +43,7 @@ fn key(path: &str) -> &str {
 
 impl TreeModel {
     /// Returns the changes since the last call, in order.
-    pub fn take_changes(&mut self) -> Vec<NodeChange> {
+    pub fn take_changes(&mut self) -> Vec<ModelWatchTrigger> {
         std::mem::take(&mut self.changes)
     }
 

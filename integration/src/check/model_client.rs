@@ -13,11 +13,11 @@ use menagerie_core::wire::proto::{
 };
 use menagerie_core::wire::{Acl, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
 
-use super::history::{ClientEvent, ClientLog, ClientLogEntry, ModelRequest, ModelResponse, ModelStat};
+use super::history::{ClientHistoryEvent, ClientLog, ModelRequest, ModelResponse, ModelStat, TimestampedClientEvent};
 
 /// The kind of frame that a [`SansIoRecordingClient`] received, with its decoded content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReceivedFrame {
+pub enum RecordingClientFrame {
     /// The handshake succeeded, and the session is open on this connection.
     Connected,
     /// The session has expired. The next handshake opens a new one.
@@ -84,8 +84,8 @@ impl SansIoRecordingClient {
         &self.log
     }
 
-    fn record(&mut self, at: u64, event: ClientEvent) {
-        self.log.entries.push(ClientLogEntry { at, event });
+    fn record(&mut self, at: u64, event: ClientHistoryEvent) {
+        self.log.entries.push(TimestampedClientEvent { at, event });
     }
 
     /// Returns the connect request, which is the first frame on a new connection.
@@ -116,7 +116,7 @@ impl SansIoRecordingClient {
         };
         let frame = encode_frame(xid, &request);
         self.in_flight.push_back((xid, request.clone()));
-        self.record(at, ClientEvent::Request { xid, request });
+        self.record(at, ClientHistoryEvent::Request { xid, request });
         frame
     }
 
@@ -135,7 +135,7 @@ impl SansIoRecordingClient {
     /// Records the loss of the connection and discards the outstanding requests.
     pub fn on_disconnect(&mut self, at: u64) {
         if self.open {
-            self.record(at, ClientEvent::Disconnected);
+            self.record(at, ClientHistoryEvent::Disconnected);
         }
         self.open = false;
         self.missed_events = None;
@@ -154,7 +154,7 @@ impl SansIoRecordingClient {
     ///
     /// # Errors
     /// The frame is malformed, or its xid matches no outstanding request.
-    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<ReceivedFrame, DecodeError> {
+    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<RecordingClientFrame, DecodeError> {
         if !self.open {
             return self.on_connect_response(at, frame);
         }
@@ -164,28 +164,28 @@ impl SansIoRecordingClient {
             xid::NOTIFICATION => {
                 let WatcherEvent { kind, path, .. } = WatcherEvent::decode(&mut reader)?;
                 self.on_watch_event(at, zxid, WatchEventType::from_i32(kind).unwrap_or(WatchEventType::None), path);
-                Ok(ReceivedFrame::Other)
+                Ok(RecordingClientFrame::Other)
             }
             xid::PING => {
                 self.last_zxid = self.last_zxid.max(zxid);
-                self.record(at, ClientEvent::PingReply { zxid });
-                Ok(ReceivedFrame::Other)
+                self.record(at, ClientHistoryEvent::PingReply { zxid });
+                Ok(RecordingClientFrame::Other)
             }
             _ => self.on_reply(at, xid, zxid, ErrorCode::from_i32(err), &mut reader),
         }
     }
 
-    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<ReceivedFrame, DecodeError> {
+    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<RecordingClientFrame, DecodeError> {
         let response = ConnectResponse::from_bytes(frame)?;
         if response.timeout_ms <= 0 {
-            self.record(at, ClientEvent::SessionExpired);
+            self.record(at, ClientHistoryEvent::SessionExpired);
             self.reset_session();
-            return Ok(ReceivedFrame::SessionExpired);
+            return Ok(RecordingClientFrame::SessionExpired);
         }
         self.open = true;
         (self.session, self.password) = (response.session_id, response.password);
-        self.record(at, ClientEvent::Connected { session: self.session });
-        Ok(ReceivedFrame::Connected)
+        self.record(at, ClientHistoryEvent::Connected { session: self.session });
+        Ok(RecordingClientFrame::Connected)
     }
 
     fn on_watch_event(&mut self, at: u64, zxid: Zxid, kind: WatchEventType, path: String) {
@@ -199,7 +199,7 @@ impl SansIoRecordingClient {
         }
         match &mut self.missed_events {
             Some(missed) => missed.push((kind, path)),
-            None => self.record(at, ClientEvent::WatchEvent { zxid, kind, path }),
+            None => self.record(at, ClientHistoryEvent::WatchEvent { zxid, kind, path }),
         }
     }
 
@@ -210,7 +210,7 @@ impl SansIoRecordingClient {
         zxid: Zxid,
         code: ErrorCode,
         reader: &mut JuteReader<'_>,
-    ) -> Result<ReceivedFrame, DecodeError> {
+    ) -> Result<RecordingClientFrame, DecodeError> {
         // Out-of-order replies are accepted here. The checker detects them in the log.
         let index = self.in_flight.iter().position(|(sent_xid, _)| *sent_xid == xid);
         let Some((_, request)) = index.and_then(|index| self.in_flight.remove(index)) else {
@@ -220,8 +220,8 @@ impl SansIoRecordingClient {
             if code == ErrorCode::Ok { self.decode_response(&request, reader)? } else { ModelResponse::Error(code) };
         self.last_zxid = self.last_zxid.max(zxid);
         self.remember_watch(&request, &response);
-        self.record(at, ClientEvent::Response { xid, zxid, response: response.clone() });
-        Ok(ReceivedFrame::Response(request, response))
+        self.record(at, ClientHistoryEvent::Response { xid, zxid, response: response.clone() });
+        Ok(RecordingClientFrame::Response(request, response))
     }
 
     fn decode_response(

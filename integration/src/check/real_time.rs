@@ -6,9 +6,9 @@
 
 use menagerie_core::wire::Zxid;
 
-use super::history::{ClientEvent, ConsistencyCheckHistory, ModelRequest};
-use super::replay::ReplayResult;
-use super::{HistorySummary, HistoryViolation, SyncGuarantee, violation};
+use super::history::{ClientHistoryEvent, ConsistencyCheckHistory, ModelRequest};
+use super::replay::ModelReplayResult;
+use super::{HistorySummary, HistoryViolation, SyncOpConsistencyLevel, violation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RealTimeOrderEvent {
@@ -30,8 +30,8 @@ struct ZxidOrderedRequest<'a> {
 /// Returns the first violated invariant.
 pub fn check(
     history: &ConsistencyCheckHistory,
-    replay: &ReplayResult,
-    guarantee: SyncGuarantee,
+    replay: &ModelReplayResult,
+    guarantee: SyncOpConsistencyLevel,
     summary: &mut HistorySummary,
 ) -> Result<(), HistoryViolation> {
     let (mut timeline, mut requests) = (Vec::new(), Vec::new());
@@ -40,18 +40,19 @@ pub fn check(
         let mut syncs = std::collections::BTreeMap::new();
         for entry in &log.entries {
             match &entry.event {
-                ClientEvent::Connected { session: new_session } => session = *new_session,
-                ClientEvent::Request { xid, request: request @ ModelRequest::Sync { .. } } => {
+                ClientHistoryEvent::Connected { session: new_session } => session = *new_session,
+                ClientHistoryEvent::Request { xid, request: request @ ModelRequest::Sync { .. } } => {
                     syncs.insert(*xid, (entry.at, request));
                 }
-                ClientEvent::Request { xid, request } if request.is_write() => {
+                ClientHistoryEvent::Request { xid, request } if request.is_write() => {
                     if let Some((at, _)) = replay.writes.get(&(session, *xid)) {
                         timeline.push((entry.at, RealTimeOrderEvent::Sent(requests.len())));
                         requests.push(ZxidOrderedRequest { client: &log.name, request, at: *at });
                     }
                 }
-                ClientEvent::Response { xid, zxid, .. } => {
-                    if guarantee == SyncGuarantee::Linearizable || replay.writes.contains_key(&(session, *xid)) {
+                ClientHistoryEvent::Response { xid, zxid, .. } => {
+                    if guarantee == SyncOpConsistencyLevel::Linearizable || replay.writes.contains_key(&(session, *xid))
+                    {
                         timeline.push((entry.at, RealTimeOrderEvent::Acknowledged(*zxid)));
                     }
                     if let Some((sent_at, request)) = syncs.remove(xid) {
@@ -60,7 +61,7 @@ pub fn check(
                         requests.push(ZxidOrderedRequest { client: &log.name, request, at: *zxid });
                     }
                 }
-                ClientEvent::Disconnected => syncs.clear(),
+                ClientHistoryEvent::Disconnected => syncs.clear(),
                 _ => {}
             }
         }
@@ -79,14 +80,14 @@ pub fn check(
 fn check_order(
     ordered: &ZxidOrderedRequest<'_>,
     acknowledged: Zxid,
-    guarantee: SyncGuarantee,
+    guarantee: SyncOpConsistencyLevel,
 ) -> Result<(), HistoryViolation> {
     let ZxidOrderedRequest { client, request, at } = ordered;
     let is_sync = matches!(request, ModelRequest::Sync { .. });
     if *at > acknowledged || (is_sync && *at == acknowledged) {
         return Ok(());
     }
-    if is_sync && guarantee == SyncGuarantee::WithinEpoch && at.epoch() < acknowledged.epoch() {
+    if is_sync && guarantee == SyncOpConsistencyLevel::WithinEpoch && at.epoch() < acknowledged.epoch() {
         return Ok(());
     }
     let invariant = if is_sync { "sync covers acknowledged writes" } else { "writes are linearizable" };

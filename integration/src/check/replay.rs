@@ -9,7 +9,7 @@ use menagerie_core::state::session::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESS
 use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
-use super::history::{ClientEvent, ConsistencyCheckHistory, ModelRequest, ModelResponse};
+use super::history::{ClientHistoryEvent, ConsistencyCheckHistory, ModelRequest, ModelResponse};
 use super::model::TreeModel;
 use super::{HistoryViolation, violation};
 
@@ -18,7 +18,7 @@ pub type RequestId = (i64, i32);
 
 /// The results of replaying the committed transactions, against which the clients' logs are checked.
 #[derive(Debug, Default)]
-pub struct ReplayResult {
+pub struct ModelReplayResult {
     /// The zxid and the expected response of each committed write.
     pub writes: BTreeMap<RequestId, (Zxid, ModelResponse)>,
     /// The changes of each path, in zxid order.
@@ -28,7 +28,7 @@ pub struct ReplayResult {
 }
 
 #[derive(Debug)]
-struct CompletedRead<'a> {
+struct HistoryReadToVerify<'a> {
     zxid: Zxid,
     client: &'a str,
     request: &'a ModelRequest,
@@ -36,19 +36,21 @@ struct CompletedRead<'a> {
 }
 
 /// Collects all clients' requests, and their completed reads in zxid order.
-fn collect_requests(history: &ConsistencyCheckHistory) -> (BTreeMap<RequestId, &ModelRequest>, Vec<CompletedRead<'_>>) {
+fn collect_requests(
+    history: &ConsistencyCheckHistory,
+) -> (BTreeMap<RequestId, &ModelRequest>, Vec<HistoryReadToVerify<'_>>) {
     let (mut requests, mut reads) = (BTreeMap::new(), Vec::new());
     for log in &history.clients {
         let mut session = 0;
         for entry in &log.entries {
             match &entry.event {
-                ClientEvent::Connected { session: new_session } => session = *new_session,
-                ClientEvent::Request { xid, request } => {
+                ClientHistoryEvent::Connected { session: new_session } => session = *new_session,
+                ClientHistoryEvent::Request { xid, request } => {
                     requests.insert((session, *xid), request);
                 }
-                ClientEvent::Response { xid, zxid, response } => match requests.get(&(session, *xid)) {
+                ClientHistoryEvent::Response { xid, zxid, response } => match requests.get(&(session, *xid)) {
                     Some(request) if !request.is_write() && !matches!(request, ModelRequest::Sync { .. }) => {
-                        reads.push(CompletedRead { zxid: *zxid, client: &log.name, request, response });
+                        reads.push(HistoryReadToVerify { zxid: *zxid, client: &log.name, request, response });
                     }
                     _ => {}
                 },
@@ -64,10 +66,10 @@ fn collect_requests(history: &ConsistencyCheckHistory) -> (BTreeMap<RequestId, &
 ///
 /// # Errors
 /// Returns the first violated invariant.
-pub fn replay(history: &ConsistencyCheckHistory) -> Result<ReplayResult, HistoryViolation> {
+pub fn replay(history: &ConsistencyCheckHistory) -> Result<ModelReplayResult, HistoryViolation> {
     let (requests, reads) = collect_requests(history);
     let recorded_sessions: BTreeSet<i64> = requests.keys().map(|(session, _)| *session).collect();
-    let mut replay = TxnReplayer { requests, recorded_sessions, ..TxnReplayer::default() };
+    let mut replay = ModelTxnReplayer { requests, recorded_sessions, ..ModelTxnReplayer::default() };
     let mut reads = reads.into_iter().peekable();
     let mut last = Zxid::ZERO;
     for record in &history.committed {
@@ -88,8 +90,8 @@ pub fn replay(history: &ConsistencyCheckHistory) -> Result<ReplayResult, History
     Ok(replay.result)
 }
 
-fn check_read(model: &TreeModel, read: &CompletedRead<'_>) -> Result<(), HistoryViolation> {
-    let CompletedRead { zxid, client, request, response } = read;
+fn check_read(model: &TreeModel, read: &HistoryReadToVerify<'_>) -> Result<(), HistoryViolation> {
+    let HistoryReadToVerify { zxid, client, request, response } = read;
     let expected = model.read(request);
     if expected == **response {
         return Ok(());
@@ -101,7 +103,7 @@ fn check_read(model: &TreeModel, read: &CompletedRead<'_>) -> Result<(), History
 }
 
 #[derive(Debug, Default)]
-struct TxnReplayer<'a> {
+struct ModelTxnReplayer<'a> {
     requests: BTreeMap<RequestId, &'a ModelRequest>,
     /// The sessions whose requests appear in a client's log.
     recorded_sessions: BTreeSet<i64>,
@@ -111,10 +113,10 @@ struct TxnReplayer<'a> {
     closing: BTreeSet<i64>,
     /// The cxid of each session's last write.
     last_cxid: BTreeMap<i64, i32>,
-    result: ReplayResult,
+    result: ModelReplayResult,
 }
 
-impl TxnReplayer<'_> {
+impl ModelTxnReplayer<'_> {
     fn apply_record(&mut self, record: &TxnRecord) -> Result<(), HistoryViolation> {
         let (zxid, session, cxid) = (record.header.zxid, record.header.client_id, record.header.cxid);
         let name = format!("session 0x{session:x}");

@@ -24,16 +24,16 @@ fn set(path: &str, version: i32) -> Txn {
     Txn::SetData { path: path.into(), data: Some(Bytes::from_static(b"1")), version }
 }
 
-fn request(at: u64, xid: i32, request: ModelRequest) -> ClientLogEntry {
-    ClientLogEntry { at, event: ClientEvent::Request { xid, request } }
+fn request(at: u64, xid: i32, request: ModelRequest) -> TimestampedClientEvent {
+    TimestampedClientEvent { at, event: ClientHistoryEvent::Request { xid, request } }
 }
 
-fn response(at: u64, xid: i32, zxid: i64, response: ModelResponse) -> ClientLogEntry {
-    ClientLogEntry { at, event: ClientEvent::Response { xid, zxid: Zxid(zxid), response } }
+fn response(at: u64, xid: i32, zxid: i64, response: ModelResponse) -> TimestampedClientEvent {
+    TimestampedClientEvent { at, event: ClientHistoryEvent::Response { xid, zxid: Zxid(zxid), response } }
 }
 
-fn connected(at: u64, session: i64) -> ClientLogEntry {
-    ClientLogEntry { at, event: ClientEvent::Connected { session } }
+fn connected(at: u64, session: i64) -> TimestampedClientEvent {
+    TimestampedClientEvent { at, event: ClientHistoryEvent::Connected { session } }
 }
 
 fn node(czxid: i64, mzxid: i64, version: i32, owner: i64) -> ModelStat {
@@ -56,8 +56,8 @@ fn data(bytes: &'static [u8], stat: ModelStat) -> ModelResponse {
     ModelResponse::Data { data: Bytes::from_static(bytes), stat }
 }
 
-fn event(at: u64, zxid: i64, kind: WatchEventType) -> ClientLogEntry {
-    ClientLogEntry { at, event: ClientEvent::WatchEvent { zxid: Zxid(zxid), kind, path: "/a".into() } }
+fn event(at: u64, zxid: i64, kind: WatchEventType) -> TimestampedClientEvent {
+    TimestampedClientEvent { at, event: ClientHistoryEvent::WatchEvent { zxid: Zxid(zxid), kind, path: "/a".into() } }
 }
 
 /// Returns a valid history. One client creates `/a` and sets it; another reads it with a watch, and again after the
@@ -211,7 +211,7 @@ fn detects_sync_that_misses_a_later_epoch_unless_zookeeper_leads() {
     let sync = request(13, 1, ModelRequest::Sync { path: "/a".into() });
     history.clients[1].entries.extend([sync, response(14, 1, 3, ModelResponse::Done)]);
     assert_eq!(check(&history).unwrap_err().invariant, "sync covers acknowledged writes");
-    check_with(&history, SyncGuarantee::WithinEpoch).unwrap();
+    check_with(&history, SyncOpConsistencyLevel::WithinEpoch).unwrap();
 }
 
 #[test]
@@ -219,7 +219,7 @@ fn detects_sync_that_misses_a_write_that_another_client_has_read() {
     assert_violates("sync covers acknowledged writes", |history| {
         let sync = request(15, 3, ModelRequest::Sync { path: "/a".into() });
         history.clients[0].entries.truncate(4);
-        let resumed = ClientLogEntry { at: 10, event: ClientEvent::Disconnected };
+        let resumed = TimestampedClientEvent { at: 10, event: ClientHistoryEvent::Disconnected };
         let stale = response(16, 3, 3, ModelResponse::Done);
         history.clients[0].entries.extend([resumed, connected(11, SESSION_1), sync, stale]);
     });
@@ -232,7 +232,7 @@ fn restored_watches_must_report_missed_changes() {
     entries.truncate(5);
     let (path, since) = (String::from("/a"), Zxid(3));
     let again = ModelRequest::SetWatches { since, data: vec![path.clone()], exist: vec![], child: vec![] };
-    entries.push(ClientLogEntry { at: 8, event: ClientEvent::Disconnected });
+    entries.push(TimestampedClientEvent { at: 8, event: ClientHistoryEvent::Disconnected });
     entries.push(connected(13, SESSION_2));
     entries.push(request(13, -8, again));
     entries.push(response(14, -8, 4, ModelResponse::WatchesRestored(vec![(WatchEventType::NodeDataChanged, path)])));

@@ -12,7 +12,7 @@ use tokio::time::MissedTickBehavior;
 
 use crate::harness::binary::{self, CargoProfile};
 use crate::harness::ensemble::ProcessEnsemble;
-use crate::harness::http::{self, AdminPort, SUPER_USER};
+use crate::harness::http::{self, AdminHttpClient, SUPER_USER};
 use crate::harness::process::{self, KillOnDrop};
 use crate::{LONG_SESSION, TestResult};
 
@@ -23,7 +23,7 @@ const WATCHERS: i64 = 60;
 
 /// A cause of slowness.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, clap::ValueEnum)]
-pub enum Incident {
+pub enum SlownessIncidentKind {
     /// One client reads one znode 1,000 times per second
     PollingClient,
     /// A znode with 60 watchers is written 20 times per second
@@ -36,23 +36,23 @@ pub enum Incident {
 
 /// Three members and their clients. Dropping it ends the incident and stops the members.
 #[derive(Debug)]
-pub struct IncidentFixture {
+pub struct SlownessIncidentFixture {
     /// The runtime on which the clients' tasks run.
     runtime: Runtime,
     strace: Option<KillOnDrop>,
     /// The members.
     pub ensemble: ProcessEnsemble,
     /// The HTTP port of member 1.
-    pub console: AdminPort,
+    pub console: AdminHttpClient,
 }
 
-impl IncidentFixture {
+impl SlownessIncidentFixture {
     /// Starts the members, and six clients that each read and write a znode of their own.
     pub fn start() -> TestResult<Self> {
         let (builder, [console, ..]) = http::three_members()?;
         // The dynamic configuration lists the client ports, so one member's address is enough to find the others.
         let ensemble = builder.dynamic().set("skipACL", "no").set("console.writable", "true").start()?;
-        let scene = IncidentFixture { runtime: Runtime::new()?, strace: None, ensemble, console };
+        let scene = SlownessIncidentFixture { runtime: Runtime::new()?, strace: None, ensemble, console };
         scene.runtime.block_on(async {
             let admin = scene.connect(1, "deploy").await?;
             for path in ["/app", "/app/workers", POLLED_PATH, WATCHED_PATH] {
@@ -72,12 +72,12 @@ impl IncidentFixture {
 
     /// Starts `incident`, and returns the strings that a correct diagnosis must contain, such as the znode's path and
     /// the session id. Returns `None` if the incident needs strace and that is unavailable.
-    pub fn plant(&mut self, incident: Incident) -> TestResult<Option<Vec<String>>> {
+    pub fn plant(&mut self, incident: SlownessIncidentKind) -> TestResult<Option<Vec<String>>> {
         let (client, path) = match incident {
-            Incident::PollingClient => (self.runtime.block_on(self.start_polling())?, POLLED_PATH),
-            Incident::WatchStorm => (self.runtime.block_on(self.start_watch_storm())?, WATCHED_PATH),
-            Incident::StuckLock => (self.runtime.block_on(self.hold_lock())?, LOCK_PATH),
-            Incident::SlowDisk => {
+            SlownessIncidentKind::PollingClient => (self.runtime.block_on(self.start_polling())?, POLLED_PATH),
+            SlownessIncidentKind::WatchStorm => (self.runtime.block_on(self.start_watch_storm())?, WATCHED_PATH),
+            SlownessIncidentKind::StuckLock => (self.runtime.block_on(self.hold_lock())?, LOCK_PATH),
+            SlownessIncidentKind::SlowDisk => {
                 let id = self.ensemble.follower()?;
                 let pid = self.ensemble.member(id).pid().ok_or("the follower is not running")?;
                 self.strace = process::delay_fsyncs(pid, Duration::from_millis(200))?;

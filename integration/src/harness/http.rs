@@ -15,7 +15,7 @@ pub use super::jaas::{SUPER_USER, super_user_setting};
 
 /// The HTTP port of an admin server on 127.0.0.1, with methods that send requests to it.
 #[derive(Clone, Copy, Debug)]
-pub struct AdminPort(pub u16);
+pub struct AdminHttpClient(pub u16);
 
 /// An HTTP response.
 #[derive(Debug)]
@@ -29,8 +29,8 @@ pub struct HttpResponse {
 }
 
 /// Starts a standalone Menagerie server with an admin port, the [`SUPER_USER`], and `extra_settings`.
-pub fn server(extra_settings: &[(&str, &str)]) -> io::Result<(ServerProcess, AdminPort)> {
-    let http = AdminPort(port::free()?);
+pub fn server(extra_settings: &[(&str, &str)]) -> io::Result<(ServerProcess, AdminHttpClient)> {
+    let http = AdminHttpClient(port::free()?);
     let defaults = http.settings();
     let mut settings: Vec<(&str, &str)> = defaults.iter().map(|(key, value)| (*key, value.as_str())).collect();
     settings.retain(|(key, _)| extra_settings.iter().all(|(given, _)| given != key));
@@ -39,8 +39,8 @@ pub fn server(extra_settings: &[(&str, &str)]) -> io::Result<(ServerProcess, Adm
 }
 
 /// Returns a builder for three Menagerie members with admin ports and the super user, and the ports in member order.
-pub fn three_members() -> io::Result<(ProcessEnsembleBuilder, [AdminPort; 3])> {
-    let ports = [AdminPort(port::free()?), AdminPort(port::free()?), AdminPort(port::free()?)];
+pub fn three_members() -> io::Result<(ProcessEnsembleBuilder, [AdminHttpClient; 3])> {
+    let ports = [AdminHttpClient(port::free()?), AdminHttpClient(port::free()?), AdminHttpClient(port::free()?)];
     let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?;
     for (http, id) in ports.iter().zip(1..) {
         builder = http.settings().iter().fold(builder, |builder, (key, value)| builder.set_for(id, key, value));
@@ -48,7 +48,7 @@ pub fn three_members() -> io::Result<(ProcessEnsembleBuilder, [AdminPort; 3])> {
     Ok((builder, ports))
 }
 
-impl AdminPort {
+impl AdminHttpClient {
     /// Sends a GET request without credentials.
     pub fn get(self, path: &str) -> io::Result<HttpResponse> {
         self.send("GET", path, None, &[])

@@ -18,7 +18,7 @@ use super::wait;
 use crate::{TestResult, port};
 
 /// A test server with a TLS port in addition to its plaintext port.
-pub struct TlsServer {
+pub struct TlsTestServer {
     /// The server process.
     pub server: ServerProcess,
     /// The server's `secureClientPort`.
@@ -27,7 +27,7 @@ pub struct TlsServer {
     pub authority: CertificateAuthority,
 }
 
-impl TlsServer {
+impl TlsTestServer {
     /// Starts a server with P-256 keys and the extra `zoo.cfg` `settings`, and waits until it serves.
     pub fn start(software: ServerSoftware, settings: &[(&str, &str)]) -> TestResult<Self> {
         Self::start_with_key_type(software, settings, KeyAlgorithm::P256)
@@ -51,7 +51,7 @@ impl TlsServer {
         let server = ServerProcess::start_with(software, &[&tls, settings].concat())?;
         // ZooKeeper opens the TLS port after the plaintext port.
         let _ = wait::until(Duration::from_mins(1), || TcpStream::connect(("127.0.0.1", port)).is_ok());
-        Ok(TlsServer { server, port, authority })
+        Ok(TlsTestServer { server, port, authority })
     }
 
     /// Returns the connect string of the TLS port.

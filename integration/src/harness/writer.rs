@@ -30,7 +30,7 @@ enum ObservedWriteOutcome {
 
 /// A session that writes continuously and can verify its writes afterwards.
 #[derive(Debug)]
-pub struct VerifyingWriter {
+pub struct WriteVerifyingClient {
     client: Client,
     /// The session id at the start, which must never change.
     session: i64,
@@ -54,7 +54,7 @@ struct SetDataTally {
     unknown: i32,
 }
 
-impl VerifyingWriter {
+impl WriteVerifyingClient {
     /// Connects and creates the writer's znodes: `/NAME`, `/NAME/counter` and the ephemeral `/NAME/alive`.
     pub async fn connect(hosts: &str, name: &str) -> Result<Self, Error> {
         Self::with_client(Client::builder().hosts(hosts).session_timeout(crate::LONG_SESSION).connect().await?, name)
@@ -173,12 +173,12 @@ impl VerifyingWriter {
     }
 }
 
-/// Several [`VerifyingWriter`]s that write in the background, in rounds.
+/// Several [`WriteVerifyingClient`]s that write in the background, in rounds.
 #[derive(Debug, Default)]
 pub struct WriterGroup {
     /// The writers. Empty between [`WriterGroup::start_round`] and [`WriterGroup::stop`].
-    pub idle: Vec<VerifyingWriter>,
-    running: JoinSet<Result<VerifyingWriter, Error>>,
+    pub idle: Vec<WriteVerifyingClient>,
+    running: JoinSet<Result<WriteVerifyingClient, Error>>,
     stop: Arc<AtomicBool>,
     round: usize,
 }
@@ -188,7 +188,7 @@ impl WriterGroup {
     pub async fn connect(hosts: &str, count: usize) -> Result<Self, Error> {
         let mut writers = Self::default();
         for number in 0..count {
-            writers.idle.push(VerifyingWriter::connect(hosts, &format!("writer-{number}")).await?);
+            writers.idle.push(WriteVerifyingClient::connect(hosts, &format!("writer-{number}")).await?);
         }
         Ok(writers)
     }
@@ -212,10 +212,10 @@ impl WriterGroup {
         while let Some(writer) = self.running.join_next().await {
             self.idle.push(writer??);
         }
-        Ok(self.idle.iter().map(VerifyingWriter::acknowledged).sum())
+        Ok(self.idle.iter().map(WriteVerifyingClient::acknowledged).sum())
     }
 
-    /// Runs [`VerifyingWriter::check`] for every writer. Call it after [`WriterGroup::stop`].
+    /// Runs [`WriteVerifyingClient::check`] for every writer. Call it after [`WriterGroup::stop`].
     pub async fn check(&mut self, reader: &Client) -> Result<Vec<String>, Error> {
         // The reader's server may lag behind the leader.
         reader.sync("/").await?;

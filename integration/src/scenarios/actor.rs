@@ -5,7 +5,7 @@ use std::ops::Deref;
 use std::sync::Mutex;
 use std::time::Duration;
 
-use menagerie_core::client::{Client, MultiOutcome, Version};
+use menagerie_core::client::{Client, MultiOpOutcome, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_recipes::{Error, FencedMulti, HeldResource};
 
@@ -215,7 +215,7 @@ impl RecipeActor {
         let token = guard.token().number();
         let write = fenced.set_data(&fence_path(resource), token.to_string(), Version::Any).commit();
         for outcome in tolerate(self.maybe_cancel(60, write).await)?.into_iter().flatten() {
-            if let MultiOutcome::Set { stat } = outcome {
+            if let MultiOpOutcome::Set { stat } = outcome {
                 self.journal.record(resource, RecipeHistoryEvent::Wrote { version: i64::from(stat.version), token });
             }
         }

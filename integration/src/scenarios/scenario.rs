@@ -3,7 +3,7 @@
 use async_trait::async_trait;
 
 use super::actor::RecipeActor;
-use super::check::commits::CommittedState;
+use super::check::commits::CommittedLogAndTree;
 use super::check::{RecipeHistory, RecipeViolation};
 use super::failure::ScenarioResult;
 use super::history::RecipeHistoryEvent;
@@ -38,7 +38,7 @@ pub trait RecipeScenario: Send + Sync {
     }
 
     /// Compares the history with the committed transactions and the final tree. Only the simulation calls this.
-    fn check_commits(&self, _history: &RecipeHistory, _commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, _commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         Ok(())
     }
 

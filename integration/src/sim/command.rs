@@ -46,7 +46,7 @@ pub struct SimulateArgs {
 }
 
 /// A simulation that the command line can run.
-pub trait Simulation {
+pub trait RunnableSimulation {
     /// The bugs that `--planted` can name.
     type Bug: Copy + 'static;
     /// The statistics of one run, or the sum of several.
@@ -78,7 +78,7 @@ impl SimulateArgs {
     ///
     /// # Errors
     /// The planted bug is unknown, or `--minutes` is out of range.
-    pub fn search<S: Simulation>(&self, simulation: &S, selector: &str) -> TestResult<ExitCode> {
+    pub fn search<S: RunnableSimulation>(&self, simulation: &S, selector: &str) -> TestResult<ExitCode> {
         let SimulateArgs { seed, seeds, trace, .. } = *self;
         let planted = self.planted.as_deref().map(|name| parse_bug(S::BUGS, name)).transpose()?;
         let limit = self.minutes.map(|minutes| Duration::try_from_secs_f64(60.0 * minutes)).transpose()?;

@@ -9,28 +9,28 @@ use menagerie_core::zab::{
     DiskWrite, LinkId, QuorumVerifier, WriteSeq, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
 };
 
-use super::command::Simulation;
+use super::command::RunnableSimulation;
 use super::consensus_bugs::ConsensusBug;
 use super::disk::{EncodedTxn, SimDisk};
 use super::nemesis::{self, SimFault};
-use super::network::MemberIndex;
+use super::network::SimMemberIndex;
 use super::options::SimOptions;
 use super::oracle::ConsensusOracle;
 use super::reconfig;
 use super::violation::{SimViolation, violated};
-use super::world::{LinkMessage, SYNC_LIMIT, SimDriver, SimEvent, SimMember, SimModel, SimWorld, TICK_MS};
+use super::world::{LinkMessage, SYNC_LIMIT, SimDriver, SimEvent, SimKindState, SimMember, SimWorld, TICK_MS};
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
 const RECENT_LOG_ENTRIES: usize = 8;
 
 /// The parameters of a consensus run.
-pub type ConsensusOptions = SimOptions<ConsensusBug>;
+pub type ConsensusSimOptions = SimOptions<ConsensusBug>;
 
-impl ConsensusOptions {
+impl ConsensusSimOptions {
     /// Derives the ensemble and the fault mix from the seed.
     pub fn for_seed(seed: u64) -> Self {
         let (mut rng, base) = Self::with_random_size(seed);
-        ConsensusOptions {
+        ConsensusSimOptions {
             spares: [0, 1, 2][rng.usize(..3)],
             reconfig_percent: [0, 3, 10][rng.usize(..3)],
             storm: rng.u8(..4) == 0,
@@ -46,7 +46,7 @@ impl ConsensusOptions {
 
 /// The statistics of a consensus run.
 #[derive(Default, Clone, Copy, Debug, PartialEq, Eq)]
-pub struct ConsensusReport {
+pub struct ConsensusSimReport {
     /// Number of simulated events.
     pub events: u64,
     /// Number of committed transactions.
@@ -76,7 +76,7 @@ pub struct ConsensusSimState {
 #[derive(Debug)]
 pub enum ConsensusEvent {
     /// A member resumes reading from a link.
-    ResumeLink(MemberIndex, LinkId),
+    ResumeLink(SimMemberIndex, LinkId),
     /// A client sends a write to every member that considers itself the leader.
     Propose,
 }
@@ -99,20 +99,20 @@ pub struct ZabPeerProcess {
     disk_stalled_ms: Option<u64>,
 }
 
-impl SimModel for ConsensusSimState {
+impl SimKindState for ConsensusSimState {
     type Bug = ConsensusBug;
     type Event = ConsensusEvent;
     type Process = ZabPeerProcess;
     type Machine = ();
     type Oracle = ConsensusOracle;
-    type Report = ConsensusReport;
+    type Report = ConsensusSimReport;
     const TRACE_LINES: usize = 4000;
 
     fn new(servers: EnsembleConfig, ensemble: &EnsembleConfig) -> (Self, ConsensusOracle) {
         (ConsensusSimState { proposals: 0, servers }, ConsensusOracle::new(QuorumVerifier::of(ensemble)))
     }
 
-    fn new_machine(_: i64, config: &mut ZabConfig, options: &ConsensusOptions) -> (SimDisk, ()) {
+    fn new_machine(_: i64, config: &mut ZabConfig, options: &ConsensusSimOptions) -> (SimDisk, ()) {
         config.window_entries = RECENT_LOG_ENTRIES;
         config.parse_reconfig = Some(reconfig::decode);
         (SimDisk::new(options.planted_bug), ())
@@ -146,7 +146,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         }
     }
 
-    fn recover(&mut self, at: MemberIndex) -> Result<(), String> {
+    fn recover(&mut self, at: SimMemberIndex) -> Result<(), String> {
         let member = &mut self.members[at];
         if self.options.snapshots_at_start {
             member.disk.make_snapshot();
@@ -166,18 +166,18 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         Ok(())
     }
 
-    fn on_crash(&mut self, at: MemberIndex, kept: usize) {
+    fn on_crash(&mut self, at: SimMemberIndex, kept: usize) {
         self.members[at].disk.crash(kept);
     }
 
-    fn zab_input(&mut self, at: MemberIndex, input: ZabInput) -> Result<(), SimViolation> {
+    fn zab_input(&mut self, at: SimMemberIndex, input: ZabInput) -> Result<(), SimViolation> {
         if let Some(process) = &mut self.members[at].running {
             process.peer.handle(self.now_ms, input);
         }
         self.process_outputs(at)
     }
 
-    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn process_outputs(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         while let Some(output) = self.process(at).and_then(|process| process.peer.poll_output()) {
             self.handle_output(at, output)?;
         }
@@ -196,7 +196,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         Ok(())
     }
 
-    fn on_timer(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn on_timer(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let member = &self.members[at];
         // A leader must step down within a tick once its own disk has stalled for `syncLimit`.
         let stalled_ms = member.running.as_ref().and_then(|it| it.disk_stalled_ms).map_or(0, |ms| self.now_ms - ms);
@@ -214,7 +214,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         self.process_outputs(at)
     }
 
-    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
+    fn sync_disk(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
         let SimMember { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(true) };
         disk.sync(through);
         process.disk_stalled_ms = None;
@@ -222,13 +222,13 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
             .map_or(Ok(true), |error| violated(self.now_ms, "no fatal errors", format!("member {at}: {error}")))
     }
 
-    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
+    fn on_persisted(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
         self.zab_input(at, ZabInput::Persisted { through })
     }
 
     /// Returns true if `to` has a quorum port open, which only participants do, at an address that `from` knows.
-    fn accepts(&self, from: MemberIndex, to: MemberIndex) -> bool {
-        let entry = |at: MemberIndex| self.members[at].running.as_ref()?.addresses.members.get(&self.members[to].id);
+    fn accepts(&self, from: SimMemberIndex, to: SimMemberIndex) -> bool {
+        let entry = |at: SimMemberIndex| self.members[at].running.as_ref()?.addresses.members.get(&self.members[to].id);
         entry(from).zip(entry(to)).is_some_and(|(dialed, bound)| {
             bound.role == ensemble::MemberRole::Participant
                 && dialed.addresses.iter().any(|it| bound.addresses.contains(it))
@@ -239,7 +239,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         self.draw_latency()
     }
 
-    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
+    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
         let Some(unread) = self.process(to).and_then(|process| process.paused_links.get_mut(&link)) else {
             return self.deliver(link, to, message);
         };
@@ -247,13 +247,18 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         Ok(())
     }
 
-    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<EncodedTxn>) -> Option<EnsembleConfig> {
+    fn store_snapshot(
+        &mut self,
+        link: LinkId,
+        to: SimMemberIndex,
+        snapshot: Vec<EncodedTxn>,
+    ) -> Option<EnsembleConfig> {
         let members = reconfig::last_config(&snapshot);
         self.process(to)?.snapshots.insert(link, snapshot);
         members
     }
 
-    fn finish(&mut self) -> Result<ConsensusReport, SimViolation> {
+    fn finish(&mut self) -> Result<ConsensusSimReport, SimViolation> {
         let processes = || self.members.iter().filter_map(|member| member.running.as_ref());
         let leaders = (0..self.members.len()).filter(|at| self.is_leading(*at)).count();
         let leaderless = self.members.len() - processes().filter(|process| process.role != ZabRole::Looking).count();
@@ -269,20 +274,28 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         }
         let (events, log_reads, ignored_configs) = (self.events, self.log_reads, self.oracle.ignored_configs());
         let history_copies = self.history_copies;
-        Ok(ConsensusReport { events, committed, epochs, reconfigurations, log_reads, ignored_configs, history_copies })
+        Ok(ConsensusSimReport {
+            events,
+            committed,
+            epochs,
+            reconfigurations,
+            log_reads,
+            ignored_configs,
+            history_copies,
+        })
     }
 }
 
 impl SimWorld<ConsensusSimState> {
-    fn process(&mut self, at: MemberIndex) -> Option<&mut ZabPeerProcess> {
+    fn process(&mut self, at: SimMemberIndex) -> Option<&mut ZabPeerProcess> {
         self.members[at].running.as_mut()
     }
 
-    fn is_leading(&self, at: MemberIndex) -> bool {
+    fn is_leading(&self, at: SimMemberIndex) -> bool {
         self.members[at].running.as_ref().is_some_and(|process| matches!(process.role, ZabRole::Leading { .. }))
     }
 
-    fn handle_output(&mut self, at: MemberIndex, mut output: ZabOutput) -> Result<(), SimViolation> {
+    fn handle_output(&mut self, at: SimMemberIndex, mut output: ZabOutput) -> Result<(), SimViolation> {
         let bug = self.options.planted_bug;
         let Some(process) = &mut self.members[at].running else { return Ok(()) };
         if let (ZabOutput::Notify { notification, .. }, Some(bug)) = (&mut output, bug) {
@@ -347,7 +360,7 @@ impl SimWorld<ConsensusSimState> {
     }
 
     /// Returns true if `packet` is a new leader's LEADERINFO for a server that votes only in a proposed configuration.
-    fn is_for_proposed_voter(&self, at: MemberIndex, link: LinkId, packet: &ZabPacket) -> bool {
+    fn is_for_proposed_voter(&self, at: SimMemberIndex, link: LinkId, packet: &ZabPacket) -> bool {
         let member = &self.members[at];
         let (ZabPacket::LeaderInfo { zxid, .. }, Some(process)) = (packet, &member.running) else { return false };
         let recipient = self.network.other_end(link, at).map(|to| self.members[to].id);
@@ -359,7 +372,7 @@ impl SimWorld<ConsensusSimState> {
     }
 
     /// Queues a disk write. Its effect on the applied state is immediate.
-    fn persist(&mut self, at: MemberIndex, seq: WriteSeq, write: DiskWrite) -> Result<(), SimViolation> {
+    fn persist(&mut self, at: SimMemberIndex, seq: WriteSeq, write: DiskWrite) -> Result<(), SimViolation> {
         let bug = self.options.planted_bug;
         let Some(process) = &mut self.members[at].running else { return Ok(()) };
         let is_elected = process.peer.server_state() == ServerState::Leading;
@@ -391,7 +404,7 @@ impl SimWorld<ConsensusSimState> {
     }
 
     /// Passes the transactions that a member has applied since the last call to the oracle.
-    fn verify(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn verify(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let Some(process) = &self.members[at].running else { return Ok(()) };
         for (index, txn) in process.applied.iter().enumerate().skip(process.verified) {
             self.oracle.on_apply(self.now_ms, &self.members, at, index, txn)?;
@@ -403,7 +416,7 @@ impl SimWorld<ConsensusSimState> {
     }
 
     /// Proposes a unique payload or a reconfiguration, if the member is a leader.
-    fn propose(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn propose(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let (is_leading, faults_have_ended) = (self.is_leading(at), self.faults_have_ended());
         let Some(process) = self.members[at].running.as_mut().filter(|_| is_leading) else { return Ok(()) };
         self.model.proposals += 1;
@@ -425,20 +438,24 @@ impl SimWorld<ConsensusSimState> {
 #[derive(Debug)]
 pub struct ConsensusSimulation;
 
-impl Simulation for ConsensusSimulation {
+impl RunnableSimulation for ConsensusSimulation {
     type Bug = ConsensusBug;
-    type Report = ConsensusReport;
+    type Report = ConsensusSimReport;
     const BUGS: &'static [(ConsensusBug, &'static str)] = &ConsensusBug::ALL;
 
-    fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<ConsensusReport, SimViolation> {
-        SimWorld::<ConsensusSimState>::new(ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) }).run()
+    fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<ConsensusSimReport, SimViolation> {
+        SimWorld::<ConsensusSimState>::new(ConsensusSimOptions { planted_bug, ..ConsensusSimOptions::for_seed(seed) })
+            .run()
     }
 
     fn trace(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Vec<String> {
-        SimWorld::<ConsensusSimState>::replay(&ConsensusOptions { planted_bug, ..ConsensusOptions::for_seed(seed) })
+        SimWorld::<ConsensusSimState>::replay(&ConsensusSimOptions {
+            planted_bug,
+            ..ConsensusSimOptions::for_seed(seed)
+        })
     }
 
-    fn add(sum: &mut ConsensusReport, report: &ConsensusReport) {
+    fn add(sum: &mut ConsensusSimReport, report: &ConsensusSimReport) {
         sum.events += report.events;
         sum.committed += report.committed;
         sum.epochs += report.epochs;
@@ -448,9 +465,16 @@ impl Simulation for ConsensusSimulation {
         sum.history_copies += report.history_copies;
     }
 
-    fn format_report(&self, sum: &ConsensusReport) -> String {
-        let ConsensusReport { events, committed, epochs, reconfigurations, log_reads, ignored_configs, history_copies } =
-            sum;
+    fn format_report(&self, sum: &ConsensusSimReport) -> String {
+        let ConsensusSimReport {
+            events,
+            committed,
+            epochs,
+            reconfigurations,
+            log_reads,
+            ignored_configs,
+            history_copies,
+        } = sum;
         format!(
             "{events} events, {committed} transactions, {epochs} epochs, {reconfigurations} reconfigurations, \
              {ignored_configs} epochs that ignored an uncommitted configuration, {log_reads} log reads for learners, \

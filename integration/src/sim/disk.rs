@@ -13,7 +13,7 @@ pub type EncodedTxn = (Zxid, Bytes);
 
 /// The disk contents that survive a crash.
 #[derive(Clone, Debug, Default)]
-struct DurableState {
+struct SimDiskDurableState {
     accepted: u32,
     current: u32,
     /// The snapshot, represented by the transactions that it contains.
@@ -23,7 +23,7 @@ struct DurableState {
     is_lost: bool,
 }
 
-impl DurableState {
+impl SimDiskDurableState {
     fn last(&self) -> Zxid {
         self.log.last().or(self.snapshot.last()).map_or(Zxid::ZERO, |(zxid, _)| *zxid)
     }
@@ -57,7 +57,7 @@ pub struct RecoveredPosition {
 
 /// A write that is not durable yet.
 #[derive(Debug)]
-struct PendingWrite {
+struct SimUnsyncedDiskWrite {
     seq: WriteSeq,
     /// The write, or `None` if a planted bug dropped it.
     write: Option<DiskWrite>,
@@ -68,8 +68,8 @@ struct PendingWrite {
 /// A simulated disk with a member's epochs, snapshot and transaction log.
 #[derive(Debug, Default)]
 pub struct SimDisk {
-    durable: DurableState,
-    queue: VecDeque<PendingWrite>,
+    durable: SimDiskDurableState,
+    queue: VecDeque<SimUnsyncedDiskWrite>,
     /// The error of a write that could not be performed.
     write_error: Option<String>,
     planted_bug: Option<ConsensusBug>,
@@ -89,7 +89,7 @@ impl SimDisk {
 
     /// Queues a write. `state` holds the snapshot's transactions if the write installs a snapshot.
     pub fn write(&mut self, seq: WriteSeq, write: Option<DiskWrite>, state: Vec<EncodedTxn>) {
-        self.queue.push_back(PendingWrite { seq, write, state });
+        self.queue.push_back(SimUnsyncedDiskWrite { seq, write, state });
     }
 
     /// Returns the sequence number of the newest unsynced write.
@@ -153,7 +153,8 @@ impl SimDisk {
     pub fn forget(&mut self, is_detected: bool) {
         self.forgotten.extend(self.durable_txns());
         self.queue.clear();
-        (self.durable, self.has_forgotten) = (DurableState { is_lost: is_detected, ..DurableState::default() }, true);
+        (self.durable, self.has_forgotten) =
+            (SimDiskDurableState { is_lost: is_detected, ..SimDiskDurableState::default() }, true);
     }
 
     /// Returns true if the member has lost data and has not received a leader's history since. That history need not be
@@ -234,7 +235,7 @@ impl SimDisk {
     /// Returns all durable transactions and the initial state for a `ZabPeer`, whose in-memory log holds the last
     /// `window` transactions.
     pub fn recover(&self, window: usize) -> Result<(Vec<EncodedTxn>, RecoveredZabState), String> {
-        let DurableState { accepted, current, snapshot, log, .. } = &self.durable;
+        let SimDiskDurableState { accepted, current, snapshot, log, .. } = &self.durable;
         let state = self.durable_txns();
         let last = state.last().map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         // If the epoch files were never written, a server uses the epoch of its last transaction.
@@ -265,7 +266,7 @@ impl SimDisk {
         (is_known && reaches && from < to).then(|| log[from..to].iter().take(limit).map(entry).collect())
     }
 
-    fn apply(&mut self, PendingWrite { write, state, .. }: PendingWrite) {
+    fn apply(&mut self, SimUnsyncedDiskWrite { write, state, .. }: SimUnsyncedDiskWrite) {
         let durable = &mut self.durable;
         let Some(write) = write else { return };
         match write {

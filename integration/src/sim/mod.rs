@@ -31,11 +31,11 @@ pub mod service;
 pub mod violation;
 pub mod world;
 
-pub use consensus::{ConsensusOptions, ConsensusReport, ConsensusSimState};
+pub use consensus::{ConsensusSimOptions, ConsensusSimReport, ConsensusSimState};
 pub use consensus_bugs::ConsensusBug;
 pub use violation::SimViolation;
 
 /// Runs the consensus simulation once.
-pub fn run(options: &ConsensusOptions) -> Result<ConsensusReport, SimViolation> {
+pub fn run(options: &ConsensusSimOptions) -> Result<ConsensusSimReport, SimViolation> {
     world::SimWorld::<ConsensusSimState>::new(options.clone()).run()
 }

@@ -2,48 +2,48 @@
 //!
 //! Each `draw_*` function returns a delay in milliseconds and the next fault.
 
-use super::network::MemberIndex;
+use super::network::SimMemberIndex;
 
 /// A fault that a simulation injects, or the repair of one.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SimFault {
     /// Kills a member.
-    Crash(MemberIndex),
+    Crash(SimMemberIndex),
     /// Shuts a member down gracefully.
-    Resign(MemberIndex),
+    Resign(SimMemberIndex),
     /// Asks the leader to hand over to the member with this server id, or to any follower.
     MoveLeader(Option<i64>),
     /// Kills all members.
     CrashAll,
     /// Starts a member that is down.
-    Start(MemberIndex),
+    Start(SimMemberIndex),
     /// Starts all members that are down.
     StartAll,
     /// Drops all traffic from the first member to the second.
-    CutOneWay(MemberIndex, MemberIndex),
+    CutOneWay(SimMemberIndex, SimMemberIndex),
     /// Partitions one member from all others.
-    Isolate(MemberIndex),
+    Isolate(SimMemberIndex),
     /// Partitions the leader from all others. Only its learners see their links close, so they elect a new leader
     /// while the old one still serves.
     DeposeLeader,
     /// Partitions the members below this index from the others.
-    Split(MemberIndex),
+    Split(SimMemberIndex),
     /// Blocks the quorum ports of all members except this one.
-    BlockOtherQuorumPorts(MemberIndex),
+    BlockOtherQuorumPorts(SimMemberIndex),
     /// Makes each message on a peer link to this member take this many milliseconds.
-    SlowLinks(MemberIndex, u64),
+    SlowLinks(SimMemberIndex, u64),
     /// Ends all partitions, and restores the speed of all links.
     Heal,
     /// Closes a member's peer links.
-    BreakLinks(MemberIndex),
+    BreakLinks(SimMemberIndex),
     /// Closes a member's client connections.
-    BreakClients(MemberIndex),
+    BreakClients(SimMemberIndex),
     /// Sets the maximum duration of a member's fsync, in milliseconds.
-    SetFsyncLatency(MemberIndex, u64),
+    SetFsyncLatency(SimMemberIndex, u64),
     /// Suspends a member for this many milliseconds.
-    Pause(MemberIndex, u64),
+    Pause(SimMemberIndex, u64),
     /// Sets the offset of a member's wall clock, in milliseconds.
-    SetClockOffset(MemberIndex, i64),
+    SetClockOffset(SimMemberIndex, i64),
     /// Sets the percentage of election notifications that are lost.
     SetVoteLoss(u8),
 }
@@ -133,7 +133,7 @@ pub fn draw_move(rng: &mut fastrand::Rng, members: usize) -> (u64, SimFault) {
     (draw_delay(rng, 900), SimFault::MoveLeader((to > 0).then_some(to)))
 }
 
-fn draw_pair(rng: &mut fastrand::Rng, members: usize) -> (MemberIndex, MemberIndex) {
+fn draw_pair(rng: &mut fastrand::Rng, members: usize) -> (SimMemberIndex, SimMemberIndex) {
     let one = rng.usize(..members);
     (one, (one + 1 + rng.usize(..members.max(2) - 1)) % members)
 }

@@ -8,12 +8,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use menagerie_core::zab::LinkId;
 
 /// A member's index in the simulation, which is its server id minus one.
-pub type MemberIndex = usize;
+pub type SimMemberIndex = usize;
 
 /// A connection between two members. Each array has one element per end.
 #[derive(Debug)]
 struct SimLink {
-    ends: [MemberIndex; 2],
+    ends: [SimMemberIndex; 2],
     /// For each end, true until that end closes the link.
     open: [bool; 2],
     /// For each end, the arrival time of the last message that it sent. Later messages cannot arrive earlier.
@@ -45,17 +45,17 @@ impl DialFailure {
 pub struct SimNetwork {
     links: BTreeMap<LinkId, SimLink>,
     next: LinkId,
-    cut: BTreeSet<(MemberIndex, MemberIndex)>,
-    blocked_votes: BTreeSet<(MemberIndex, MemberIndex)>,
+    cut: BTreeSet<(SimMemberIndex, SimMemberIndex)>,
+    blocked_votes: BTreeSet<(SimMemberIndex, SimMemberIndex)>,
     /// The pairs of learner and leader that cannot connect.
-    blocked_dials: BTreeMap<(MemberIndex, MemberIndex), DialFailure>,
+    blocked_dials: BTreeMap<(SimMemberIndex, SimMemberIndex), DialFailure>,
     /// The members behind a slow link, each with the time that one message to it takes, in milliseconds.
-    slow: BTreeMap<MemberIndex, u64>,
+    slow: BTreeMap<SimMemberIndex, u64>,
 }
 
 impl SimNetwork {
     /// Opens a link from `from` to `to`.
-    pub fn open_link(&mut self, from: MemberIndex, to: MemberIndex) -> LinkId {
+    pub fn open_link(&mut self, from: SimMemberIndex, to: SimMemberIndex) -> LinkId {
         self.next += 1;
         let link = SimLink { ends: [from, to], open: [true; 2], arrives_ms: [0; 2], has_lost_data: [false; 2] };
         self.links.insert(self.next, link);
@@ -65,7 +65,7 @@ impl SimNetwork {
     /// Returns the recipient and the arrival time of a message, or `None` if `from` has closed the link.
     ///
     /// The arrival time is `arrives_ms`, or later if that is needed to keep the stream in order.
-    pub fn send(&mut self, link: LinkId, from: MemberIndex, arrives_ms: u64) -> Option<(MemberIndex, u64)> {
+    pub fn send(&mut self, link: LinkId, from: SimMemberIndex, arrives_ms: u64) -> Option<(SimMemberIndex, u64)> {
         let link = self.links.get_mut(&link)?;
         let end = link.end(from)?;
         if !link.open[end] {
@@ -78,7 +78,7 @@ impl SimNetwork {
 
     /// Returns true if a message that reaches `to` now is delivered: the receiving end is open and the stream has lost
     /// nothing. If a partition blocks the message, the stream is marked as having lost data.
-    pub fn try_deliver(&mut self, link: LinkId, to: MemberIndex) -> bool {
+    pub fn try_deliver(&mut self, link: LinkId, to: SimMemberIndex) -> bool {
         let Some(link) = self.links.get_mut(&link) else { return false };
         let Some(end) = link.end(to) else { return false };
         let sender = 1 - end;
@@ -90,7 +90,7 @@ impl SimNetwork {
     }
 
     /// Closes the end of member `at`. Returns the member at the other end if that end is still open.
-    pub fn close(&mut self, link: LinkId, at: MemberIndex) -> Option<MemberIndex> {
+    pub fn close(&mut self, link: LinkId, at: SimMemberIndex) -> Option<SimMemberIndex> {
         let link = self.links.get_mut(&link)?;
         let end = link.end(at)?;
         link.open[end] = false;
@@ -98,59 +98,59 @@ impl SimNetwork {
     }
 
     /// Returns the links that member `at` has open.
-    pub fn links_of(&self, at: MemberIndex) -> Vec<LinkId> {
+    pub fn links_of(&self, at: SimMemberIndex) -> Vec<LinkId> {
         let is_open = |link: &SimLink| link.end(at).is_some_and(|end| link.open[end]);
         self.links.iter().filter(|(_, link)| is_open(link)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the peer of member `at` on `link`.
-    pub fn other_end(&self, link: LinkId, at: MemberIndex) -> Option<MemberIndex> {
+    pub fn other_end(&self, link: LinkId, at: SimMemberIndex) -> Option<SimMemberIndex> {
         let link = self.links.get(&link)?;
         Some(link.ends[1 - link.end(at)?])
     }
 
     /// Returns true if no partition blocks traffic from `from` to `to`.
-    pub fn reaches(&self, from: MemberIndex, to: MemberIndex) -> bool {
+    pub fn reaches(&self, from: SimMemberIndex, to: SimMemberIndex) -> bool {
         !self.cut.contains(&(from, to))
     }
 
     /// Returns true if election notifications from `from` reach `to`.
-    pub fn delivers_votes(&self, from: MemberIndex, to: MemberIndex) -> bool {
+    pub fn delivers_votes(&self, from: SimMemberIndex, to: SimMemberIndex) -> bool {
         self.reaches(from, to) && !self.blocked_votes.contains(&(from, to))
     }
 
     /// Returns how a connection from `from` to the quorum port of `to` fails, if that port is blocked.
-    pub fn dial_failure(&self, from: MemberIndex, to: MemberIndex) -> Option<DialFailure> {
+    pub fn dial_failure(&self, from: SimMemberIndex, to: SimMemberIndex) -> Option<DialFailure> {
         self.blocked_dials.get(&(from, to)).copied()
     }
 
     /// Returns true if member `at` is the accepting end of `link`, which is the leader's end.
-    pub fn has_accepted(&self, link: LinkId, at: MemberIndex) -> bool {
+    pub fn has_accepted(&self, link: LinkId, at: SimMemberIndex) -> bool {
         self.links.get(&link).is_some_and(|link| link.ends[1] == at)
     }
 
     /// Drops the election notifications from `from` to `to`.
-    pub fn block_votes(&mut self, from: MemberIndex, to: MemberIndex) {
+    pub fn block_votes(&mut self, from: SimMemberIndex, to: SimMemberIndex) {
         self.blocked_votes.insert((from, to));
     }
 
     /// Blocks the existing and new connections from `from` to the quorum port of `to`.
-    pub fn block_quorum_port(&mut self, from: MemberIndex, to: MemberIndex, failure: DialFailure) {
+    pub fn block_quorum_port(&mut self, from: SimMemberIndex, to: SimMemberIndex, failure: DialFailure) {
         self.blocked_dials.insert((from, to), failure);
     }
 
     /// Limits each link towards member `to` to one message per `transfer_ms`.
-    pub fn slow_down(&mut self, to: MemberIndex, transfer_ms: u64) {
+    pub fn slow_down(&mut self, to: SimMemberIndex, transfer_ms: u64) {
         self.slow.insert(to, transfer_ms);
     }
 
     /// Blocks traffic from `from` to `to`.
-    pub fn cut(&mut self, from: MemberIndex, to: MemberIndex) {
+    pub fn cut(&mut self, from: SimMemberIndex, to: SimMemberIndex) {
         self.cut.insert((from, to));
     }
 
     /// Cuts both directions between the members for which `is_inside` is true and all other members.
-    pub fn partition(&mut self, members: usize, is_inside: impl Fn(MemberIndex) -> bool) {
+    pub fn partition(&mut self, members: usize, is_inside: impl Fn(SimMemberIndex) -> bool) {
         for from in 0..members {
             self.cut.extend((0..members).filter(|to| is_inside(from) != is_inside(*to)).map(|to| (from, to)));
         }
@@ -171,7 +171,7 @@ impl SimNetwork {
 }
 
 impl SimLink {
-    fn end(&self, member: MemberIndex) -> Option<usize> {
+    fn end(&self, member: SimMemberIndex) -> Option<usize> {
         self.ends.iter().position(|end| *end == member)
     }
 }

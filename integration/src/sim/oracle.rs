@@ -6,10 +6,10 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::zab::QuorumVerifier;
 
 use super::disk::EncodedTxn;
-use super::network::MemberIndex;
+use super::network::SimMemberIndex;
 use super::reconfig;
 use super::violation::{CommitChecker, SimViolation, violated};
-use super::world::{SimMember, SimModel};
+use super::world::{SimKindState, SimMember};
 
 /// The checker of the consensus simulation.
 #[derive(Debug)]
@@ -18,7 +18,7 @@ pub struct ConsensusOracle {
     pub commits: CommitChecker,
     proposed: BTreeMap<Zxid, bytes::Bytes>,
     /// The epochs that each member has acknowledged.
-    epoch_acks: BTreeSet<(MemberIndex, u32)>,
+    epoch_acks: BTreeSet<(SimMemberIndex, u32)>,
     ignored_configs: usize,
 }
 
@@ -48,7 +48,7 @@ impl ConsensusOracle {
     }
 
     /// Records that a member acknowledged `epoch`, and checks that its acknowledged epochs strictly increase.
-    pub fn on_epoch_ack(&mut self, at_ms: u64, member: MemberIndex, epoch: u32) -> Result<(), SimViolation> {
+    pub fn on_epoch_ack(&mut self, at_ms: u64, member: SimMemberIndex, epoch: u32) -> Result<(), SimViolation> {
         let higher =
             self.epoch_acks.range((member, epoch)..).next().filter(|(member_index, _)| *member_index == member);
         if let Some((_, before)) = higher {
@@ -61,11 +61,11 @@ impl ConsensusOracle {
 
     /// Checks the acknowledgements with which a leader starts `epoch`. The leader may ignore the newest proposed
     /// configuration in its log only if that proposal never reached the disks of both quorums.
-    pub fn check_epoch_quorum<M: SimModel>(
+    pub fn check_epoch_quorum<M: SimKindState>(
         &mut self,
         at_ms: u64,
         members: &[SimMember<M>],
-        at: MemberIndex,
+        at: SimMemberIndex,
         epoch: u32,
     ) -> Result<(), SimViolation> {
         let Some((change, next)) = reconfig::pending_config(&members[at]) else { return Ok(()) };
@@ -94,7 +94,7 @@ impl ConsensusOracle {
     pub fn on_leader_active(
         &mut self,
         at_ms: u64,
-        at: MemberIndex,
+        at: SimMemberIndex,
         epoch: u32,
         applied: usize,
     ) -> Result<(), SimViolation> {
@@ -108,11 +108,11 @@ impl ConsensusOracle {
     }
 
     /// Checks the transaction that member `at` applied at `index`. The first member to apply a transaction commits it.
-    pub fn on_apply<M: SimModel>(
+    pub fn on_apply<M: SimKindState>(
         &mut self,
         at_ms: u64,
         members: &[SimMember<M>],
-        at: MemberIndex,
+        at: SimMemberIndex,
         index: usize,
         txn: &EncodedTxn,
     ) -> Result<(), SimViolation> {

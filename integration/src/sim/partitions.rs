@@ -4,11 +4,11 @@
 //! the second's quorum port. If the graph has a *hub*, a member that a quorum reaches on both ports, a leader must
 //! commit within `initLimit` and keep committing. The consensus oracle checks safety throughout.
 
-use super::command::Simulation;
-use super::consensus::{ConsensusOptions, ConsensusSimState};
+use super::command::RunnableSimulation;
+use super::consensus::{ConsensusSimOptions, ConsensusSimState};
 use super::consensus_bugs::ConsensusBug;
 use super::nemesis::SimFault;
-use super::network::{DialFailure, MemberIndex};
+use super::network::{DialFailure, SimMemberIndex};
 use super::violation::{SimViolation, violated};
 use super::world::{SimDriver, SimWorld};
 use menagerie_core::zab::{ZabConfig, ZabInput};
@@ -38,9 +38,9 @@ enum PartitionOnset {
 struct ConnectivityGraph {
     members: usize,
     /// The pairs of sender and recipient for which notifications arrive.
-    election: Vec<(MemberIndex, MemberIndex)>,
+    election: Vec<(SimMemberIndex, SimMemberIndex)>,
     /// The pairs of learner and leader that can connect.
-    quorum: Vec<(MemberIndex, MemberIndex)>,
+    quorum: Vec<(SimMemberIndex, SimMemberIndex)>,
 }
 
 impl ConnectivityGraph {
@@ -65,7 +65,7 @@ impl ConnectivityGraph {
         }
     }
 
-    fn exchange_votes(&self, a: MemberIndex, b: MemberIndex) -> bool {
+    fn exchange_votes(&self, a: SimMemberIndex, b: SimMemberIndex) -> bool {
         self.election.contains(&(a, b)) && self.election.contains(&(b, a))
     }
 
@@ -75,13 +75,13 @@ impl ConnectivityGraph {
     }
 }
 
-fn pairs(members: usize) -> impl Iterator<Item = (MemberIndex, MemberIndex)> {
+fn pairs(members: usize) -> impl Iterator<Item = (SimMemberIndex, SimMemberIndex)> {
     (0..members).flat_map(move |a| (0..members).map(move |b| (a, b))).filter(|(a, b)| a != b)
 }
 
 /// The statistics of the runs for one or more graphs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct PartitionReport {
+pub struct NetworkPartitionSimReport {
     /// Number of graphs with a hub: a member that a quorum reaches on both the election port and the quorum port.
     pub with_hub: usize,
     /// Number of times that a newly elected leader asked to copy a learner's history.
@@ -94,7 +94,7 @@ pub struct PartitionReport {
 
 impl SimWorld<ConsensusSimState> {
     fn for_graph(graph: &ConnectivityGraph, seed: u64, planted_bug: Option<ConsensusBug>, trace: bool) -> Self {
-        let mut world = Self::new(ConsensusOptions {
+        let mut world = Self::new(ConsensusSimOptions {
             voters: graph.members as i64,
             observers: 0,
             spares: 0,
@@ -103,7 +103,7 @@ impl SimWorld<ConsensusSimState> {
             recovery_ms: 2 * INIT_LIMIT_MS,
             planted_bug,
             trace,
-            ..ConsensusOptions::for_seed(seed)
+            ..ConsensusSimOptions::for_seed(seed)
         });
         for config in world.members.iter_mut().map(|member| &mut member.config) {
             let defaults = ZabConfig::new(config.server_id, config.ensemble.clone());
@@ -189,18 +189,19 @@ impl SimWorld<ConsensusSimState> {
 
 /// The command-line entry point of the partition simulation. Each seed runs one graph with each kind of onset.
 #[derive(Debug)]
-pub struct PartitionSimulation;
+pub struct NetworkPartitionSimulation;
 
 const ONSETS: [PartitionOnset; 3] = [PartitionOnset::Silent, PartitionOnset::Reset, PartitionOnset::Restart];
 
-impl Simulation for PartitionSimulation {
+impl RunnableSimulation for NetworkPartitionSimulation {
     type Bug = ConsensusBug;
-    type Report = PartitionReport;
+    type Report = NetworkPartitionSimReport;
     const BUGS: &'static [(ConsensusBug, &'static str)] = &ConsensusBug::ALL;
 
-    fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<PartitionReport, SimViolation> {
+    fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<NetworkPartitionSimReport, SimViolation> {
         let graph = ConnectivityGraph::for_seed(seed);
-        let mut report = PartitionReport { with_hub: graph.has_hub().into(), ..PartitionReport::default() };
+        let mut report =
+            NetworkPartitionSimReport { with_hub: graph.has_hub().into(), ..NetworkPartitionSimReport::default() };
         for onset in ONSETS {
             let mut world = SimWorld::for_graph(&graph, seed, planted_bug, false);
             let outage_ms = world.run_partitioned(&graph, onset)?;
@@ -222,15 +223,15 @@ impl Simulation for PartitionSimulation {
         failing.unwrap_or_default()
     }
 
-    fn add(sum: &mut PartitionReport, report: &PartitionReport) {
+    fn add(sum: &mut NetworkPartitionSimReport, report: &NetworkPartitionSimReport) {
         sum.with_hub += report.with_hub;
         sum.history_copies += report.history_copies;
         sum.max_outage_ms = sum.max_outage_ms.max(report.max_outage_ms);
         sum.max_silent_outage_ms = sum.max_silent_outage_ms.max(report.max_silent_outage_ms);
     }
 
-    fn format_report(&self, sum: &PartitionReport) -> String {
-        let PartitionReport { with_hub, history_copies, max_outage_ms, max_silent_outage_ms } = sum;
+    fn format_report(&self, sum: &NetworkPartitionSimReport) -> String {
+        let NetworkPartitionSimReport { with_hub, history_copies, max_outage_ms, max_silent_outage_ms } = sum;
         format!(
             "{with_hub} graphs with a hub, {history_copies} history copies, a leader within {max_outage_ms} ms, or \
              {max_silent_outage_ms} ms after a silent partition"

@@ -7,7 +7,7 @@ use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
 
 use super::disk::EncodedTxn;
-use super::network::MemberIndex;
+use super::network::SimMemberIndex;
 
 /// A violated invariant.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,7 +40,7 @@ pub struct CommitChecker {
     /// The quorum system of the last committed configuration.
     quorum: QuorumVerifier,
     reconfigurations: usize,
-    leaders: BTreeMap<u32, MemberIndex>,
+    leaders: BTreeMap<u32, SimMemberIndex>,
 }
 
 impl CommitChecker {
@@ -65,7 +65,7 @@ impl CommitChecker {
     }
 
     /// Records that member `at` leads `epoch`, and checks that it is the only leader of that epoch.
-    pub fn record_leader(&mut self, at_ms: u64, at: MemberIndex, epoch: u32) -> Result<(), SimViolation> {
+    pub fn record_leader(&mut self, at_ms: u64, at: SimMemberIndex, epoch: u32) -> Result<(), SimViolation> {
         match self.leaders.insert(epoch, at) {
             Some(other) => {
                 violated(at_ms, "one leader per epoch", format!("members {other} and {at} lead epoch {epoch}"))
@@ -76,7 +76,7 @@ impl CommitChecker {
 
     /// Checks the transaction that member `at` applied at `index` against the committed sequence. Returns true if no
     /// member has applied a transaction at that index before.
-    pub fn is_new(&self, at_ms: u64, at: MemberIndex, index: usize, txn: &EncodedTxn) -> Result<bool, SimViolation> {
+    pub fn is_new(&self, at_ms: u64, at: SimMemberIndex, index: usize, txn: &EncodedTxn) -> Result<bool, SimViolation> {
         match self.txns.get(index) {
             Some(committed) if committed != txn => {
                 violated(at_ms, "agreement", format!("member {at} has {} at index {index}, not {}", txn.0, committed.0))
@@ -91,7 +91,7 @@ impl CommitChecker {
     pub fn commit(
         &mut self,
         at_ms: u64,
-        at: MemberIndex,
+        at: SimMemberIndex,
         txn: &EncodedTxn,
         next: Option<&EnsembleConfig>,
         is_durable_on: impl Fn(i64) -> bool + Copy,

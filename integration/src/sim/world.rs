@@ -1,6 +1,6 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimModel`] and its own behaviour through [`SimDriver`].
+//! A simulation adds its own state through [`SimKindState`] and its own behaviour through [`SimDriver`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -13,7 +13,7 @@ use menagerie_core::zab::{LinkId, WriteSeq, ZabConfig, ZabInput, ZabOutput};
 use super::disk::{EncodedTxn, SimDisk};
 use super::event_queue::SimEventQueue;
 use super::nemesis::SimFault;
-use super::network::{DialFailure, MemberIndex, SimNetwork};
+use super::network::{DialFailure, SimMemberIndex, SimNetwork};
 use super::options::SimOptions;
 use super::violation::SimViolation;
 
@@ -23,7 +23,7 @@ pub const TICK_MS: u64 = 100;
 pub const SYNC_LIMIT: u64 = 5;
 
 /// The state that is specific to one kind of simulation.
-pub trait SimModel: Sized {
+pub trait SimKindState: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;
     /// The events that only this kind of simulation has.
@@ -46,13 +46,13 @@ pub trait SimModel: Sized {
     fn new_machine(id: i64, config: &mut ZabConfig, options: &SimOptions<Self::Bug>) -> (SimDisk, Self::Machine);
 
     /// Returns the member that handles `event`. The event is deferred while that member is paused.
-    fn target(_event: &Self::Event) -> Option<MemberIndex> {
+    fn target(_event: &Self::Event) -> Option<SimMemberIndex> {
         None
     }
 }
 
 /// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
-pub trait SimDriver<M: SimModel> {
+pub trait SimDriver<M: SimKindState> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
@@ -66,38 +66,39 @@ pub trait SimDriver<M: SimModel> {
     fn handle(&mut self, event: M::Event) -> Result<(), SimViolation>;
 
     /// Starts a member's process from its disk. The error describes why recovery failed.
-    fn recover(&mut self, at: MemberIndex) -> Result<(), String>;
+    fn recover(&mut self, at: SimMemberIndex) -> Result<(), String>;
 
     /// Runs just before a member's process ends. The first `kept` unsynced writes survive.
-    fn on_crash(&mut self, at: MemberIndex, kept: usize);
+    fn on_crash(&mut self, at: SimMemberIndex, kept: usize);
 
     /// Passes an input to a member's Zab state machine, and processes the outputs.
-    fn zab_input(&mut self, at: MemberIndex, input: ZabInput) -> Result<(), SimViolation>;
+    fn zab_input(&mut self, at: SimMemberIndex, input: ZabInput) -> Result<(), SimViolation>;
 
     /// Processes all outputs of a member, and then calls [`SimWorld::schedule_sync_and_timer`].
-    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), SimViolation>;
+    fn process_outputs(&mut self, at: SimMemberIndex) -> Result<(), SimViolation>;
 
     /// Handles a member's timer event. The event may be stale, so the member's timeout need not be due.
-    fn on_timer(&mut self, at: MemberIndex) -> Result<(), SimViolation>;
+    fn on_timer(&mut self, at: SimMemberIndex) -> Result<(), SimViolation>;
 
     /// Makes a member's writes up to `through` durable. Returns false if the disk failed or files are damaged, which
     /// stops the member.
-    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, SimViolation>;
+    fn sync_disk(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<bool, SimViolation>;
 
     /// Reports to a member that its writes up to `through` are durable.
-    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), SimViolation>;
+    fn on_persisted(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<(), SimViolation>;
 
     /// Returns true if the running member `to` accepts a link from the running member `from`.
-    fn accepts(&self, from: MemberIndex, to: MemberIndex) -> bool;
+    fn accepts(&self, from: SimMemberIndex, to: SimMemberIndex) -> bool;
 
     /// Draws the latency of a message on a peer link, in milliseconds.
     fn link_delay(&mut self) -> u64;
 
     /// Handles the arrival of a message on a peer link, usually with [`SimWorld::deliver`].
-    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), SimViolation>;
+    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: LinkMessage) -> Result<(), SimViolation>;
 
     /// Stores a received snapshot until the member installs it. Returns the last reconfiguration in it.
-    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<EncodedTxn>) -> Option<EnsembleConfig>;
+    fn store_snapshot(&mut self, link: LinkId, to: SimMemberIndex, snapshot: Vec<EncodedTxn>)
+    -> Option<EnsembleConfig>;
 
     /// Checks that the ensemble has recovered from all faults, and returns the statistics of the run.
     fn finish(&mut self) -> Result<M::Report, SimViolation>;
@@ -114,32 +115,32 @@ pub enum LinkMessage {
     Closed,
 }
 
-/// A scheduled event. The first `MemberIndex` field is the member that handles it. A `u64` field is that member's
+/// A scheduled event. The first `SimMemberIndex` field is the member that handles it. A `u64` field is that member's
 /// incarnation (its number of starts) when the event was scheduled.
 #[derive(Debug)]
 pub enum SimEvent<E> {
     /// The member's timer fires.
-    Timer(MemberIndex),
+    Timer(SimMemberIndex),
     /// An fsync completes.
-    Synced(MemberIndex, u64, WriteSeq),
+    Synced(SimMemberIndex, u64, WriteSeq),
     /// A planted bug reports writes as durable without an fsync.
-    FalselySynced(MemberIndex, u64, WriteSeq),
+    FalselySynced(SimMemberIndex, u64, WriteSeq),
     /// An election notification arrives. The fields are the recipient, the sender and the notification.
-    Vote(MemberIndex, MemberIndex, VoteNotification),
+    Vote(SimMemberIndex, SimMemberIndex, VoteNotification),
     /// A learner's attempt to connect to a leader completes. The fields are the learner and the leader.
-    Connect(MemberIndex, MemberIndex),
+    Connect(SimMemberIndex, SimMemberIndex),
     /// A message arrives on a link.
-    Receive(MemberIndex, LinkId, LinkMessage),
+    Receive(SimMemberIndex, LinkId, LinkMessage),
     /// All earlier messages on a link have been sent.
-    Flushed(MemberIndex, u64, LinkId),
+    Flushed(SimMemberIndex, u64, LinkId),
     /// A log read for a learner completes. The range starts after the first zxid and ends with the second.
-    LogRead(MemberIndex, u64, LinkId, Zxid, Zxid),
+    LogRead(SimMemberIndex, u64, LinkId, Zxid, Zxid),
     /// A member's election connection to a peer closes. The fields are the member and the peer.
-    PeerDown(MemberIndex, MemberIndex),
+    PeerDown(SimMemberIndex, SimMemberIndex),
     /// A member's election connection to a peer opens. The fields are the member and the peer.
-    PeerUp(MemberIndex, MemberIndex),
+    PeerUp(SimMemberIndex, SimMemberIndex),
     /// A paused member resumes, and handles its deferred events.
-    Resume(MemberIndex, u64),
+    Resume(SimMemberIndex, u64),
     /// A fault is injected.
     Fault(SimFault),
     /// An event that is specific to one kind of simulation.
@@ -147,7 +148,7 @@ pub enum SimEvent<E> {
 }
 
 /// One simulated server.
-pub struct SimMember<M: SimModel> {
+pub struct SimMember<M: SimKindState> {
     /// The server id.
     pub id: i64,
     /// The Zab configuration, with the membership that the member last activated.
@@ -170,7 +171,7 @@ pub struct SimMember<M: SimModel> {
     paused: Option<VecDeque<SimEvent<M::Event>>>,
 }
 
-impl<M: SimModel> SimMember<M> {
+impl<M: SimKindState> SimMember<M> {
     fn new(id: i64, ensemble: EnsembleConfig, options: &SimOptions<M::Bug>) -> Self {
         let mut config = ZabConfig {
             tick_ms: TICK_MS,
@@ -204,7 +205,7 @@ impl<M: SimModel> SimMember<M> {
 }
 
 /// The complete state of one simulation run.
-pub struct SimWorld<M: SimModel> {
+pub struct SimWorld<M: SimKindState> {
     /// The parameters of the run.
     pub options: SimOptions<M::Bug>,
     /// The seeded RNG that chooses the faults, the latencies and the workload.
@@ -232,7 +233,7 @@ pub struct SimWorld<M: SimModel> {
     trace: VecDeque<String>,
 }
 
-impl<M: SimModel> SimWorld<M>
+impl<M: SimKindState> SimWorld<M>
 where
     Self: SimDriver<M>,
 {
@@ -377,7 +378,7 @@ where
     }
 
     /// Returns the member whose pause defers `event`.
-    fn target(event: &SimEvent<M::Event>) -> Option<MemberIndex> {
+    fn target(event: &SimEvent<M::Event>) -> Option<SimMemberIndex> {
         match event {
             SimEvent::Timer(at)
             | SimEvent::Synced(at, ..)
@@ -395,7 +396,7 @@ where
     }
 
     /// Returns true if the member is running and has not restarted since `incarnation`.
-    pub fn is_current(&self, at: MemberIndex, incarnation: u64) -> bool {
+    pub fn is_current(&self, at: SimMemberIndex, incarnation: u64) -> bool {
         self.members[at].is_up() && self.members[at].incarnation == incarnation
     }
 
@@ -461,7 +462,7 @@ where
     }
 
     /// Starts an fsync if writes are waiting for one, and schedules the member's timer for `due_ms`.
-    pub fn schedule_sync_and_timer(&mut self, at: MemberIndex, due_ms: u64) {
+    pub fn schedule_sync_and_timer(&mut self, at: SimMemberIndex, due_ms: u64) {
         let member = &mut self.members[at];
         if let Some(newest) = member.disk.newest_unsynced()
             && !std::mem::replace(&mut member.is_syncing, true)
@@ -476,7 +477,7 @@ where
     }
 
     /// Performs the Zab outputs that work the same in every model, and ignores the others.
-    pub fn zab_output(&mut self, at: MemberIndex, output: ZabOutput) {
+    pub fn zab_output(&mut self, at: SimMemberIndex, output: ZabOutput) {
         let incarnation = self.members[at].incarnation;
         match output {
             ZabOutput::Notify { to, notification } if self.rng.u8(..100) >= self.vote_loss_percent => {
@@ -505,7 +506,7 @@ where
     }
 
     /// Sends a message on a peer link.
-    pub fn send(&mut self, from: MemberIndex, link: LinkId, message: LinkMessage) {
+    pub fn send(&mut self, from: SimMemberIndex, link: LinkId, message: LinkMessage) {
         if matches!(message, LinkMessage::Packet(ZabPacket::AckEpoch { .. })) && self.network.has_accepted(link, from) {
             self.history_copies += 1;
         }
@@ -516,7 +517,7 @@ where
     }
 
     /// Passes a message to a member, unless the member is down or the link has lost data.
-    pub fn deliver(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
+    pub fn deliver(&mut self, link: LinkId, to: SimMemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
         if !self.members[to].is_up() || !self.network.try_deliver(link, to) {
             return Ok(());
         }
@@ -537,7 +538,7 @@ where
         }
     }
 
-    fn connect(&mut self, from: MemberIndex, to: MemberIndex) -> Result<(), SimViolation> {
+    fn connect(&mut self, from: SimMemberIndex, to: SimMemberIndex) -> Result<(), SimViolation> {
         let leader = self.members[to].id;
         let is_reachable = match self.network.dial_failure(from, to) {
             None => self.network.reaches(from, to) && self.network.reaches(to, from),
@@ -557,7 +558,7 @@ where
         self.zab_input(from, ZabInput::Connected { link, leader })
     }
 
-    fn disconnect(&mut self, at: MemberIndex, link: LinkId) {
+    fn disconnect(&mut self, at: SimMemberIndex, link: LinkId) {
         self.send(at, link, LinkMessage::Closed);
         self.network.close(link, at);
     }
@@ -607,7 +608,7 @@ where
     fn depose_leader(&mut self) -> Result<(), SimViolation> {
         let count = self.members.len();
         let leads =
-            |at: &MemberIndex| self.network.links_of(*at).iter().any(|link| self.network.has_accepted(*link, *at));
+            |at: &SimMemberIndex| self.network.links_of(*at).iter().any(|link| self.network.has_accepted(*link, *at));
         let Some(leader) = (0..count).find(leads) else { return Ok(()) };
         self.network.partition(count, |at| at == leader);
         for link in self.network.links_of(leader) {
@@ -620,7 +621,7 @@ where
     }
 
     /// Kills a member. Its peers see either connection resets or only silence.
-    pub fn crash(&mut self, at: MemberIndex) {
+    pub fn crash(&mut self, at: SimMemberIndex) {
         if self.members[at].is_up() {
             let resets_connections = self.rng.bool();
             self.stop(at, resets_connections);
@@ -628,7 +629,7 @@ where
     }
 
     /// Ends a running member's process, and loses a random suffix of its unsynced writes.
-    pub fn stop(&mut self, at: MemberIndex, resets_connections: bool) {
+    pub fn stop(&mut self, at: SimMemberIndex, resets_connections: bool) {
         let kept = self.rng.usize(..=self.members[at].disk.unsynced_count());
         for link in self.network.links_of(at) {
             if resets_connections {
@@ -645,7 +646,7 @@ where
     }
 
     /// Starts a member, unless it is running.
-    pub fn start(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    pub fn start(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let (member, at_ms) = (&mut self.members[at], self.now_ms);
         if member.is_up() {
             return Ok(());
@@ -656,7 +657,7 @@ where
         self.process_outputs(at)
     }
 
-    fn notify_peers(&mut self, at: MemberIndex, event: fn(MemberIndex, MemberIndex) -> SimEvent<M::Event>) {
+    fn notify_peers(&mut self, at: SimMemberIndex, event: fn(SimMemberIndex, SimMemberIndex) -> SimEvent<M::Event>) {
         for peer in (0..self.members.len()).filter(|peer| *peer != at) {
             let delay = self.draw_latency();
             self.schedule(delay, event(peer, at));

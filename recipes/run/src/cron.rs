@@ -4,14 +4,14 @@ use std::pin::pin;
 use std::process::Stdio;
 use std::time::Duration;
 
-use menagerie_recipes::schedule::{Schedule, ScheduleOverlapPolicy, Tick, TimeZone};
+use menagerie_recipes::schedule::{Schedule, ScheduleOverlapPolicy, ScheduleTick, TimeZone};
 use menagerie_recipes::{Error, HandlerError};
 use rustix::process::Signal;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{RunCliError, SubcommandResult, exit_code};
-use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
+use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::RunCliSession;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
@@ -51,7 +51,7 @@ pub(crate) struct CronCliOptions {
     retry_interrupted: bool,
 
     #[command(flatten)]
-    command: CommandLine,
+    command: ChildCommandLine,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
@@ -108,7 +108,7 @@ pub(crate) async fn cron(options: &CronCliOptions, session: &RunCliSession, sign
 async fn run_tick(
     options: &CronCliOptions,
     session: &RunCliSession,
-    tick: Tick,
+    tick: ScheduleTick,
     signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {
     tokio::select! {
@@ -133,7 +133,7 @@ async fn run_tick(
 /// when the schedule asks the run to stop because the next tick replaces it or the leadership has ended.
 async fn wait_or_stop(
     job: &mut RunningCommand,
-    tick: &Tick,
+    tick: &ScheduleTick,
     limit: Option<Duration>,
     mut signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {

@@ -40,13 +40,13 @@ pub(crate) const PATH_VARIABLE: &str = "MENAGERIE_PATH";
 
 /// The user's command.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct CommandLine {
+pub(crate) struct ChildCommandLine {
     /// The command and its arguments
     #[arg(last = true, required = true, value_name = "COMMAND")]
     words: Vec<OsString>,
 }
 
-impl CommandLine {
+impl ChildCommandLine {
     pub(crate) fn build(&self) -> Command {
         let mut command = Command::new(self.words.first().cloned().unwrap_or_default());
         command.args(self.words.iter().skip(1));
@@ -212,15 +212,15 @@ impl RunningCommand {
         &mut self,
         signals: &mut Signals,
         doubt: impl Future<Output = CommandStopDeadline>,
-    ) -> Result<CommandOutcome, RunCliError> {
+    ) -> Result<ChildCommandOutcome, RunCliError> {
         let doubt = tokio::select! {
             biased;
             doubt = doubt => doubt,
-            status = self.forward_signals(signals) => return status.map(CommandOutcome::Exited),
+            status = self.forward_signals(signals) => return status.map(ChildCommandOutcome::Exited),
         };
         let was_shutting_down = self.is_shutting_down;
         self.stop(doubt.kill_at).await;
-        Ok(CommandOutcome::Stopped { reason: doubt.reason, was_shutting_down })
+        Ok(ChildCommandOutcome::Stopped { reason: doubt.reason, was_shutting_down })
     }
 }
 
@@ -230,7 +230,7 @@ impl Drop for RunningCommand {
     }
 }
 
-pub(crate) enum CommandOutcome {
+pub(crate) enum ChildCommandOutcome {
     Exited(ExitStatus),
     /// The runner stopped the command, or did not start it, because the lock or leadership was or might be lost.
     /// `was_shutting_down` is true if the runner had already forwarded a shutdown signal.

@@ -8,7 +8,7 @@ use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy, LossReason, RwLock, Semaphore};
 
 use crate::error::{EXIT_NOT_ACQUIRED, RunCliError, SubcommandResult, exit_code};
-use crate::job::{CommandLine, CommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
+use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
 use crate::session::RunCliSession;
 use crate::signals::Signals;
 use crate::values;
@@ -48,7 +48,7 @@ pub(crate) struct LockCliOptions {
     mutex: bool,
 
     #[command(flatten)]
-    command: CommandLine,
+    command: ChildCommandLine,
 }
 
 /// The options of `leader`.
@@ -63,7 +63,7 @@ pub(crate) struct LeaderCliOptions {
     id: Option<String>,
 
     #[command(flatten)]
-    command: CommandLine,
+    command: ChildCommandLine,
 }
 
 impl LockCliOptions {
@@ -106,12 +106,12 @@ pub(crate) async fn lock(options: &LockCliOptions, session: &RunCliSession, sign
         Err(error) => return Err(error.into()),
     };
     match run_holding(&guard, &options.path, &options.command, session, signals).await? {
-        CommandOutcome::Exited(status) => {
+        ChildCommandOutcome::Exited(status) => {
             // Closing the session before the guard is dropped releases the lock without a separate write.
             session.close().await;
             Ok(exit_code(status))
         }
-        CommandOutcome::Stopped { reason, .. } => Err(RunCliError::Lost { path: options.path.clone(), reason }),
+        ChildCommandOutcome::Stopped { reason, .. } => Err(RunCliError::Lost { path: options.path.clone(), reason }),
     }
 }
 
@@ -125,11 +125,11 @@ pub(crate) async fn leader(
         let campaign = Election::campaign(&options.path, &id).on(&session.client).loss_policy(LossPolicy::Expired);
         let guard = signals.unless_interrupted(campaign.into_future()).await??;
         match run_holding(&guard, &options.path, &options.command, session, signals).await? {
-            CommandOutcome::Exited(status) => return Ok(exit_code(status)),
-            CommandOutcome::Stopped { reason, was_shutting_down: true } => {
+            ChildCommandOutcome::Exited(status) => return Ok(exit_code(status)),
+            ChildCommandOutcome::Stopped { reason, was_shutting_down: true } => {
                 return Err(RunCliError::Lost { path: options.path.clone(), reason });
             }
-            CommandOutcome::Stopped { reason, was_shutting_down: false } => {
+            ChildCommandOutcome::Stopped { reason, was_shutting_down: false } => {
                 note!("lost {}: {reason}; stopped the command, and campaigning again", options.path);
             }
         }
@@ -140,10 +140,10 @@ pub(crate) async fn leader(
 async fn run_holding(
     held: &HeldResource,
     path: &str,
-    command: &CommandLine,
+    command: &ChildCommandLine,
     session: &RunCliSession,
     signals: &mut Signals,
-) -> Result<CommandOutcome, RunCliError> {
+) -> Result<ChildCommandOutcome, RunCliError> {
     let confirmed = async {
         tokio::select! {
             biased;
@@ -152,16 +152,16 @@ async fn run_holding(
         }
     };
     if let Some(loss) = signals.unless_interrupted(confirmed).await? {
-        return Ok(CommandOutcome::Stopped { reason: loss.to_string(), was_shutting_down: false });
+        return Ok(ChildCommandOutcome::Stopped { reason: loss.to_string(), was_shutting_down: false });
     }
     let mut command = command.build();
     command.env(TOKEN_VARIABLE, held.token().number().to_string()).env(PATH_VARIABLE, path);
     let mut job = RunningCommand::start(command).await?;
     Ok(match job.supervise(signals, session.doubt_or(held.lost())).await? {
         // After a pause of this process, the command's exit can be noticed before the loss.
-        CommandOutcome::Exited(_) if !held.is_valid() => {
+        ChildCommandOutcome::Exited(_) if !held.is_valid() => {
             let reason = held.lost().loss().unwrap_or(LossReason::DeadlinePassed).to_string();
-            CommandOutcome::Stopped { reason, was_shutting_down: job.is_shutting_down() }
+            ChildCommandOutcome::Stopped { reason, was_shutting_down: job.is_shutting_down() }
         }
         end => end,
     })

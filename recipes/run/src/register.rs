@@ -9,7 +9,7 @@ use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::error::{SubcommandResult, exit_code};
-use crate::job::{CommandLine, RunningCommand};
+use crate::job::{ChildCommandLine, RunningCommand};
 use crate::session::RunCliSession;
 use crate::signals::{Signals, is_shutdown};
 use crate::values;
@@ -51,7 +51,7 @@ pub(crate) struct RegisterCliOptions {
     drain: Duration,
 
     #[command(flatten)]
-    command: CommandLine,
+    command: ChildCommandLine,
 }
 
 impl RegisterCliOptions {

@@ -8,7 +8,7 @@ use menagerie_recipes::codec::Raw;
 use menagerie_recipes::{Bytes, Error};
 
 use crate::error::{RunCliError, SubcommandResult, exit_code};
-use crate::job::{CommandLine, PATH_VARIABLE, RunningCommand, feed_until};
+use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, feed_until};
 use crate::session::RunCliSession;
 use crate::signals::Signals;
 use crate::values;
@@ -25,7 +25,7 @@ pub(crate) struct WatchCliOptions {
     recursive: bool,
 
     #[command(flatten)]
-    command: CommandLine,
+    command: ChildCommandLine,
 }
 
 pub(crate) async fn watch(

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{RunCliError, SubcommandResult, exit_code};
-use crate::job::{CommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
+use crate::job::{ChildCommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
 use crate::session::RunCliSession;
 use crate::signals::Signals;
 use crate::tasks::MasterWorkerRootCliOptions;
@@ -50,7 +50,7 @@ pub(crate) struct WorkerCliOptions {
     cluster: MasterWorkerRootCliOptions,
 
     #[command(flatten)]
-    command: CommandLine,
+    command: ChildCommandLine,
 }
 
 pub(crate) async fn master(
@@ -120,7 +120,7 @@ async fn run_until_signal(
 /// The state that the attempts of a worker share.
 #[derive(Clone)]
 struct TaskCommandRunner {
-    command: CommandLine,
+    command: ChildCommandLine,
     session: RunCliSession,
     /// Reports that the command cannot be started. Each running command keeps a clone of this sender, so the channel
     /// stays open until the last command has ended.

@@ -12,7 +12,7 @@ const MAX_SAMPLE_AGE: Duration = Duration::from_mins(1);
 
 /// An estimate of the server's current time. Clones share the same sample.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ServerClock(Arc<Mutex<Option<ServerTimeSample>>>);
+pub(crate) struct ServerTimeEstimator(Arc<Mutex<Option<ServerTimeSample>>>);
 
 /// A server timestamp, and the local time at which it was received.
 #[derive(Debug, Clone, Copy)]
@@ -21,7 +21,7 @@ struct ServerTimeSample {
     at: Instant,
 }
 
-impl ServerClock {
+impl ServerTimeEstimator {
     /// Returns the server's time in Unix milliseconds, or `None` if there is no recent sample.
     ///
     /// Apart from clock drift, the estimate is never ahead of the server, and lags by at most the latency of the reply

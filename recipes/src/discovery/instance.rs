@@ -4,7 +4,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 
 use serde::{Deserialize, Deserializer, Serialize};
 
-use super::uri_spec::{UriPart, UriSpec};
+use super::uri_spec::{UriSpec, UriSpecPart};
 use crate::common::random;
 
 /// One instance of a service: its network address and an optional payload.
@@ -162,7 +162,7 @@ fn is_enabled(enabled: &bool) -> bool {
 impl UriSpec {
     /// Builds the URI of `instance`. Unset and unknown fields expand to an empty string.
     pub fn build<T>(&self, instance: &ServiceInstance<T>) -> String {
-        let field = |part: &UriPart| if part.variable { value(&part.value, instance) } else { part.value.clone() };
+        let field = |part: &UriSpecPart| if part.variable { value(&part.value, instance) } else { part.value.clone() };
         self.parts.iter().map(field).collect()
     }
 }

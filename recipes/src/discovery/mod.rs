@@ -66,6 +66,6 @@ pub use discover::ServiceDiscover;
 pub use down::DownInstancePolicy;
 pub use instance::{ServiceInstance, ServiceType};
 pub use registry::{RegistrationGuard, ServiceRegistry};
-pub use resolver::{PickedInstance, ResolverBuilder, ServiceResolver};
+pub use resolver::{PickedInstance, ServiceResolver, ServiceResolverBuilder};
 pub use strategy::{InstancePicker, RandomPicker, RoundRobinPicker, StickyPicker, WeightedPicker};
-pub use uri_spec::{UriPart, UriSpec};
+pub use uri_spec::{UriSpec, UriSpecPart};

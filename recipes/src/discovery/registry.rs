@@ -58,9 +58,9 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
 
     /// Sets the behavior when another session has registered the same service name and instance ID.
     ///
-    /// The default is [`NodeConflictPolicy::Replace`], so a process that restarts with the same ID does not have to wait for
-    /// its old session to expire. A `Permanent` instance always adopts an existing persistent znode, regardless of this
-    /// option.
+    /// The default is [`NodeConflictPolicy::Replace`], so a process that restarts with the same ID does not have to
+    /// wait for its old session to expire. A `Permanent` instance always adopts an existing persistent znode,
+    /// regardless of this option.
     #[must_use]
     pub fn on_conflict(mut self, on_conflict: NodeConflictPolicy) -> Self {
         self.on_conflict = on_conflict;

@@ -26,7 +26,7 @@ use crate::watch::mirror::{CacheEventStream, MirrorScope, TreeMirror};
 ///
 /// Dropping the resolver removes its watch. See the [module documentation](super) for its guarantees.
 ///
-/// Uses the [ambient client](crate::ambient) unless [`on`](ResolverBuilder::on) sets another one.
+/// Uses the [ambient client](crate::ambient) unless [`on`](ServiceResolverBuilder::on) sets another one.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -53,8 +53,8 @@ type InstanceFilter<T> = Box<dyn Fn(&ServiceInstance<T>) -> bool + Send + Sync>;
 
 impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolver<T> {
     /// Creates a builder for a resolver of `service` in the registry under the znode `base`.
-    pub fn at(base: impl Into<String>, service: impl Into<String>) -> ResolverBuilder<T> {
-        ResolverBuilder {
+    pub fn at(base: impl Into<String>, service: impl Into<String>) -> ServiceResolverBuilder<T> {
+        ServiceResolverBuilder {
             client: None,
             base: base.into(),
             service: service.into(),
@@ -182,7 +182,7 @@ impl<T: fmt::Debug> fmt::Debug for PickedInstance<T> {
 /// # Ok(()) });
 /// ```
 #[must_use = "the resolver does nothing until it is awaited"]
-pub struct ResolverBuilder<T> {
+pub struct ServiceResolverBuilder<T> {
     client: Option<Client>,
     base: String,
     service: String,
@@ -191,7 +191,7 @@ pub struct ResolverBuilder<T> {
     policy: DownInstancePolicy,
 }
 
-impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T> {
+impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolverBuilder<T> {
     on_client!(client);
 
     /// Sets the strategy for picking an instance. The default is [`RoundRobinPicker`].
@@ -237,7 +237,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ResolverBuilder<T>
     }
 }
 
-impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> IntoFuture for ResolverBuilder<T> {
+impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> IntoFuture for ServiceResolverBuilder<T> {
     type Output = Result<ServiceResolver<T>, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 
@@ -256,10 +256,10 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> IntoFuture for Res
     }
 }
 
-impl<T> fmt::Debug for ResolverBuilder<T> {
+impl<T> fmt::Debug for ServiceResolverBuilder<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let ResolverBuilder { base, service, policy, .. } = self;
-        let mut out = f.debug_struct("ResolverBuilder");
+        let ServiceResolverBuilder { base, service, policy, .. } = self;
+        let mut out = f.debug_struct("ServiceResolverBuilder");
         out.field("base", base).field("service", service).field("policy", policy).finish_non_exhaustive()
     }
 }

@@ -25,20 +25,20 @@ use crate::common::error::Error;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 pub struct UriSpec {
-    pub(super) parts: Vec<UriPart>,
+    pub(super) parts: Vec<UriSpecPart>,
 }
 
 /// One segment of a [`UriSpec`]: literal text or a placeholder.
 ///
 /// ```
-/// use menagerie_recipes::discovery::{ServiceInstance, UriPart, UriSpec};
-/// let text = UriPart { value: "/web/".to_owned(), variable: false };
-/// let field = UriPart { value: "id".to_owned(), variable: true };
+/// use menagerie_recipes::discovery::{ServiceInstance, UriSpecPart, UriSpec};
+/// let text = UriSpecPart { value: "/web/".to_owned(), variable: false };
+/// let field = UriSpecPart { value: "id".to_owned(), variable: true };
 /// let spec = UriSpec::new(vec![text, field]);
 /// assert_eq!(spec.build(&ServiceInstance::<()>::new("web").id("host-7")), "/web/host-7");
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct UriPart {
+pub struct UriSpecPart {
     /// The literal text, or the name of the placeholder.
     pub value: String,
     /// Whether this segment is a placeholder.
@@ -47,7 +47,7 @@ pub struct UriPart {
 
 impl UriSpec {
     /// Creates a template from its segments.
-    pub fn new(parts: Vec<UriPart>) -> Self {
+    pub fn new(parts: Vec<UriSpecPart>) -> Self {
         UriSpec { parts }
     }
 }
@@ -68,14 +68,14 @@ impl FromStr for UriSpec {
             if literal.contains('}') || field.contains('{') {
                 return Err(unmatched());
             }
-            parts.push(UriPart { value: literal.to_owned(), variable: false });
-            parts.push(UriPart { value: field.trim().to_owned(), variable: true });
+            parts.push(UriSpecPart { value: literal.to_owned(), variable: false });
+            parts.push(UriSpecPart { value: field.trim().to_owned(), variable: true });
             rest = after;
         }
         if rest.contains('}') {
             return Err(unmatched());
         }
-        parts.push(UriPart { value: rest.to_owned(), variable: false });
+        parts.push(UriSpecPart { value: rest.to_owned(), variable: false });
         parts.retain(|part| part.variable || !part.value.is_empty());
         Ok(UriSpec { parts })
     }
@@ -83,7 +83,7 @@ impl FromStr for UriSpec {
 
 impl fmt::Display for UriSpec {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        self.parts.iter().try_for_each(|UriPart { value, variable }| match variable {
+        self.parts.iter().try_for_each(|UriSpecPart { value, variable }| match variable {
             true => write!(f, "{{{value}}}"),
             false => f.write_str(value),
         })

@@ -17,17 +17,17 @@ use crate::wait_queue::queue::{WaitQueue, WaitQueueEntry};
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::election::{Election, ElectionProfile};
+/// use menagerie_recipes::election::{Election, ElectionNamingScheme};
 /// let election = Election::at("/leader").on(&client);
-/// let leadership = election.campaign("host-7").profile(ElectionProfile::Selector).await?;
+/// let leadership = election.campaign("host-7").profile(ElectionNamingScheme::Selector).await?;
 /// assert!(leadership.path().ends_with("-lock-0000000000"));
-/// assert_eq!(election.candidates_as(ElectionProfile::Selector).await?[0].payload, "host-7");
+/// assert_eq!(election.candidates_as(ElectionNamingScheme::Selector).await?[0].payload, "host-7");
 /// # drop(leadership);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum ElectionProfile {
+pub enum ElectionNamingScheme {
     /// Compatible with Apache Curator's `LeaderLatch`: `_c_<uuid>-latch-<sequence>`.
     #[default]
     Latch,
@@ -35,11 +35,11 @@ pub enum ElectionProfile {
     Selector,
 }
 
-impl ElectionProfile {
+impl ElectionNamingScheme {
     pub(super) fn naming(self) -> LockNaming {
         match self {
-            ElectionProfile::Latch => LockNaming::Custom { before: "_c_".into(), marker: "-latch-".into() },
-            ElectionProfile::Selector => LockNaming::Curator,
+            ElectionNamingScheme::Latch => LockNaming::Custom { before: "_c_".into(), marker: "-latch-".into() },
+            ElectionNamingScheme::Selector => LockNaming::Curator,
         }
     }
 }
@@ -50,7 +50,7 @@ pub(super) struct CandidateOptions {
     pub(super) client: Option<Client>,
     pub(super) path: String,
     pub(super) id: String,
-    pub(super) profile: ElectionProfile,
+    pub(super) profile: ElectionNamingScheme,
     pub(super) parents: ParentPolicy,
     pub(super) hold_options: HoldOptions,
     pub(super) jitter: Option<CampaignJitter>,
@@ -60,7 +60,7 @@ pub(super) struct CandidateOptions {
 impl CandidateOptions {
     pub(super) fn new(client: Option<Client>, path: String, id: String) -> Self {
         let (profile, parents, hold_options) =
-            (ElectionProfile::default(), ParentPolicy::default(), HoldOptions::new("election"));
+            (ElectionNamingScheme::default(), ParentPolicy::default(), HoldOptions::new("election"));
         CandidateOptions { client, path, id, profile, parents, hold_options, jitter: None, resume: false }
     }
 
@@ -112,8 +112,8 @@ macro_rules! candidate_options {
         }
 
         /// Sets the naming scheme for the election's znodes. Defaults to
-        /// [`ElectionProfile::Latch`](super::ElectionProfile::Latch).
-        pub fn profile(mut self, profile: super::ElectionProfile) -> Self {
+        /// [`ElectionNamingScheme::Latch`](super::ElectionNamingScheme::Latch).
+        pub fn profile(mut self, profile: super::ElectionNamingScheme) -> Self {
             self.candidate.profile = profile;
             self
         }

@@ -5,9 +5,9 @@ use std::ops::ControlFlow;
 use menagerie_core::client::Client;
 
 use super::candidate::CandidateOptions;
-use super::{CampaignBuilder, ElectionProfile, ElectionRunBuilder, LeaderContext, LeaderWatcher};
+use super::{CampaignBuilder, ElectionNamingScheme, ElectionRunBuilder, LeaderContext, LeaderWatcher};
 use crate::common::error::Error;
-use crate::guard::revocation_request::RevocationFormat;
+use crate::guard::revocation_request::RevocationRequestEncoding;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::contenders::{ContenderInfo, ContenderStream, list, watch_contenders};
 use crate::wait_queue::revocation::request_first;
@@ -140,7 +140,7 @@ impl ElectionHandle {
         ElectionRunBuilder::new(self.candidate(id), work)
     }
 
-    /// Watches the leader among candidates that use [`ElectionProfile::Latch`], without becoming a candidate.
+    /// Watches the leader among candidates that use [`ElectionNamingScheme::Latch`], without becoming a candidate.
     ///
     /// If the election znode does not exist, there is no leader.
     ///
@@ -151,11 +151,11 @@ impl ElectionHandle {
     /// # Cancel safety
     /// Dropping the future leaves no watch behind.
     pub async fn observe(&self) -> Result<LeaderWatcher, Error> {
-        self.observe_as(ElectionProfile::default()).await
+        self.observe_as(ElectionNamingScheme::default()).await
     }
 
     /// Like [`ElectionHandle::observe`], but for candidates that use `profile`.
-    pub async fn observe_as(&self, profile: ElectionProfile) -> Result<LeaderWatcher, Error> {
+    pub async fn observe_as(&self, profile: ElectionNamingScheme) -> Result<LeaderWatcher, Error> {
         let client = self.client().await?;
         LeaderWatcher::open(client, self.path.clone(), profile).await
     }
@@ -163,14 +163,14 @@ impl ElectionHandle {
     /// Lists the candidates in the order in which they will lead, starting with the current leader. Each candidate's
     /// payload is its id.
     ///
-    /// Works only for candidates that use [`ElectionProfile::Latch`]. Does not wait for a leader, and is safe to
+    /// Works only for candidates that use [`ElectionNamingScheme::Latch`]. Does not wait for a leader, and is safe to
     /// cancel.
     pub async fn candidates(&self) -> Result<Vec<ContenderInfo>, Error> {
-        self.candidates_as(ElectionProfile::default()).await
+        self.candidates_as(ElectionNamingScheme::default()).await
     }
 
     /// Like [`ElectionHandle::candidates`], but for candidates that use `profile`.
-    pub async fn candidates_as(&self, profile: ElectionProfile) -> Result<Vec<ContenderInfo>, Error> {
+    pub async fn candidates_as(&self, profile: ElectionNamingScheme) -> Result<Vec<ContenderInfo>, Error> {
         list(&self.client().await?, &self.path, &profile.naming()).await
     }
 
@@ -191,11 +191,11 @@ impl ElectionHandle {
     /// # Ok(()) });
     /// ```
     pub async fn watch_candidates(&self) -> Result<ContenderStream, Error> {
-        self.watch_candidates_as(ElectionProfile::default()).await
+        self.watch_candidates_as(ElectionNamingScheme::default()).await
     }
 
     /// Like [`ElectionHandle::watch_candidates`], but for candidates that use `profile`.
-    pub async fn watch_candidates_as(&self, profile: ElectionProfile) -> Result<ContenderStream, Error> {
+    pub async fn watch_candidates_as(&self, profile: ElectionNamingScheme) -> Result<ContenderStream, Error> {
         Ok(watch_contenders(self.client().await?, self.path.clone(), profile.naming()))
     }
 
@@ -204,21 +204,22 @@ impl ElectionHandle {
     /// The leader receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation) or
     /// [`LeaderContext::revocation`], and may ignore it unless it set [`CampaignBuilder::revoke_after`] or
     /// [`ElectionRunBuilder::revoke_after`]. The request does not overwrite the leader's id. Works only for candidates
-    /// that use [`ElectionProfile::Latch`].
+    /// that use [`ElectionNamingScheme::Latch`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the request may or may not have been made.
     pub async fn request_revoke(&self, reason: &str) -> Result<Option<ContenderInfo>, Error> {
-        self.request_revoke_as(ElectionProfile::default(), reason).await
+        self.request_revoke_as(ElectionNamingScheme::default(), reason).await
     }
 
     /// Like [`ElectionHandle::request_revoke`], but for candidates that use `profile`.
     pub async fn request_revoke_as(
         &self,
-        profile: ElectionProfile,
+        profile: ElectionNamingScheme,
         reason: &str,
     ) -> Result<Option<ContenderInfo>, Error> {
-        request_first(&self.client().await?, &self.path, &profile.naming(), RevocationFormat::Append, reason).await
+        request_first(&self.client().await?, &self.path, &profile.naming(), RevocationRequestEncoding::Append, reason)
+            .await
     }
 
     fn candidate(&self, id: impl Into<String>) -> CandidateOptions {

@@ -27,8 +27,8 @@
 //!   when the leadership is lost.
 //! * **Layout.** As in Apache Curator's `LeaderLatch`, each candidate is an ephemeral znode
 //!   `<path>/_c_<uuid>-latch-<sequence>` whose data is its id in UTF-8. Curator's `LeaderSelector` uses `-lock-`
-//!   instead of `-latch-` ([`ElectionProfile::Selector`]). The leader's proclamation is stored in the data of `<path>`,
-//!   as the epoch, a newline and the proclaimed bytes.
+//!   instead of `-latch-` ([`ElectionNamingScheme::Selector`]). The leader's proclamation is stored in the data of
+//!   `<path>`, as the epoch, a newline and the proclaimed bytes.
 //! * **Testing.** Tested with disconnects, lost replies and session expiry, and alongside Curator processes that get
 //!   killed.
 
@@ -42,7 +42,7 @@ mod proclamation;
 mod run;
 
 pub use campaign::CampaignBuilder;
-pub use candidate::ElectionProfile;
+pub use candidate::ElectionNamingScheme;
 pub use handle::{Election, ElectionHandle};
 pub use jitter::CampaignJitter;
 pub use leadership::{LeaderContext, LeadershipGuard};

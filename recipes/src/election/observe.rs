@@ -13,7 +13,7 @@ use menagerie_core::client::{Client, OneshotWatch};
 use menagerie_core::wire::path;
 use tokio::sync::watch;
 
-use super::{ElectionProfile, proclamation};
+use super::{ElectionNamingScheme, proclamation};
 use crate::common::error::Error;
 use crate::common::retry::{children_or_empty, until_answered};
 use crate::common::server_clock::created_at;
@@ -81,7 +81,7 @@ pub struct LeaderInfo {
 pub struct LeaderWatcher(ZnodeStateWatcher<Option<LeaderInfo>>);
 
 impl LeaderWatcher {
-    pub(super) async fn open(client: Client, path: String, profile: ElectionProfile) -> Result<Self, Error> {
+    pub(super) async fn open(client: Client, path: String, profile: ElectionNamingScheme) -> Result<Self, Error> {
         ZnodeStateWatcher::open(LeaderStateSource {
             client,
             path,

@@ -13,27 +13,27 @@ use super::error::HandlerError;
 
 /// A fixed number of slots. Each running handler occupies one.
 #[derive(Debug)]
-pub(crate) struct HandlerSlots {
+pub(crate) struct TaskHandlerLimiter {
     permits: Arc<Semaphore>,
     abandoned: watch::Sender<usize>,
 }
 
 /// An occupied slot. Dropping it frees the slot.
 #[derive(Debug)]
-pub(crate) struct HandlerSlot {
+pub(crate) struct TaskHandlerPermit {
     _permit: Option<OwnedSemaphorePermit>,
     abandoned: watch::Sender<usize>,
     is_abandoned: AtomicBool,
 }
 
-impl HandlerSlots {
+impl TaskHandlerLimiter {
     pub(crate) fn new(concurrency: usize) -> Self {
         let permits = Arc::new(Semaphore::new(concurrency.min(Semaphore::MAX_PERMITS)));
-        HandlerSlots { permits, abandoned: watch::Sender::new(0) }
+        TaskHandlerLimiter { permits, abandoned: watch::Sender::new(0) }
     }
 
     /// Returns a future for the next free slot. Slots are granted in the order of the calls, not of the first polls.
-    pub(crate) fn acquire(&self) -> impl Future<Output = HandlerSlot> + Send + use<> {
+    pub(crate) fn acquire(&self) -> impl Future<Output = TaskHandlerPermit> + Send + use<> {
         let mut waiting = Box::pin(unconstrained(Arc::clone(&self.permits).acquire_owned()));
         // The first poll joins the semaphore's queue.
         let granted = waiting.as_mut().now_or_never();
@@ -44,7 +44,7 @@ impl HandlerSlots {
                 None => waiting.await,
             };
             // The semaphore is never closed, so there always is a permit.
-            HandlerSlot { _permit: permit.ok(), abandoned, is_abandoned: AtomicBool::new(false) }
+            TaskHandlerPermit { _permit: permit.ok(), abandoned, is_abandoned: AtomicBool::new(false) }
         }
     }
 
@@ -54,7 +54,7 @@ impl HandlerSlots {
     }
 }
 
-impl HandlerSlot {
+impl TaskHandlerPermit {
     /// Runs `handler` on tokio's blocking pool, in the current span.
     ///
     /// # Cancel safety
@@ -78,7 +78,7 @@ impl HandlerSlot {
     }
 }
 
-impl Drop for HandlerSlot {
+impl Drop for TaskHandlerPermit {
     fn drop(&mut self) {
         if *self.is_abandoned.get_mut() {
             self.abandoned.send_modify(|count| *count -= 1);
@@ -86,7 +86,7 @@ impl Drop for HandlerSlot {
     }
 }
 
-struct AbandonHandlerSlotOnDrop(Option<Arc<HandlerSlot>>);
+struct AbandonHandlerSlotOnDrop(Option<Arc<TaskHandlerPermit>>);
 
 impl Drop for AbandonHandlerSlotOnDrop {
     fn drop(&mut self) {

@@ -33,7 +33,8 @@ use crate::session::timeout::WaitTimeout;
 /// let old = group.join("host-7").await?;
 /// // Another process takes over the id.
 /// let other = Client::connect(server.connect_string()).await?;
-/// let new = Group::join("/workers", "host-7").on(&other).on_conflict(NodeConflictPolicy::Replace).payload("restarted").await?;
+/// let join = Group::join("/workers", "host-7").on(&other).payload("restarted");
+/// let new = join.on_conflict(NodeConflictPolicy::Replace).await?;
 /// assert_eq!(client.get_data(new.path()).await?.0, "restarted");
 /// # drop(old);
 /// # Ok(())

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, CreateOptions, MultiBuilder, MultiOutcome, Version};
+use menagerie_core::client::{Client, CreateOptions, MultiBuilder, MultiOpOutcome, Version};
 use menagerie_core::wire::{ErrorCode, Zxid};
 
 use crate::common::error::{Error, LossReason};
@@ -123,7 +123,7 @@ impl FencedMulti {
     ///
     /// # Cancel safety
     /// The batch is sent when this method is called. If the future is dropped, it may or may not be applied.
-    pub fn commit(self) -> impl Future<Output = Result<Vec<MultiOutcome>, Error>> + Send + use<> {
+    pub fn commit(self) -> impl Future<Output = Result<Vec<MultiOpOutcome>, Error>> + Send + use<> {
         let FencedMulti { mut writes, path, version_check } = self;
         if let Some((checked, version)) = &version_check {
             writes = writes.check(checked, *version);

@@ -22,7 +22,7 @@ use super::revocation_request::RevocationRequest;
 use crate::common::error::{Error, GuardedWorkError, LossReason};
 use crate::common::metrics::HoldTimer;
 use crate::common::retry::until_answered;
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupResult, CleanupTarget};
+use crate::reliable_write::cleanup::{BackgroundDeleteResult, CleanupGuard, CleanupOutcome, CleanupTarget};
 use crate::session::outage::OutageLimit;
 
 /// Options that decide when a hold ends without being released.
@@ -99,7 +99,7 @@ pub struct HeldResource {
     /// The end of the lease, and the task that releases the hold at that time.
     lease: Option<(Instant, AutoReleaseHandle)>,
     _hold_timer: HoldTimer,
-    _registration: Option<reentry::HeldLockRegistration>,
+    _registration: Option<reentry::LockReentryRegistration>,
 }
 
 impl HeldResource {
@@ -134,7 +134,7 @@ impl HeldResource {
             span,
         );
         let (path, token) = (node.path, node.czxid.into());
-        let registration = reentry::HeldLockRegistration::register(&client, hold_options.recipe, &path);
+        let registration = reentry::LockReentryRegistration::register(&client, hold_options.recipe, &path);
         let mut held = HeldResource {
             client,
             path,
@@ -347,7 +347,10 @@ impl HeldResource {
 
     /// Ends the hold while another task still has the guard: notifies that task with `loss`, then deletes the znode.
     /// Both start when this method is called. The future returns the result of the delete.
-    pub(crate) fn force_release(&self, loss: LossReason) -> impl Future<Output = CleanupResult> + Send + use<> {
+    pub(crate) fn force_release(
+        &self,
+        loss: LossReason,
+    ) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         self.monitor.notifier().notify(loss);
         CleanupGuard::arm(&self.client, CleanupTarget::Unique(self.path.clone())).finish_or_expire()
     }

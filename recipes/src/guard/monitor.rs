@@ -116,10 +116,10 @@ pub(crate) struct OwnedNode {
 }
 
 /// A pending `getData` request that sets a watch on an owned znode.
-pub(crate) type OwnedNodeRead = Call<(Bytes, Stat, OneshotWatch)>;
+pub(crate) type PendingOwnedNodeRead = Call<(Bytes, Stat, OneshotWatch)>;
 
 /// Resolves when `node` is deleted, the session ends, or the server refuses to let the client watch the znode.
-pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, read_call: OwnedNodeRead) -> LossReason {
+pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, read_call: PendingOwnedNodeRead) -> LossReason {
     let read = read_call.await;
     node_loss_after_read(client, node, read).await
 }
@@ -128,7 +128,7 @@ pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, read_call: Ow
 async fn node_loss_after_read(
     client: WeakClient,
     node: OwnedNode,
-    mut read: <OwnedNodeRead as Future>::Output,
+    mut read: <PendingOwnedNodeRead as Future>::Output,
 ) -> LossReason {
     loop {
         match read {

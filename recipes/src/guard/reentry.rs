@@ -32,12 +32,12 @@ impl TaskOrThread {
 
 /// Keeps a lock registered in `HeldLocks` until this value is dropped.
 #[derive(Debug)]
-pub(crate) struct HeldLockRegistration {
+pub(crate) struct LockReentryRegistration {
     held_locks: Arc<HeldLocks>,
     key: (String, TaskOrThread),
 }
 
-impl HeldLockRegistration {
+impl LockReentryRegistration {
     /// Registers the lock znode `node` as held by the current task. Returns `None` for other recipes.
     pub(crate) fn register(client: &Client, recipe: &str, node: &str) -> Option<Self> {
         if recipe != RECIPE {
@@ -46,11 +46,11 @@ impl HeldLockRegistration {
         let held_locks = client.extension(HeldLocks::default);
         let key = (client.complete_path(path::parent(node)), TaskOrThread::current());
         held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone());
-        Some(HeldLockRegistration { held_locks, key })
+        Some(LockReentryRegistration { held_locks, key })
     }
 }
 
-impl Drop for HeldLockRegistration {
+impl Drop for LockReentryRegistration {
     fn drop(&mut self) {
         self.held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.key);
     }

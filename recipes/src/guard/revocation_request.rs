@@ -27,7 +27,7 @@ pub struct RevocationRequest {
 
 /// How a revocation request is combined with the existing data of the holder's znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum RevocationFormat {
+pub(crate) enum RevocationRequestEncoding {
     /// The request replaces the payload, as in Curator. Curator's locks recognize it only if the request's `reason` is
     /// empty.
     Replace,
@@ -35,13 +35,13 @@ pub(crate) enum RevocationFormat {
     Append,
 }
 
-impl RevocationFormat {
-    /// Returns the znode data for a request. [`RevocationFormat::Replace`] with an empty reason gives exactly Curator's
-    /// request, the only form that Curator's locks recognize.
+impl RevocationRequestEncoding {
+    /// Returns the znode data for a request. [`RevocationRequestEncoding::Replace`] with an empty reason gives exactly
+    /// Curator's request, the only form that Curator's locks recognize.
     pub(crate) fn encode(self, payload: &[u8], reason: &str) -> Vec<u8> {
         let mut data = match self {
-            RevocationFormat::Replace => Vec::new(),
-            RevocationFormat::Append => [payload, b"\n"].concat(),
+            RevocationRequestEncoding::Replace => Vec::new(),
+            RevocationRequestEncoding::Append => [payload, b"\n"].concat(),
         };
         data.extend_from_slice(REVOKE_MARKER.as_bytes());
         if !reason.is_empty() {
@@ -107,9 +107,9 @@ mod tests {
         for reason in ["", "maintenance"] {
             let request = Some(RevocationRequest { reason: reason.to_owned() });
             for (format, payload, expected_payload) in [
-                (RevocationFormat::Replace, "host-1", ""),
-                (RevocationFormat::Append, "host-1", "host-1"),
-                (RevocationFormat::Append, "", ""),
+                (RevocationRequestEncoding::Replace, "host-1", ""),
+                (RevocationRequestEncoding::Append, "host-1", "host-1"),
+                (RevocationRequestEncoding::Append, "", ""),
             ] {
                 let data = Bytes::from(format.encode(payload.as_bytes(), reason));
                 assert_eq!(split(&data), (Bytes::from(expected_payload), request.clone()), "{data:?}");

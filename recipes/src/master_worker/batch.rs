@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, Error, MultiBuilder, MultiOutcome, MultiReadOutcome, Version};
+use menagerie_core::client::{Client, Error, MultiBuilder, MultiOpOutcome, MultiReadOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, Stat};
 use tokio::time::{Instant, sleep};
 
@@ -31,7 +31,7 @@ const TARGET_REPLY_BYTES: usize = 2 << 20;
 
 /// One operation of a multi.
 #[derive(Debug, Clone)]
-pub(super) enum BatchOp {
+pub(super) enum MasterWorkerMultiOp {
     Check(String, Version),
     Create(String, Bytes),
     CreateSequential(String, Bytes),
@@ -39,36 +39,38 @@ pub(super) enum BatchOp {
     Delete(String),
 }
 
-impl BatchOp {
+impl MasterWorkerMultiOp {
     fn size(&self) -> usize {
         OP_OVERHEAD_BYTES
             + match self {
-                BatchOp::Check(path, _) | BatchOp::Delete(path) => path.len(),
-                BatchOp::Create(path, data) | BatchOp::CreateSequential(path, data) | BatchOp::Set(path, data, _) => {
-                    path.len() + data.len()
-                }
+                MasterWorkerMultiOp::Check(path, _) | MasterWorkerMultiOp::Delete(path) => path.len(),
+                MasterWorkerMultiOp::Create(path, data)
+                | MasterWorkerMultiOp::CreateSequential(path, data)
+                | MasterWorkerMultiOp::Set(path, data, _) => path.len() + data.len(),
             }
     }
 
     fn add_to(&self, multi: MultiBuilder) -> MultiBuilder {
         match self {
-            BatchOp::Check(path, version) => multi.check(path, *version),
-            BatchOp::Create(path, data) => multi.create(path, data.clone(), CreateMode::Persistent),
-            BatchOp::CreateSequential(path, data) => multi.create(path, data.clone(), CreateMode::PersistentSequential),
-            BatchOp::Set(path, data, version) => multi.set_data(path, data.clone(), *version),
-            BatchOp::Delete(path) => multi.delete(path, Version::Any),
+            MasterWorkerMultiOp::Check(path, version) => multi.check(path, *version),
+            MasterWorkerMultiOp::Create(path, data) => multi.create(path, data.clone(), CreateMode::Persistent),
+            MasterWorkerMultiOp::CreateSequential(path, data) => {
+                multi.create(path, data.clone(), CreateMode::PersistentSequential)
+            }
+            MasterWorkerMultiOp::Set(path, data, version) => multi.set_data(path, data.clone(), *version),
+            MasterWorkerMultiOp::Delete(path) => multi.delete(path, Version::Any),
         }
     }
 }
 
-fn size_of_ops(ops: &[BatchOp]) -> usize {
-    ops.iter().map(BatchOp::size).sum()
+fn size_of_ops(ops: &[MasterWorkerMultiOp]) -> usize {
+    ops.iter().map(MasterWorkerMultiOp::size).sum()
 }
 
 /// The result of one multi. Unless it is `Committed` or `Unknown`, nothing was applied.
 #[derive(Debug)]
-pub(super) enum BatchOutcome {
-    Committed(Vec<MultiOutcome>),
+pub(super) enum TaskBatchMultiOutcome {
+    Committed(Vec<MultiOpOutcome>),
     /// The server rejected operation `op` of the prefix, the operations that precede the items.
     PrefixRejected {
         op: usize,
@@ -93,7 +95,7 @@ pub(super) enum BatchOutcome {
 /// A rejection halves the number of items and a success doubles it, so the work that rejections waste is linear in the
 /// number of items.
 #[derive(Debug)]
-pub(super) struct BatchWriter {
+pub(super) struct AdaptiveMultiSender {
     max_items: usize,
     /// A byte limit below [`MAX_WRITE_BYTES`], and the time at which it was set.
     lowered: Option<(usize, Instant)>,
@@ -104,10 +106,16 @@ pub(super) struct BatchWriter {
     lost_alone: (usize, u32),
 }
 
-impl BatchWriter {
+impl AdaptiveMultiSender {
     pub(super) fn new() -> Self {
         let largest_accepted = MIN_SERVER_LIMIT_BYTES;
-        BatchWriter { max_items: MAX_WRITE_ITEMS, lowered: None, largest_accepted, losses: 0, lost_alone: (0, 0) }
+        AdaptiveMultiSender {
+            max_items: MAX_WRITE_ITEMS,
+            lowered: None,
+            largest_accepted,
+            losses: 0,
+            lost_alone: (0, 0),
+        }
     }
 
     pub(super) fn max_items(&self) -> usize {
@@ -115,7 +123,10 @@ impl BatchWriter {
     }
 
     /// Returns the leading items that fit into one multi. The first item always fits.
-    pub(super) fn fit<'a>(&self, items: impl IntoIterator<Item = &'a [BatchOp]>) -> Vec<&'a [BatchOp]> {
+    pub(super) fn fit<'a>(
+        &self,
+        items: impl IntoIterator<Item = &'a [MasterWorkerMultiOp]>,
+    ) -> Vec<&'a [MasterWorkerMultiOp]> {
         let lowered = self.lowered.filter(|(_, since)| since.elapsed() < LOWERED_LIMIT_TIMEOUT);
         let max_bytes = lowered.map_or(MAX_WRITE_BYTES, |(bytes, _)| bytes);
         let (mut batch, mut bytes) = (Vec::new(), 0);
@@ -138,13 +149,13 @@ impl BatchWriter {
     pub(super) async fn commit(
         &mut self,
         client: &Client,
-        prefix: &[BatchOp],
-        items: &[&[BatchOp]],
-    ) -> Result<BatchOutcome, Error> {
+        prefix: &[MasterWorkerMultiOp],
+        items: &[&[MasterWorkerMultiOp]],
+    ) -> Result<TaskBatchMultiOutcome, Error> {
         let alone = if let [item] = items { Some(size_of_ops(item)) } else { None };
         if alone == Some(self.lost_alone.0) && self.lost_alone.1 >= MAX_LOSSES {
             self.lost_alone = (0, 0);
-            return Ok(BatchOutcome::TooLarge(format!(
+            return Ok(TaskBatchMultiOutcome::TooLarge(format!(
                 "the server closed the connection {MAX_LOSSES} times, probably because of its jute.maxbuffer"
             )));
         }
@@ -160,13 +171,13 @@ impl BatchWriter {
             Ok(outcomes) => {
                 self.max_items = (self.max_items * 2).min(MAX_WRITE_ITEMS);
                 self.largest_accepted = self.largest_accepted.max(bytes);
-                return Ok(BatchOutcome::Committed(outcomes));
+                return Ok(TaskBatchMultiOutcome::Committed(outcomes));
             }
             Err(error) => error,
         };
         if error.may_have_applied() {
             self.record_loss(bytes, alone);
-            return Ok(BatchOutcome::Unknown(error));
+            return Ok(TaskBatchMultiOutcome::Unknown(error));
         }
         if is_session_over(&error) && !error.is_retryable() {
             return Err(error);
@@ -176,16 +187,16 @@ impl BatchWriter {
         }
         if error.is_retryable() {
             sleep(RETRY_DELAY).await;
-            return Ok(BatchOutcome::Retry);
+            return Ok(TaskBatchMultiOutcome::Retry);
         }
         let is_too_large = matches!(error.code(), Some(ErrorCode::BadArguments | ErrorCode::MarshallingError));
         match items.len() {
             0 => Err(error),
-            1 if is_too_large => Ok(BatchOutcome::TooLarge(error.reason().to_string())),
-            1 => Ok(BatchOutcome::Rejected { item: 0, op: 0, error }),
+            1 if is_too_large => Ok(TaskBatchMultiOutcome::TooLarge(error.reason().to_string())),
+            1 => Ok(TaskBatchMultiOutcome::Rejected { item: 0, op: 0, error }),
             count => {
                 self.max_items = count / 2;
-                Ok(BatchOutcome::Retry)
+                Ok(TaskBatchMultiOutcome::Retry)
             }
         }
     }
@@ -202,15 +213,23 @@ impl BatchWriter {
         }
     }
 
-    fn locate_rejection(&mut self, index: usize, prefix: usize, items: &[&[BatchOp]], error: Error) -> BatchOutcome {
-        let Some(mut op) = index.checked_sub(prefix) else { return BatchOutcome::PrefixRejected { op: index, error } };
+    fn locate_rejection(
+        &mut self,
+        index: usize,
+        prefix: usize,
+        items: &[&[MasterWorkerMultiOp]],
+        error: Error,
+    ) -> TaskBatchMultiOutcome {
+        let Some(mut op) = index.checked_sub(prefix) else {
+            return TaskBatchMultiOutcome::PrefixRejected { op: index, error };
+        };
         self.max_items = (items.len() / 2).max(1);
         let mut item = 0;
         while item + 1 < items.len() && op >= items[item].len() {
             op -= items[item].len();
             item += 1;
         }
-        BatchOutcome::Rejected { item, op, error }
+        TaskBatchMultiOutcome::Rejected { item, op, error }
     }
 }
 

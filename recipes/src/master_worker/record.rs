@@ -78,7 +78,7 @@ impl TaskRecord {
     pub(super) fn encode(&self) -> Bytes {
         let (TaskRecord { options, history, .. }, default) = (self, RetryPolicy::default());
         let retry = options.retry;
-        let mut line = FieldWriter::default();
+        let mut line = KeyValueLineBuilder::default();
         line.field("priority", unless(options.priority, 0));
         line.field("delay_ms", unless(options.delay, Duration::ZERO).map(to_millis));
         line.field("timeout_ms", options.timeout.map(to_millis));
@@ -150,7 +150,7 @@ impl TaskOutcomeRecord {
             TaskOutcomeRecord::Failed { worker, attempts, message } => ("failed", worker, attempts, message.as_bytes()),
             TaskOutcomeRecord::Cancelled => return Bytes::from_static(b"cancelled"),
         };
-        let mut line = FieldWriter::default();
+        let mut line = KeyValueLineBuilder::default();
         line.field("attempts", unless(*attempts, 1));
         line.finish(&format!("{verb} {worker}"), rest)
     }
@@ -194,7 +194,7 @@ pub(super) struct WorkerRecord {
 impl WorkerRecord {
     pub(super) fn encode(&self) -> Bytes {
         let kinds = self.kinds.as_ref().map(|kinds| kinds.iter().map(String::as_str).collect::<Vec<_>>().join(","));
-        let mut line = FieldWriter::default();
+        let mut line = KeyValueLineBuilder::default();
         line.field("slots", Some(self.slots));
         line.field("prefetch", unless(self.prefetch, 0));
         line.field("kinds", kinds);
@@ -263,9 +263,9 @@ pub(super) fn default_name() -> String {
 
 /// Builds a line that starts with `name=value` fields.
 #[derive(Default)]
-struct FieldWriter(String);
+struct KeyValueLineBuilder(String);
 
-impl FieldWriter {
+impl KeyValueLineBuilder {
     fn field(&mut self, name: &str, value: Option<impl Display>) {
         if let Some(value) = value {
             let _infallible = write!(self.0, "{name}={value} ");

@@ -8,7 +8,7 @@ use menagerie_core::client::{Client, Error, Version};
 use menagerie_core::wire::Stat;
 use tracing::{debug, warn};
 
-use super::batch::{BatchOp, is_conflict, optional};
+use super::batch::{MasterWorkerMultiOp, is_conflict, optional};
 use super::paths::{MasterWorkerPaths, ensure_directory, relative};
 use super::record::{TaskOutcomeRecord, TaskRecord};
 use crate::common::metrics;
@@ -46,10 +46,10 @@ pub(super) struct TaskAssignment {
 
 /// The end of an assignment, ready to be written.
 #[derive(Debug)]
-pub(super) struct TaskAssignmentEnd {
+pub(super) struct TaskAssignmentEndWrite {
     assignment: TaskAssignment,
     ending: TaskAssignmentOutcome,
-    ops: Vec<BatchOp>,
+    ops: Vec<MasterWorkerMultiOp>,
 }
 
 #[derive(Debug)]
@@ -70,7 +70,7 @@ impl TaskAssignment {
         mut self,
         paths: &MasterWorkerPaths,
         result: Result<Bytes, HandlerError>,
-    ) -> TaskAssignmentEnd {
+    ) -> TaskAssignmentEndWrite {
         let error = match result {
             Ok(output) => return self.end(paths, TaskAssignmentOutcome::Done(output)),
             Err(error) => error,
@@ -84,13 +84,13 @@ impl TaskAssignment {
     }
 
     /// Ends the assignment without using an attempt.
-    pub(super) fn hand_back(mut self, paths: &MasterWorkerPaths) -> TaskAssignmentEnd {
+    pub(super) fn hand_back(mut self, paths: &MasterWorkerPaths) -> TaskAssignmentEndWrite {
         self.record.options.delay = Duration::ZERO;
         self.end(paths, TaskAssignmentOutcome::HandBack)
     }
 
     /// Ends the assignment of a worker that has died. `was_alone` is whether the worker had no other task.
-    pub(super) fn after_death(mut self, paths: &MasterWorkerPaths, was_alone: bool) -> TaskAssignmentEnd {
+    pub(super) fn after_death(mut self, paths: &MasterWorkerPaths, was_alone: bool) -> TaskAssignmentEndWrite {
         let TaskRecord { history, options, .. } = &mut self.record;
         let is_failure = was_alone || history.deaths >= MAX_UNCOUNTED_DEATHS;
         if is_failure {
@@ -109,24 +109,25 @@ impl TaskAssignment {
         if !was_alone {
             // Emptying the inbox may take several multis or several masters. Write the inbox znode, so that its `mzxid`
             // tells a later reader that the last remaining assignment was not the worker's only one.
-            transition.ops.push(BatchOp::Set(inbox, Bytes::new(), Version::Any));
+            transition.ops.push(MasterWorkerMultiOp::Set(inbox, Bytes::new(), Version::Any));
         }
         transition
     }
 
-    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentOutcome) -> TaskAssignmentEnd {
+    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentOutcome) -> TaskAssignmentEndWrite {
         let ops = self.ops(paths, &ending);
-        TaskAssignmentEnd { assignment: self, ending, ops }
+        TaskAssignmentEndWrite { assignment: self, ending, ops }
     }
 
-    fn ops(&self, paths: &MasterWorkerPaths, ending: &TaskAssignmentOutcome) -> Vec<BatchOp> {
+    fn ops(&self, paths: &MasterWorkerPaths, ending: &TaskAssignmentOutcome) -> Vec<MasterWorkerMultiOp> {
         let TaskAssignment { worker, task, record, .. } = self;
-        let (version, unassign) = (Version::Is(self.version), BatchOp::Delete(paths.assignment(worker, task)));
+        let (version, unassign) =
+            (Version::Is(self.version), MasterWorkerMultiOp::Delete(paths.assignment(worker, task)));
         let (worker, attempts) = (worker.clone(), self.attempts(ending));
         let status = match ending {
             TaskAssignmentOutcome::Unassign => return vec![unassign],
             TaskAssignmentOutcome::Retry | TaskAssignmentOutcome::HandBack => {
-                return vec![BatchOp::Set(paths.task(task), record.encode(), version), unassign];
+                return vec![MasterWorkerMultiOp::Set(paths.task(task), record.encode(), version), unassign];
             }
             TaskAssignmentOutcome::Done(output) => TaskOutcomeRecord::Done { worker, attempts, output: output.clone() },
             TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => TaskOutcomeRecord::Failed {
@@ -136,12 +137,12 @@ impl TaskAssignment {
             },
         };
         let mut ops = vec![
-            BatchOp::Check(paths.task(task), version),
-            BatchOp::Create(paths.status(task), status.encode()),
+            MasterWorkerMultiOp::Check(paths.task(task), version),
+            MasterWorkerMultiOp::Create(paths.status(task), status.encode()),
             unassign,
         ];
         if matches!(ending, TaskAssignmentOutcome::DeadLetter) {
-            ops.push(BatchOp::Create(paths.dead_letter(task), record.encode()));
+            ops.push(MasterWorkerMultiOp::Create(paths.dead_letter(task), record.encode()));
         }
         ops
     }
@@ -151,7 +152,7 @@ impl TaskAssignment {
     }
 }
 
-impl TaskAssignmentEnd {
+impl TaskAssignmentEndWrite {
     /// Returns the transition that only deletes the assignment, for a task that is finished or deleted.
     pub(super) fn unassign(paths: &MasterWorkerPaths, worker: &str, task: &str) -> Self {
         let (worker, task) = (worker.to_owned(), task.to_owned());
@@ -159,7 +160,7 @@ impl TaskAssignmentEnd {
             .end(paths, TaskAssignmentOutcome::Unassign)
     }
 
-    pub(super) fn ops(&self) -> &[BatchOp] {
+    pub(super) fn ops(&self) -> &[MasterWorkerMultiOp] {
         &self.ops
     }
 

@@ -20,14 +20,14 @@ const RECORD_OP: usize = 1;
 const FIRST_STEP_OP: usize = 2;
 
 /// Applies the steps of one migration set. `directory` holds the records of the applied steps.
-pub(super) struct MigrationRunner<'a> {
+pub(super) struct ZnodeMigrationRunner<'a> {
     pub(super) client: &'a Client,
     pub(super) set: &'a str,
     pub(super) directory: &'a str,
     pub(super) steps: &'a [ZnodeMigrationStep],
 }
 
-impl MigrationRunner<'_> {
+impl ZnodeMigrationRunner<'_> {
     /// Applies the pending steps and returns their names.
     pub(super) async fn run(&self, lock: &AcquireOptions) -> Result<Vec<String>, Error> {
         // After a lost reply and a lost lock, only the mark in a record shows that this call created it.

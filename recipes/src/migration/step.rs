@@ -28,12 +28,12 @@ use crate::common::fnv::FnvHasher;
 #[must_use = "return the step from the closure, or its operations are lost"]
 pub struct ZnodeMigrationStep {
     pub(super) name: String,
-    operations: Vec<StepOperation>,
+    operations: Vec<MigrationOp>,
 }
 
 #[derive(Debug, Clone)]
-struct StepOperation {
-    kind: StepOperationKind,
+struct MigrationOp {
+    kind: MigrationOpKind,
     path: String,
     data: Bytes,
     version: Version,
@@ -41,7 +41,7 @@ struct StepOperation {
 
 /// The type of an operation. The discriminants are part of the stored checksum and must not change.
 #[derive(Debug, Clone, Copy)]
-enum StepOperationKind {
+enum MigrationOpKind {
     Create = 1,
     SetData = 2,
     Delete = 3,
@@ -57,26 +57,26 @@ impl ZnodeMigrationStep {
     ///
     /// The parent must already exist or be created by an earlier operation.
     pub fn create(self, path: impl Into<String>, data: impl Into<Bytes>) -> Self {
-        self.with(StepOperationKind::Create, path.into(), data.into(), Version::Any)
+        self.with(MigrationOpKind::Create, path.into(), data.into(), Version::Any)
     }
 
     /// Adds an operation that sets a znode's data, provided that the znode is at `version`.
     pub fn set_data(self, path: impl Into<String>, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
-        self.with(StepOperationKind::SetData, path.into(), data.into(), version.into())
+        self.with(MigrationOpKind::SetData, path.into(), data.into(), version.into())
     }
 
     /// Adds an operation that deletes a znode, provided that the znode is at `version` and has no children.
     pub fn delete(self, path: impl Into<String>, version: impl Into<Version>) -> Self {
-        self.with(StepOperationKind::Delete, path.into(), Bytes::new(), version.into())
+        self.with(MigrationOpKind::Delete, path.into(), Bytes::new(), version.into())
     }
 
     /// Adds a check that a znode exists and is at `version`.
     pub fn check(self, path: impl Into<String>, version: impl Into<Version>) -> Self {
-        self.with(StepOperationKind::Check, path.into(), Bytes::new(), version.into())
+        self.with(MigrationOpKind::Check, path.into(), Bytes::new(), version.into())
     }
 
-    fn with(mut self, kind: StepOperationKind, path: String, data: Bytes, version: Version) -> Self {
-        self.operations.push(StepOperation { kind, path, data, version });
+    fn with(mut self, kind: MigrationOpKind, path: String, data: Bytes, version: Version) -> Self {
+        self.operations.push(MigrationOp { kind, path, data, version });
         self
     }
 
@@ -85,18 +85,18 @@ impl ZnodeMigrationStep {
     }
 
     pub(super) fn append_to(&self, multi: MultiBuilder) -> MultiBuilder {
-        self.operations.iter().fold(multi, |multi, StepOperation { kind, path, data, version }| match kind {
-            StepOperationKind::Create => multi.create(path, data.clone(), CreateMode::Persistent),
-            StepOperationKind::SetData => multi.set_data(path, data.clone(), *version),
-            StepOperationKind::Delete => multi.delete(path, *version),
-            StepOperationKind::Check => multi.check(path, *version),
+        self.operations.iter().fold(multi, |multi, MigrationOp { kind, path, data, version }| match kind {
+            MigrationOpKind::Create => multi.create(path, data.clone(), CreateMode::Persistent),
+            MigrationOpKind::SetData => multi.set_data(path, data.clone(), *version),
+            MigrationOpKind::Delete => multi.delete(path, *version),
+            MigrationOpKind::Check => multi.check(path, *version),
         })
     }
 
     /// Returns a hash of the step's operations. The step's name is not included.
     pub(super) fn checksum(&self) -> u64 {
         let mut sum = FnvHasher::new();
-        for StepOperation { kind, path, data, version } in &self.operations {
+        for MigrationOp { kind, path, data, version } in &self.operations {
             sum.add(&[*kind as u8]);
             for field in [path.as_bytes(), data] {
                 // The length prefix keeps field boundaries unambiguous.

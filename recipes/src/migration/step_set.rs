@@ -7,7 +7,7 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug_span};
 
-use super::apply::MigrationRunner;
+use super::apply::ZnodeMigrationRunner;
 use super::records::MigrationStepRecords;
 use super::step::ZnodeMigrationStep;
 use crate::common::error::Error;
@@ -55,7 +55,7 @@ pub struct Migration {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct StepStatus {
+pub struct MigrationStepStatus {
     /// The step's name.
     pub name: String,
     /// The time at which the step was applied, by the server's clock, or `None` if it is pending.
@@ -133,13 +133,15 @@ impl Migration {
     ///
     /// # Cancel safety
     /// This method is read-only and cancel safe.
-    pub async fn status(&self) -> Result<Vec<StepStatus>, Error> {
+    pub async fn status(&self) -> Result<Vec<MigrationStepStatus>, Error> {
         self.validate()?;
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let records = MigrationStepRecords::read(&client, &self.directory()).await?;
         records.verify(&self.set, &self.steps)?;
-        let status =
-            |step: &ZnodeMigrationStep| StepStatus { name: step.name.clone(), applied: records.applied_at(step) };
+        let status = |step: &ZnodeMigrationStep| MigrationStepStatus {
+            name: step.name.clone(),
+            applied: records.applied_at(step),
+        };
         Ok(self.steps.iter().map(status).collect())
     }
 
@@ -147,7 +149,8 @@ impl Migration {
         self.validate()?;
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let directory = self.directory();
-        let runner = MigrationRunner { client: &client, set: &self.set, directory: &directory, steps: &self.steps };
+        let runner =
+            ZnodeMigrationRunner { client: &client, set: &self.set, directory: &directory, steps: &self.steps };
         let mut lock = AcquireOptions::new(Some(client.clone()), format!("{directory}{LOCK_SUFFIX}"), "migration");
         lock.timeout = self.timeout;
         lock.wait_timeout().apply(runner.run(&lock)).await

@@ -16,7 +16,7 @@ use crate::session::binding::next_session;
 use crate::session::outage::OutageLimit;
 
 /// New data for the znode, and the channel on which to confirm the write.
-type DataUpdate = (Bytes, NodeKeeperReplySender);
+type NodeKeeperSetDataRequest = (Bytes, NodeKeeperReplySender);
 
 type NodeKeeperReplySender = oneshot::Sender<Result<(), Error>>;
 
@@ -31,7 +31,7 @@ pub(crate) struct NodeKeepAliveGuard {
 #[derive(Debug)]
 pub(crate) struct NodeKeeper {
     path: String,
-    updates: mpsc::UnboundedSender<DataUpdate>,
+    updates: mpsc::UnboundedSender<NodeKeeperSetDataRequest>,
     remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
     outage_limit: OutageLimit,
@@ -121,7 +121,7 @@ impl NodeKeeper {
 /// The data that the znode should have, and the queue of updates to it.
 struct DesiredData {
     data: Bytes,
-    updates: mpsc::UnboundedReceiver<DataUpdate>,
+    updates: mpsc::UnboundedReceiver<NodeKeeperSetDataRequest>,
     /// The `set` callers that are waiting for their data, or newer data, to be written.
     waiting: Vec<NodeKeeperReplySender>,
 }
@@ -143,7 +143,7 @@ impl DesiredData {
         }
     }
 
-    fn apply_update(&mut self, (data, reply): DataUpdate) {
+    fn apply_update(&mut self, (data, reply): NodeKeeperSetDataRequest) {
         self.data = data;
         self.waiting.push(reply);
     }

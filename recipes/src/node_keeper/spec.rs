@@ -21,7 +21,8 @@ use crate::reliable_write::parents::ParentPolicy;
 /// # let server = Server::start().await?;
 /// # let client = Client::connect(server.connect_string()).await?;
 /// # let other = Client::connect(server.connect_string()).await?;
-/// use menagerie_recipes::{PersistentNode, PersistentNodeStatus, NodeConflictPolicy, persistent_node::PersistentNodeKind};
+/// use menagerie_recipes::persistent_node::PersistentNodeKind;
+/// use menagerie_recipes::{NodeConflictPolicy, PersistentNode, PersistentNodeStatus};
 /// let old = PersistentNode::start("/owner", PersistentNodeKind::Ephemeral, "old").on(&client).await?;
 /// let new = PersistentNode::start("/owner", PersistentNodeKind::Ephemeral, "new")
 ///     .on(&other)

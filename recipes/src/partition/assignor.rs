@@ -13,8 +13,8 @@ use tracing::debug;
 
 use super::assignment::{PartitionAssignment, assign_items};
 use super::item_task::{PartitionItemTask, PartitionMemberOptions, PartitionShareSender};
-use super::membership::{MembershipSnapshot, MembershipStream};
-use super::share::ShareRecallSignal;
+use super::membership::{MembershipStream, PartitionGroupMembers};
+use super::share::PartitionShareRecallSignal;
 use crate::common::error::{Error, LossReason};
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::PersistentNodeStatus;
@@ -33,7 +33,7 @@ pub(super) struct PartitionAssignor {
     pub(super) node: NodeKeeper,
     pub(super) membership_stream: MembershipStream,
     /// The latest value from the membership stream.
-    pub(super) membership: MembershipSnapshot,
+    pub(super) membership: PartitionGroupMembers,
     pub(super) options: Arc<PartitionMemberOptions>,
     /// All items of the partition, including the items assigned to other members.
     pub(super) items: BTreeSet<String>,
@@ -79,7 +79,7 @@ impl PartitionItemTasks {
         let (recall, recalled) = watch::channel(false);
         self.recalls.insert(item.clone(), recall);
         let (client, options, offers) = (client.clone(), Arc::clone(options), self.offers.clone());
-        let task = PartitionItemTask { client, item, options, recall: ShareRecallSignal(recalled), offers };
+        let task = PartitionItemTask { client, item, options, recall: PartitionShareRecallSignal(recalled), offers };
         self.running.push(Box::pin(async move {
             let outcome = task.run().await;
             (task.item, outcome)
@@ -141,7 +141,7 @@ impl PartitionAssignor {
     }
 
     fn rebalance(&mut self) {
-        let MembershipSnapshot { client, members } = &self.membership;
+        let PartitionGroupMembers { client, members } = &self.membership;
         let (id, session) = (&self.options.id, client.session_id());
         // Compare the session too: another session may own this ID while this member waits for it.
         let is_registered = members.iter().any(|member| member.id == *id && member.session == session);

@@ -9,7 +9,7 @@ use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot};
 use tracing::{debug, info};
 
-use super::share::{PartitionShareGuard, PartitionShareOffer, ShareRecallSignal, ShareReleaseReplySender};
+use super::share::{PartitionShareGuard, PartitionShareOffer, PartitionShareRecallSignal, PartitionShareReleaseSender};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
 use crate::guard::held::HeldResource;
@@ -39,14 +39,14 @@ pub(super) struct PartitionItemTask {
     pub(super) client: Client,
     pub(super) item: String,
     pub(super) options: Arc<PartitionMemberOptions>,
-    pub(super) recall: ShareRecallSignal,
+    pub(super) recall: PartitionShareRecallSignal,
     pub(super) offers: PartitionShareSender,
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.
 struct ReleasedPartitionShare {
     held: HeldResource,
-    reply: Option<ShareReleaseReplySender>,
+    reply: Option<PartitionShareReleaseSender>,
 }
 
 /// A guard that releases the lock if the item's task is dropped while the application still has the share.
@@ -163,7 +163,7 @@ impl PartitionItemTask {
     }
 }
 
-fn send_reply(reply: Option<ShareReleaseReplySender>, outcome: Result<(), Error>) {
+fn send_reply(reply: Option<PartitionShareReleaseSender>, outcome: Result<(), Error>) {
     if let Some(reply) = reply {
         // A failed send means that the caller is no longer waiting for the outcome.
         drop(reply.send(outcome));

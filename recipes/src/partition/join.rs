@@ -13,7 +13,7 @@ use super::PartitionShareStream;
 use super::assignment::PartitionAssignment;
 use super::assignor::{PartitionAssignor, PartitionItemTasks};
 use super::item_task::PartitionMemberOptions;
-use super::membership::{MembershipSnapshot, watch_members};
+use super::membership::{PartitionGroupMembers, watch_members};
 use super::shares::check_items;
 use crate::common::error::Error;
 use crate::common::paths::check_name;
@@ -147,7 +147,7 @@ impl PartitionJoinBuilder {
         let (assignment, assignment_receiver) = watch::channel(PartitionAssignment::default());
         let membership_stream = watch_members(client.clone(), members, rebalance_delay);
         let (options, item_tasks) = (Arc::new(options), PartitionItemTasks::new(offer_sender));
-        let membership = MembershipSnapshot { client: client.bind_session(), members: Vec::new() };
+        let membership = PartitionGroupMembers { client: client.bind_session(), members: Vec::new() };
         client.spawn(
             PartitionAssignor { node, membership_stream, membership, options, items, item_tasks, assignment }
                 .run(command_receiver),

@@ -13,7 +13,7 @@ use crate::session::binding::next_session;
 use crate::watch::children::ChildrenCache;
 
 /// The members of a partition at one point in time.
-pub(super) struct MembershipSnapshot {
+pub(super) struct PartitionGroupMembers {
     /// A handle bound to the session in which the members were read.
     pub(super) client: Client,
     pub(super) members: Vec<PartitionMember>,
@@ -22,17 +22,17 @@ pub(super) struct MembershipSnapshot {
 /// A stream that yields the member list whenever the membership or the session changes.
 ///
 /// It ends after an error. Session expiry is not an error: the stream continues in a new session.
-pub(super) type MembershipStream = Pin<Box<dyn Stream<Item = Result<MembershipSnapshot, Error>> + Send>>;
+pub(super) type MembershipStream = Pin<Box<dyn Stream<Item = Result<PartitionGroupMembers, Error>> + Send>>;
 
 /// Watches the directory `members`. Waits for `rebalance_delay` before each read, including the first, so that further
 /// changes are batched.
 pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Duration) -> MembershipStream {
     let children = ChildrenCache::new(client.bind_session(), members);
-    let watcher = MembershipWatcher { client, children, rebalance_delay, last_yielded: None };
+    let watcher = PartitionMembershipWatcher { client, children, rebalance_delay, last_yielded: None };
     Box::pin(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))
 }
 
-struct MembershipWatcher {
+struct PartitionMembershipWatcher {
     /// The client as the application passed it. It provides the next session after an expiry.
     client: Client,
     children: ChildrenCache,
@@ -40,8 +40,8 @@ struct MembershipWatcher {
     last_yielded: Option<Vec<PartitionMember>>,
 }
 
-impl MembershipWatcher {
-    async fn next(&mut self) -> Result<MembershipSnapshot, Error> {
+impl PartitionMembershipWatcher {
+    async fn next(&mut self) -> Result<PartitionGroupMembers, Error> {
         loop {
             // Resolves immediately if the directory has not been read in this session yet.
             self.children.changed().await;
@@ -58,7 +58,7 @@ impl MembershipWatcher {
             let members: Vec<_> = found.map(|(id, data, stat)| parse_member(id, data, stat.ephemeral_owner)).collect();
             if self.last_yielded.as_ref() != Some(&members) {
                 self.last_yielded = Some(members.clone());
-                return Ok(MembershipSnapshot { client: self.children.client().clone(), members });
+                return Ok(PartitionGroupMembers { client: self.children.client().clone(), members });
             }
         }
     }

@@ -10,7 +10,7 @@ use crate::guard::fence::FencedMulti;
 use crate::guard::held::HeldResource;
 
 /// The channel on which the outcome of a release is sent.
-pub(super) type ShareReleaseReplySender = oneshot::Sender<Result<(), Error>>;
+pub(super) type PartitionShareReleaseSender = oneshot::Sender<Result<(), Error>>;
 
 /// A guard for an item that this member holds exclusively. Dereferences to [`HeldResource`].
 ///
@@ -38,8 +38,8 @@ pub struct PartitionShareGuard {
     item: String,
     // Must be declared, and so dropped, before `released`: closing that channel signals that this `Arc` is gone.
     held: Arc<HeldResource>,
-    recall: ShareRecallSignal,
-    released: oneshot::Sender<ShareReleaseReplySender>,
+    recall: PartitionShareRecallSignal,
+    released: oneshot::Sender<PartitionShareReleaseSender>,
 }
 
 impl PartitionShareGuard {
@@ -48,8 +48,8 @@ impl PartitionShareGuard {
     pub(super) fn new(
         item: String,
         held: Arc<HeldResource>,
-        recall: ShareRecallSignal,
-    ) -> (Self, oneshot::Receiver<ShareReleaseReplySender>) {
+        recall: PartitionShareRecallSignal,
+    ) -> (Self, oneshot::Receiver<PartitionShareReleaseSender>) {
         let (released, on_release) = oneshot::channel();
         (PartitionShareGuard { item, held, recall, released }, on_release)
     }
@@ -126,9 +126,9 @@ impl Deref for PartitionShareGuard {
 /// A signal that a share must be released, because its item was reassigned or the member is leaving. The assignor holds
 /// the sender, and dropping it also counts as a recall.
 #[derive(Debug, Clone)]
-pub(super) struct ShareRecallSignal(pub(super) watch::Receiver<bool>);
+pub(super) struct PartitionShareRecallSignal(pub(super) watch::Receiver<bool>);
 
-impl ShareRecallSignal {
+impl PartitionShareRecallSignal {
     pub(super) async fn wait(&self) {
         // An error means that the assignor has stopped, which counts as a recall.
         drop(self.0.clone().wait_for(|is_recalled| *is_recalled).await);

@@ -29,18 +29,18 @@ const CONTENDED_TAKES: usize = 64;
 /// The backlogs that a session's takes are using, stored as a client extension. All handles for one queue share its
 /// backlog, so that their takes do not compete for the same item.
 #[derive(Default)]
-struct SessionBacklogs(Mutex<BTreeMap<BacklogCacheKey, Weak<BacklogCache>>>);
+struct QueueBacklogCacheRegistry(Mutex<BTreeMap<BacklogCacheKey, Weak<BacklogCache>>>);
 
 /// Keeps the backlog of a queue handle and its clones alive between a successful take and the next one. A take that
 /// finds nothing or is cancelled does not retain it, so it leaves no watch behind.
 #[derive(Debug, Clone, Default)]
-pub(super) struct SharedBacklog(Arc<Mutex<Option<Arc<BacklogCache>>>>);
+pub(super) struct QueueBacklogKeepAlive(Arc<Mutex<Option<Arc<BacklogCache>>>>);
 
-impl SharedBacklog {
+impl QueueBacklogKeepAlive {
     /// Returns the backlog for a new take, reusing the session's current one for the same paths.
     pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<BacklogCache> {
         let _retained = self.slot().take();
-        let backlogs = client.extension(SessionBacklogs::default);
+        let backlogs = client.extension(QueueBacklogCacheRegistry::default);
         let mut backlogs = backlogs.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (client.complete_path("/"), config.items(), config.locks(), config.layout as usize);
         if let Some(existing) = backlogs.get(&key).and_then(Weak::upgrade) {
@@ -137,7 +137,7 @@ impl Drop for ReservedItem {
 }
 
 /// The input that must be fetched from the server before an item can be picked.
-enum MissingItemPickInput {
+enum QueuePickPrerequisite {
     Lists(Box<QueueView>),
     Time,
 }
@@ -168,8 +168,8 @@ impl BacklogCache {
             // An error drops the view and its watches, so wake the takes that depend on them.
             match self.try_pick(config, tried, now_ms).inspect_err(|_| self.notifier.0.notify_waiters())? {
                 Ok(pick) => return Ok(pick),
-                Err(MissingItemPickInput::Time) => now_ms = Some(config.now_ms(client).await?),
-                Err(MissingItemPickInput::Lists(view)) => {
+                Err(QueuePickPrerequisite::Time) => now_ms = Some(config.now_ms(client).await?),
+                Err(QueuePickPrerequisite::Lists(view)) => {
                     let mut guard = QueueViewRefreshGuard { backlog: self, view: Some(view) };
                     if let Some(view) = &mut guard.view {
                         view.refresh(config, client, is_waiting).await?;
@@ -184,23 +184,23 @@ impl BacklogCache {
         config: &QueueConfig,
         tried: &BTreeSet<String>,
         now_ms: Option<u64>,
-    ) -> Result<Result<ItemPickOutcome, MissingItemPickInput>, Error> {
+    ) -> Result<Result<ItemPickOutcome, QueuePickPrerequisite>, Error> {
         let mut state = self.state();
         let mut view = state.view.take().unwrap_or_else(|| Box::new(QueueView::new(config)));
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
-            return Ok(Err(MissingItemPickInput::Lists(view)));
+            return Ok(Err(QueuePickPrerequisite::Lists(view)));
         }
         if view.index.has_delayed() && now_ms.is_none() {
             state.view = Some(view);
-            return Ok(Err(MissingItemPickInput::Time));
+            return Ok(Err(QueuePickPrerequisite::Time));
         }
         let due_in = now_ms.and_then(|now_ms| view.index.promote_due(now_ms)).map(Duration::from_millis);
         let mut recheck_in = None;
         if view.index.has_due() {
             if !view.apply_lock_events(&mut context, &mut state.missed) {
-                return Ok(Err(MissingItemPickInput::Lists(view)));
+                return Ok(Err(QueuePickPrerequisite::Lists(view)));
             }
             recheck_in = view.hidden.recheck_in();
         }

@@ -1,7 +1,7 @@
 //! Claims one item exclusively by creating its lock znode.
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, MultiOutcome, Version};
+use menagerie_core::client::{self, Client, MultiOpOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, Stat, Zxid, path};
 use tracing::debug;
 
@@ -92,7 +92,7 @@ impl ItemClaimAttempt<'_> {
             let outcome = match multi.commit().await {
                 // Take the czxid from the `set_data` result: before 3.8.2, a create in a multi returns no `Stat`.
                 Ok(outcomes) => match outcomes.get(1) {
-                    Some(MultiOutcome::Set { stat }) => ClaimOutcome::Won(stat.czxid),
+                    Some(MultiOpOutcome::Set { stat }) => ClaimOutcome::Won(stat.czxid),
                     _ => ClaimOutcome::Unknown,
                 },
                 Err(error) => self.classify_error(error).await?,

@@ -10,7 +10,7 @@ use super::layout::QueueLayout;
 use crate::common::error::Error;
 use crate::common::number::SequenceNumber;
 use crate::common::retry::{children_or_empty, has_child, until_answered};
-use crate::common::server_clock::ServerClock;
+use crate::common::server_clock::ServerTimeEstimator;
 use crate::guard::monitor::LossPolicy;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::sequential::SequentialSeries;
@@ -193,7 +193,7 @@ pub(super) enum QueueClock {
     #[default]
     Local,
     /// The clock of the ensemble's leader, which is the same for all processes. Clones of a queue share one reading.
-    Server(ServerClock),
+    Server(ServerTimeEstimator),
 }
 
 impl QueueClock {

@@ -8,7 +8,7 @@ use futures_util::{Stream, StreamExt, stream};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
-use super::backlog::SharedBacklog;
+use super::backlog::QueueBacklogKeepAlive;
 use super::config::{QueueClock, QueueConfig};
 use super::prefetch::QueueItemPrefetcher;
 use super::take::QueueConsumer;
@@ -16,7 +16,7 @@ use super::{ConsumeBuilder, DeadLetter, Delivery, QueueDeliveryContext, QueueLay
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::common::server_clock::ServerClock;
+use crate::common::server_clock::ServerTimeEstimator;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::error::HandlerError;
 use crate::guard::monitor::LossPolicy;
@@ -70,7 +70,13 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// Creates a handle for the queue at `path`, with payloads encoded by `codec`.
     pub fn with_codec(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>) -> Self {
         let config = Arc::new(QueueConfig::new(None, path.into()));
-        Queue { consumer: QueueConsumer { config, codec: Arc::new(codec), shared_backlog: SharedBacklog::default() } }
+        Queue {
+            consumer: QueueConsumer {
+                config,
+                codec: Arc::new(codec),
+                shared_backlog: QueueBacklogKeepAlive::default(),
+            },
+        }
     }
 
     /// Uses `client` instead of the [ambient client](crate::ambient).
@@ -180,7 +186,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// ```
     #[must_use]
     pub fn server_clock(mut self) -> Self {
-        self.config_mut().clock = QueueClock::Server(ServerClock::default());
+        self.config_mut().clock = QueueClock::Server(ServerTimeEstimator::default());
         self
     }
 

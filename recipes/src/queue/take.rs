@@ -11,7 +11,7 @@ use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::futures::Notified;
 use tracing::{Instrument, debug_span, warn};
 
-use super::backlog::{BacklogCache, ItemPickOutcome, ReservedItem, SharedBacklog};
+use super::backlog::{BacklogCache, ItemPickOutcome, QueueBacklogKeepAlive, ReservedItem};
 use super::claim::ItemClaimAttempt;
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
@@ -32,7 +32,7 @@ const MAX_WAIT: Duration = Duration::from_mins(1);
 pub(super) struct QueueConsumer<T> {
     pub(super) config: Arc<QueueConfig>,
     pub(super) codec: DynCodec<T>,
-    pub(super) shared_backlog: SharedBacklog,
+    pub(super) shared_backlog: QueueBacklogKeepAlive,
 }
 
 /// The outcome of trying to take one item.

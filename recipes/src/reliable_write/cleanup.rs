@@ -90,12 +90,12 @@ pub(crate) struct CleanupGuard {
     worker: Arc<CleanupWorkerHandle>,
     /// The delete request to submit on drop, or `None` once it has been submitted or disarmed.
     request: Option<CleanupRequest>,
-    outcome: watch::Receiver<Option<CleanupResult>>,
+    outcome: watch::Receiver<Option<BackgroundDeleteResult>>,
     outage_limit: OutageLimit,
 }
 
 /// The outcome of a background delete, or the error that made it give up.
-pub(crate) type CleanupResult = Result<CleanupOutcome, client::Error>;
+pub(crate) type BackgroundDeleteResult = Result<CleanupOutcome, client::Error>;
 
 impl CleanupGuard {
     /// Arms a cleanup for `target`. Call this before sending the create, so that cancellation cannot leak the znode.
@@ -156,14 +156,14 @@ impl CleanupGuard {
     }
 
     /// Submits the cleanup now. The future returns its result; dropping the future does not cancel it.
-    pub(crate) fn finish(mut self) -> impl Future<Output = CleanupResult> + Send + use<> {
+    pub(crate) fn finish(mut self) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         self.submit();
         self.outcome()
     }
 
     /// Like [`CleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] once no server has responded for a
     /// session timeout. See [`OutageLimit`].
-    pub(crate) fn finish_or_expire(self) -> impl Future<Output = CleanupResult> + Send + use<> {
+    pub(crate) fn finish_or_expire(self) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         let outage_limit = self.outage_limit.clone();
         let removed = self.finish();
         async move { outage_limit.run(removed).await.unwrap_or(Ok(CleanupOutcome::Unconfirmed)) }
@@ -175,7 +175,7 @@ impl CleanupGuard {
     }
 
     /// Returns a future for the result of the cleanup, without submitting it.
-    pub(crate) fn outcome(&self) -> impl Future<Output = CleanupResult> + Send + use<> {
+    pub(crate) fn outcome(&self) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         let mut outcome = self.outcome.clone();
         async move {
             let known = outcome.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
@@ -223,7 +223,7 @@ struct CleanupRequest {
     /// Delays the closing of the client from the submission of this request until its result. `None` for an ephemeral
     /// znode.
     close_delay: Option<ClientCloseDelayGuard>,
-    done: watch::Sender<Option<CleanupResult>>,
+    done: watch::Sender<Option<BackgroundDeleteResult>>,
 }
 
 impl CleanupWorkerHandle {
@@ -358,7 +358,7 @@ async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>)
 
 /// Makes one attempt to delete `target`. If `target` has a `NodeIdentity`, narrows it to the czxid of the matching
 /// znode, so that a retry cannot delete a newer znode at the same path.
-async fn remove(client: &WeakClient, listings: &SharedListings, target: &mut CleanupTarget) -> CleanupResult {
+async fn remove(client: &WeakClient, listings: &SharedListings, target: &mut CleanupTarget) -> BackgroundDeleteResult {
     match target {
         CleanupTarget::Unique(path) => delete(client, path, Version::Any).await,
         CleanupTarget::Prefixed { directory, prefix } => match listings.find(client, directory, prefix).await? {
@@ -401,7 +401,7 @@ async fn delete_last(client: &WeakClient, last: &str) -> Result<(), client::Erro
 
 /// Deletes `path` and `children` if all have version 0. Returns `CleanupOutcome::Missing` if any of them is missing or
 /// has been written.
-async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String]) -> CleanupResult {
+async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String]) -> BackgroundDeleteResult {
     let delete = |client: &Client| {
         let multi = children.iter().fold(client.multi(), |multi, child| multi.delete(child, 0));
         multi.delete(path, 0).commit()
@@ -417,7 +417,7 @@ async fn delete_if(
     client: &WeakClient,
     path: &str,
     should_delete: impl FnOnce(&Bytes, &Stat) -> bool,
-) -> CleanupResult {
+) -> BackgroundDeleteResult {
     // Send both requests together, so that the read cannot see a znode that this session creates later.
     let Some((synced, read)) = client.upgrade().map(|client| (client.sync(path), client.get_data(path))) else {
         return Ok(CleanupOutcome::Missing);
@@ -430,11 +430,11 @@ async fn delete_if(
     }
 }
 
-async fn delete(client: &WeakClient, path: &str, version: Version) -> CleanupResult {
+async fn delete(client: &WeakClient, path: &str, version: Version) -> BackgroundDeleteResult {
     removal(call_weak(client, |client| client.delete(path, version)).await)
 }
 
-fn removal(deleted: Option<Result<(), client::Error>>) -> CleanupResult {
+fn removal(deleted: Option<Result<(), client::Error>>) -> BackgroundDeleteResult {
     match deleted {
         Some(Ok(())) => Ok(CleanupOutcome::Removed),
         Some(Err(error)) if !error.is_no_node() => Err(error),

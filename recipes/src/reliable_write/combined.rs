@@ -23,7 +23,7 @@ pub(crate) struct BatchingCasRegister {
 }
 
 #[derive(Clone)]
-struct RegisterUpdate {
+struct CasRegisterUpdate {
     initial: Bytes,
     apply: UpdateFn,
 }
@@ -31,7 +31,7 @@ struct RegisterUpdate {
 type UpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The result of applying a batch of updates to one value, in order.
-struct RegisterUpdatePlan {
+struct CombinedCasUpdatePlan {
     /// Each caller with the value that its update was applied to.
     inputs: Vec<(CombinerCallerId, Bytes)>,
     /// The final value and the caller that produced it, or `None` if every update declined to write.
@@ -52,7 +52,7 @@ impl BatchingCasRegister {
         initial: Bytes,
         apply: impl Fn(&Bytes) -> Option<Bytes> + Send + Sync + 'static,
     ) -> Result<Bytes, Error> {
-        let update = &RegisterUpdate { initial, apply: Arc::new(apply) };
+        let update = &CasRegisterUpdate { initial, apply: Arc::new(apply) };
         let update_in = |session: Client| async move {
             let options = format!("{} {:?}", self.without_receipts, self.parents);
             let start = |callers| BatchingCasRegister { client: session.clone(), ..self.clone() }.serve(callers);
@@ -64,7 +64,7 @@ impl BatchingCasRegister {
         }
     }
 
-    async fn serve(self, callers: CombinerCallers<RegisterUpdate, Bytes>) -> Infallible {
+    async fn serve(self, callers: CombinerCallers<CasRegisterUpdate, Bytes>) -> Infallible {
         loop {
             let (oldest, _) = callers.oldest().await;
             // A receipt covers one applied write, so each batch needs its own register.
@@ -83,7 +83,7 @@ impl BatchingCasRegister {
 /// the callers that must receive the error.
 async fn commit_batch(
     register: &mut CasRegister<'_>,
-    callers: &CombinerCallers<RegisterUpdate, Bytes>,
+    callers: &CombinerCallers<CasRegisterUpdate, Bytes>,
     batch: &mut Vec<CombinerCallerId>,
 ) -> Result<(), Error> {
     let mut current = register.read().await?;
@@ -92,7 +92,7 @@ async fn commit_batch(
         let updates = callers.waiting();
         let Some((creator, first)) = updates.first() else { return Ok(()) };
         let value = current.as_ref().map_or(&first.initial, |(data, _)| data);
-        let RegisterUpdatePlan { inputs, write } = plan(value.clone(), &updates);
+        let CombinedCasUpdatePlan { inputs, write } = plan(value.clone(), &updates);
         *batch = updates.iter().map(|(id, _)| *id).collect();
         let is_done = match (write, &current) {
             (Some((writer, data)), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
@@ -137,7 +137,7 @@ async fn commit_batch(
     }
 }
 
-fn plan(mut value: Bytes, updates: &[(CombinerCallerId, RegisterUpdate)]) -> RegisterUpdatePlan {
+fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CasRegisterUpdate)]) -> CombinedCasUpdatePlan {
     let (mut inputs, mut writer) = (Vec::with_capacity(updates.len()), None);
     for (id, update) in updates {
         inputs.push((*id, value.clone()));
@@ -145,5 +145,5 @@ fn plan(mut value: Bytes, updates: &[(CombinerCallerId, RegisterUpdate)]) -> Reg
             (value, writer) = (next, Some(*id));
         }
     }
-    RegisterUpdatePlan { inputs, write: writer.map(|writer| (writer, value)) }
+    CombinedCasUpdatePlan { inputs, write: writer.map(|writer| (writer, value)) }
 }

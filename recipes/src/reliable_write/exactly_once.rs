@@ -4,7 +4,7 @@
 //! on the receipt if the write was already applied, and applies the write otherwise. No read is needed, so later
 //! changes by other clients do not matter.
 
-use menagerie_core::client::{self, Client, MultiBuilder, MultiOutcome};
+use menagerie_core::client::{self, Client, MultiBuilder, MultiOpOutcome};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
 use super::cleanup::{CleanupGuard, CleanupTarget};
@@ -19,7 +19,7 @@ const RECEIPT_PREFIX: &str = "_r_";
 pub(crate) const FIRST_OP_INDEX: usize = 1;
 
 /// The outcomes of the caller's operations, or `None` if they were applied but the reply was lost.
-pub(crate) type AppliedOpResults = Option<Vec<MultiOutcome>>;
+pub(crate) type ExactlyOnceWriteResults = Option<Vec<MultiOpOutcome>>;
 
 /// A single exactly-once write. Dropping it deletes the receipt in the background.
 pub(crate) struct ExactlyOnceWrite<'a> {
@@ -48,7 +48,7 @@ impl<'a> ExactlyOnceWrite<'a> {
         &mut self,
         description: &str,
         write: impl Fn(MultiBuilder) -> MultiBuilder,
-    ) -> Result<AppliedOpResults, Error> {
+    ) -> Result<ExactlyOnceWriteResults, Error> {
         self.cleanup.get_or_insert_with(|| CleanupGuard::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
         let mut backoff = Backoff::new();
         let mut may_have_applied = false;

@@ -49,7 +49,7 @@ pub enum LockNaming {
 
 /// The classification of a child name in a wait queue.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ChildNameKind {
+pub(crate) enum WaitQueueChildKind {
     /// A contender of this naming scheme, with its sequence number.
     Contender(SequenceNumber),
     /// A sequential znode from another recipe or naming scheme.
@@ -63,7 +63,7 @@ pub(crate) trait NamingScheme: Send + Sync + 'static {
     /// Returns the name for a new contender, without the sequence number.
     fn prefix(&self, guid: Uuid) -> String;
 
-    fn classify(&self, name: &str) -> ChildNameKind;
+    fn classify(&self, name: &str) -> WaitQueueChildKind;
 
     /// Returns `true` if this contender is blocked by the earlier contender named `ahead`.
     fn waits_for(&self, ahead: &str) -> bool;
@@ -82,11 +82,11 @@ pub(crate) fn sequence(name: &str, before: &str, marker: &str) -> Option<Sequenc
 }
 
 /// Classifies `name`, given the sequence number that the expected scheme parsed from it, if any.
-pub(crate) fn kind_of(name: &str, sequence: Option<SequenceNumber>) -> ChildNameKind {
+pub(crate) fn kind_of(name: &str, sequence: Option<SequenceNumber>) -> WaitQueueChildKind {
     match sequence {
-        Some(sequence) => ChildNameKind::Contender(sequence),
-        None if looks_sequential(name) => ChildNameKind::Foreign,
-        None => ChildNameKind::Other,
+        Some(sequence) => WaitQueueChildKind::Contender(sequence),
+        None if looks_sequential(name) => WaitQueueChildKind::Foreign,
+        None => WaitQueueChildKind::Other,
     }
 }
 
@@ -99,7 +99,7 @@ impl NamingScheme for LockNaming {
         }
     }
 
-    fn classify(&self, name: &str) -> ChildNameKind {
+    fn classify(&self, name: &str) -> WaitQueueChildKind {
         let (before, marker) = self.parts();
         kind_of(name, sequence(name, before, marker))
     }
@@ -193,7 +193,8 @@ mod tests {
         for writer in &schemes {
             let name = format!("{}0000000042", writer.prefix(GUID));
             for reader in &schemes {
-                let expected = if reader == writer { ChildNameKind::Contender(42) } else { ChildNameKind::Foreign };
+                let expected =
+                    if reader == writer { WaitQueueChildKind::Contender(42) } else { WaitQueueChildKind::Foreign };
                 assert_eq!(reader.classify(&name), expected, "{reader:?} reads {name}");
             }
         }
@@ -204,7 +205,7 @@ mod tests {
     #[test]
     fn other_recipes_are_foreign_and_other_znodes_are_ignored() {
         let write = "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__0000000001";
-        assert_eq!(LockNaming::Curator.classify(write), ChildNameKind::Foreign);
-        assert_eq!(LockNaming::Curator.classify("config"), ChildNameKind::Other);
+        assert_eq!(LockNaming::Curator.classify(write), WaitQueueChildKind::Foreign);
+        assert_eq!(LockNaming::Curator.classify("config"), WaitQueueChildKind::Other);
     }
 }

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, CreateOptions, MultiBuilder, MultiOutcome, Version};
+use menagerie_core::client::{self, Client, CreateOptions, MultiBuilder, MultiOpOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::debug;
 
@@ -72,7 +72,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
 
     /// Renumbers the znodes in `created` that got an overflowed number. If `created` is `None` because the reply was
     /// lost, checks all children, provided that they can be listed.
-    pub(crate) async fn renumber_overflowed(&self, created: Option<Vec<MultiOutcome>>) -> Result<(), Error> {
+    pub(crate) async fn renumber_overflowed(&self, created: Option<Vec<MultiOpOutcome>>) -> Result<(), Error> {
         match self.renumber_all(created).await {
             // The append has been applied. Reporting the expiry would make the caller repeat it in the next session.
             Err(Error::SessionExpired) => Ok(()),
@@ -80,7 +80,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
         }
     }
 
-    async fn renumber_all(&self, created: Option<Vec<MultiOutcome>>) -> Result<(), Error> {
+    async fn renumber_all(&self, created: Option<Vec<MultiOpOutcome>>) -> Result<(), Error> {
         let names = match created {
             Some(outcomes) => outcomes.into_iter().filter_map(name_of).collect(),
             // The append has been applied, so it must not fail only because this client cannot list the directory.
@@ -144,9 +144,9 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
     }
 }
 
-fn name_of(outcome: MultiOutcome) -> Option<String> {
+fn name_of(outcome: MultiOpOutcome) -> Option<String> {
     match outcome {
-        MultiOutcome::Created { path, .. } => Some(path::name(&path).to_owned()),
+        MultiOpOutcome::Created { path, .. } => Some(path::name(&path).to_owned()),
         _ => None,
     }
 }

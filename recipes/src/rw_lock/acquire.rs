@@ -18,8 +18,8 @@ use crate::wait_queue::builder::{AcquireOptions, options};
 use crate::wait_queue::contenders::list;
 use crate::wait_queue::ticket::WaitQueueTicket;
 
-/// A builder for acquiring a read-write lock with [`ReadAccess`](super::ReadAccess) or
-/// [`WriteAccess`](super::WriteAccess) access. Await it to wait for the lock and get a guard.
+/// A builder for acquiring a read-write lock with [`RwLockReadAccess`](super::RwLockReadAccess) or
+/// [`RwLockWriteAccess`](super::RwLockWriteAccess) access. Await it to wait for the lock and get a guard.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -74,8 +74,8 @@ impl<A: RwLockModeMarker> RwLockBuilder<A> {
 
     /// Joins the wait queue, and returns a ticket without waiting for the lock.
     ///
-    /// The timeout applies to joining the queue only. A reader's [position](crate::WaitQueueTicket::position) counts the
-    /// contenders up to and including the last writer ahead of it.
+    /// The timeout applies to joining the queue only. A reader's [position](crate::WaitQueueTicket::position) counts
+    /// the contenders up to and including the last writer ahead of it.
     pub async fn enqueue(self) -> Result<WaitQueueTicket<RwLockGuard<A>>, Error> {
         let entry = self.options.wait_timeout().apply(self.options.enqueue(self.naming_scheme())).await?;
         Ok(WaitQueueTicket::new(entry, self.options.hold_options, self.guard_factory()))

@@ -2,10 +2,10 @@
 
 use menagerie_core::client::Client;
 
-use super::{ReadAccess, RwContender, RwLockBuilder, RwLockMode, RwNaming, WriteAccess};
+use super::{RwContender, RwLockBuilder, RwLockMode, RwLockReadAccess, RwLockWriteAccess, RwNaming};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::guard::revocation_request::RevocationFormat;
+use crate::guard::revocation_request::RevocationRequestEncoding;
 use crate::session::ambient::{self, on_client};
 use crate::wait_queue::revocation;
 
@@ -32,12 +32,12 @@ impl RwLock {
     /// Acquires the lock at `path` for reading. Contenders are created as children of that znode.
     ///
     /// Returns a builder: set any options, then await it to get the guard.
-    pub fn read(path: impl Into<String>) -> RwLockBuilder<ReadAccess> {
+    pub fn read(path: impl Into<String>) -> RwLockBuilder<RwLockReadAccess> {
         RwLock::at(path).read()
     }
 
     /// Acquires the lock at `path` for writing. Returns a builder, like [`RwLock::read`].
-    pub fn write(path: impl Into<String>) -> RwLockBuilder<WriteAccess> {
+    pub fn write(path: impl Into<String>) -> RwLockBuilder<RwLockWriteAccess> {
         RwLock::at(path).write()
     }
 
@@ -90,12 +90,12 @@ impl RwLockHandle {
     }
 
     /// Acquires the lock for reading. Returns a builder: set any options, then await it to get the guard.
-    pub fn read(&self) -> RwLockBuilder<ReadAccess> {
+    pub fn read(&self) -> RwLockBuilder<RwLockReadAccess> {
         RwLockBuilder::new(self.client.clone(), self.path.clone()).naming(self.naming)
     }
 
     /// Acquires the lock for writing. Returns a builder: set any options, then await it to get the guard.
-    pub fn write(&self) -> RwLockBuilder<WriteAccess> {
+    pub fn write(&self) -> RwLockBuilder<RwLockWriteAccess> {
         RwLockBuilder::new(self.client.clone(), self.path.clone()).naming(self.naming)
     }
 
@@ -131,7 +131,7 @@ impl RwLockHandle {
             }
             let mut notified = Vec::with_capacity(holders.len());
             for holder in holders {
-                if revocation::request(&client, &holder.contender, RevocationFormat::Replace, reason).await? {
+                if revocation::request(&client, &holder.contender, RevocationRequestEncoding::Replace, reason).await? {
                     notified.push(holder);
                 }
             }

@@ -41,4 +41,4 @@ mod naming;
 pub use acquire::RwLockBuilder;
 pub use guard::{ReadGuard, RwLockGuard, WriteGuard};
 pub use handle::{RwLock, RwLockHandle};
-pub use naming::{ReadAccess, RwContender, RwLockMode, RwLockModeMarker, RwNaming, WriteAccess};
+pub use naming::{RwContender, RwLockMode, RwLockModeMarker, RwLockReadAccess, RwLockWriteAccess, RwNaming};

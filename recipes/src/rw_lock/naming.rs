@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::common::number::SequenceNumber;
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::protected::{ChildNameKind, NamingScheme, kind_of, sequence};
+use crate::reliable_write::protected::{NamingScheme, WaitQueueChildKind, kind_of, sequence};
 use crate::wait_queue::contenders::ContenderInfo;
 
 /// The mode in which a contender holds or requests an [`RwLock`](super::RwLock).
@@ -29,7 +29,7 @@ pub enum RwLockMode {
 
 /// The marker type for read access.
 ///
-/// A [`ReadGuard`](super::ReadGuard) is an `RwLockGuard<ReadAccess>`.
+/// A [`ReadGuard`](super::ReadGuard) is an `RwLockGuard<RwLockReadAccess>`.
 ///
 /// ```
 /// # use menagerie_core::wire::CreateMode;
@@ -37,9 +37,9 @@ pub enum RwLockMode {
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::Error;
 /// # client.create("/rows", "three", CreateMode::Persistent).await?;
-/// use menagerie_recipes::rw_lock::{ReadAccess, RwLockGuard, RwLock};
+/// use menagerie_recipes::rw_lock::{RwLockReadAccess, RwLockGuard, RwLock};
 /// /// Callable only with a read guard.
-/// async fn rows(table: &RwLockGuard<ReadAccess>) -> Result<Bytes, Error> {
+/// async fn rows(table: &RwLockGuard<RwLockReadAccess>) -> Result<Bytes, Error> {
 ///     Ok(table.client().get_data("/rows").await?.0)
 /// }
 /// let table = RwLock::read("/table").on(&client).await?;
@@ -47,20 +47,20 @@ pub enum RwLockMode {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy)]
-pub enum ReadAccess {}
+pub enum RwLockReadAccess {}
 
 /// The marker type for write access.
 ///
-/// A [`WriteGuard`](super::WriteGuard) is an `RwLockGuard<WriteAccess>`.
+/// A [`WriteGuard`](super::WriteGuard) is an `RwLockGuard<RwLockWriteAccess>`.
 ///
 /// ```
 /// # use menagerie_core::{client::Version, wire::CreateMode};
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// # use menagerie_recipes::Error;
 /// # client.create("/rows", "three", CreateMode::Persistent).await?;
-/// use menagerie_recipes::rw_lock::{RwLockGuard, RwLock, WriteAccess};
+/// use menagerie_recipes::rw_lock::{RwLockGuard, RwLock, RwLockWriteAccess};
 /// /// Callable only with a write guard.
-/// async fn clear(table: &RwLockGuard<WriteAccess>) -> Result<(), Error> {
+/// async fn clear(table: &RwLockGuard<RwLockWriteAccess>) -> Result<(), Error> {
 ///     table.fenced().set_data("/rows", "", Version::Any).commit().await?;
 ///     Ok(())
 /// }
@@ -69,9 +69,9 @@ pub enum ReadAccess {}
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy)]
-pub enum WriteAccess {}
+pub enum RwLockWriteAccess {}
 
-/// A sealed trait for the access marker types [`ReadAccess`] and [`WriteAccess`].
+/// A sealed trait for the access marker types [`RwLockReadAccess`] and [`RwLockWriteAccess`].
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -88,20 +88,20 @@ pub trait RwLockModeMarker: sealed::Sealed + Send + Sync + 'static {
     const MODE: RwLockMode;
 }
 
-impl RwLockModeMarker for ReadAccess {
+impl RwLockModeMarker for RwLockReadAccess {
     const MODE: RwLockMode = RwLockMode::Read;
 }
 
-impl RwLockModeMarker for WriteAccess {
+impl RwLockModeMarker for RwLockWriteAccess {
     const MODE: RwLockMode = RwLockMode::Write;
 }
 
 mod sealed {
     pub trait Sealed {}
 
-    impl Sealed for super::ReadAccess {}
+    impl Sealed for super::RwLockReadAccess {}
 
-    impl Sealed for super::WriteAccess {}
+    impl Sealed for super::RwLockWriteAccess {}
 }
 
 /// The naming scheme for the znodes of an [`RwLock`](super::RwLock).
@@ -173,7 +173,7 @@ impl NamingScheme for RwNamingScheme {
         self.naming.prefix(self.mode, guid)
     }
 
-    fn classify(&self, name: &str) -> ChildNameKind {
+    fn classify(&self, name: &str) -> WaitQueueChildKind {
         kind_of(name, self.naming.parse(name).map(|(_, sequence)| sequence))
     }
 
@@ -237,8 +237,11 @@ mod tests {
                     assert_eq!(writer.parse(&name), Some((mode, number)));
                     assert_eq!(writer.digits(mode, &name), Some(digits));
                     for reader in [RwNaming::Curator, RwNaming::Kazoo] {
-                        let expected =
-                            if reader == writer { ChildNameKind::Contender(number) } else { ChildNameKind::Foreign };
+                        let expected = if reader == writer {
+                            WaitQueueChildKind::Contender(number)
+                        } else {
+                            WaitQueueChildKind::Foreign
+                        };
                         assert_eq!(
                             RwNamingScheme { naming: reader, mode }.classify(&name),
                             expected,
@@ -251,7 +254,7 @@ mod tests {
         let lock = "_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000001";
         assert_eq!(
             RwNamingScheme { naming: RwNaming::Curator, mode: RwLockMode::Read }.classify(lock),
-            ChildNameKind::Foreign
+            WaitQueueChildKind::Foreign
         );
     }
 

@@ -9,20 +9,20 @@ use tokio::sync::watch;
 
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::common::server_clock::ServerClock;
+use crate::common::server_clock::ServerTimeEstimator;
 
 /// The longest sleep before the server's clock is read again, because that clock may be adjusted.
 const MAX_SLEEP: Duration = Duration::from_mins(1);
 
 /// The source of the current time: the server's clock, or a manual clock that a test controls.
-pub(super) struct TickClock {
-    server: ServerClock,
+pub(super) struct ScheduleTimeSource {
+    server: ServerTimeEstimator,
     manual: Option<watch::Receiver<Timestamp>>,
 }
 
-impl TickClock {
+impl ScheduleTimeSource {
     pub(super) fn new(manual: Option<watch::Receiver<Timestamp>>) -> Self {
-        TickClock { server: ServerClock::default(), manual }
+        ScheduleTimeSource { server: ServerTimeEstimator::default(), manual }
     }
 
     /// Returns the current time. Writes to the znode `probe` if there is no recent sample of the server's clock.

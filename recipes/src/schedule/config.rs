@@ -37,7 +37,7 @@ pub enum ScheduleOverlapPolicy {
     Forbid,
     /// The tick starts at once. While 100 runs are active, it waits as with `Forbid`.
     Allow,
-    /// The active run is [stopped](super::Tick::stop_requested), and then the tick starts.
+    /// The active run is [stopped](super::ScheduleTick::stop_requested), and then the tick starts.
     Replace,
 }
 
@@ -123,7 +123,8 @@ impl Schedule {
         self
     }
 
-    /// Sets the policy for a tick that is due while an earlier run is active. The default is [`ScheduleOverlapPolicy::Forbid`].
+    /// Sets the policy for a tick that is due while an earlier run is active. The default is
+    /// [`ScheduleOverlapPolicy::Forbid`].
     pub fn overlap(mut self, overlap: ScheduleOverlapPolicy) -> Self {
         self.overlap = overlap;
         self
@@ -143,11 +144,11 @@ impl Schedule {
         self
     }
 
-    /// Lets a handler continue for `grace` after [`Tick::stop_requested`](super::Tick::stop_requested) resolves, before
-    /// its future is dropped. The default is zero.
+    /// Lets a handler continue for `grace` after [`ScheduleTick::stop_requested`](super::ScheduleTick::stop_requested)
+    /// resolves, before its future is dropped. The default is zero.
     ///
-    /// The grace period does not extend the session. After [`Tick::valid_until`](super::Tick::valid_until), another
-    /// runner may take over.
+    /// The grace period does not extend the session. After
+    /// [`ScheduleTick::valid_until`](super::ScheduleTick::valid_until), another runner may take over.
     pub fn stop_grace(mut self, grace: Duration) -> Self {
         self.stop_grace = grace;
         self
@@ -161,7 +162,8 @@ impl Schedule {
 
     /// Makes a new leader restart the runs that its predecessor left unfinished, up to three attempts per tick.
     ///
-    /// The handler must then be idempotent, for example by submitting a task with [`Tick::key`](super::Tick::key).
+    /// The handler must then be idempotent, for example by submitting a task with
+    /// [`ScheduleTick::key`](super::ScheduleTick::key).
     pub fn retry_interrupted(mut self) -> Self {
         self.retry_interrupted = true;
         self

@@ -16,11 +16,12 @@
 //!
 //! The processes, called *runners*, elect a leader, which runs all ticks. It records each tick before it calls the
 //! handler, so a tick starts at most once unless [`Schedule::retry_interrupted`] is set. A tick that does not start is
-//! recorded as [missed](TickOutcome::Missed), counted, and logged as a warning. The first tick is the first one after
-//! the schedule's first leader was elected.
+//! recorded as [missed](ScheduleTickOutcome::Missed), counted, and logged as a warning. The first tick is the first one
+//! after the schedule's first leader was elected.
 //!
 //! As in a Kubernetes `CronJob`, only the most recent of several due ticks runs, and only within the
-//! [starting deadline](Schedule::starting_deadline). [`ScheduleOverlapPolicy`] is the policy for a tick during an active run.
+//! [starting deadline](Schedule::starting_deadline). [`ScheduleOverlapPolicy`] is the policy for a tick during an
+//! active run.
 //!
 //! # Clocks and daylight saving
 //!
@@ -36,13 +37,13 @@
 //! # Failure handling
 //!
 //! A leader that loses its session stops its handlers and rejoins the election. The next leader records these runs as
-//! [interrupted](TickOutcome::Interrupted), or restarts them if `retry_interrupted` is set. Writes are idempotent, and
-//! are retried after a lost reply.
+//! [interrupted](ScheduleTickOutcome::Interrupted), or restarts them if `retry_interrupted` is set. Writes are
+//! idempotent, and are retried after a lost reply.
 //!
 //! # Fencing
 //!
-//! A paused process can continue a run after another runner has taken over. [`Tick::token`] and [`Tick::fenced`]
-//! protect against that.
+//! A paused process can continue a run after another runner has taken over. [`ScheduleTick::token`] and
+//! [`ScheduleTick::fenced`] protect against that.
 //!
 //! # Cost
 //!
@@ -67,5 +68,5 @@ mod tick;
 pub use config::{Schedule, ScheduleOverlapPolicy};
 pub use jiff::Timestamp;
 pub use jiff::tz::TimeZone;
-pub use status::{ScheduleStatus, TickOutcome, TickRecord};
-pub use tick::Tick;
+pub use status::{ScheduleStatus, ScheduleTickOutcome, ScheduleTickRecord};
+pub use tick::ScheduleTick;

@@ -7,15 +7,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use menagerie_core::client::{Client, MultiOutcome, Version};
+use menagerie_core::client::{Client, MultiOpOutcome, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span, warn};
 
-use super::clock::{TickClock, elapsed};
+use super::clock::{ScheduleTimeSource, elapsed};
 use super::config::{Schedule, ScheduleOverlapPolicy};
 use super::runs::{ActiveScheduleRuns, EndedScheduleRun};
-use super::status::{ScheduleStatus, TickOutcome};
-use super::tick::Tick;
+use super::status::{ScheduleStatus, ScheduleTickOutcome};
+use super::tick::ScheduleTick;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{self, ResettingBackoff};
 use crate::common::shutdown::ShutdownSignal;
@@ -58,7 +58,7 @@ impl Schedule {
     /// Dropping the future cancels the active runs and leaves the election in the background.
     pub async fn run<F, W>(&self, handler: F) -> Result<Infallible, Error>
     where
-        F: FnMut(Tick) -> W,
+        F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send,
     {
         self.run_until(pending(), handler).await?;
@@ -73,7 +73,7 @@ impl Schedule {
         mut handler: F,
     ) -> Result<(), Error>
     where
-        F: FnMut(Tick) -> W,
+        F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send,
     {
         let shutdown = ShutdownSignal::from_future(shutdown);
@@ -100,13 +100,17 @@ impl Schedule {
     /// Waits for the leadership, and leads until it is lost. Returns `Ok` on shutdown.
     async fn run_term<F, W>(&self, session: &Client, shutdown: &ShutdownSignal, handler: &mut F) -> Result<(), Error>
     where
-        F: FnMut(Tick) -> W,
+        F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send,
     {
         let Some(held) = shutdown.run_until_requested(self.campaign(session)).await.transpose()? else { return Ok(()) };
         let mut runs = ActiveScheduleRuns::new(self.stop_grace);
-        let term =
-            ScheduleLeaderTerm { schedule: self, held, shutdown, clock: TickClock::new(self.manual_clock.clone()) };
+        let term = ScheduleLeaderTerm {
+            schedule: self,
+            held,
+            shutdown,
+            clock: ScheduleTimeSource::new(self.manual_clock.clone()),
+        };
         let ended = tokio::select! {
             biased;
             loss = term.held.lost() => Err(Error::lost(&self.path, loss)),
@@ -197,7 +201,7 @@ impl Schedule {
     fn take_over(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<Vec<Timestamp>, Error> {
         self.apply_settings(status, now)?;
         let mut restarts = Vec::new();
-        for record in status.history.iter_mut().filter(|record| record.outcome == TickOutcome::Running) {
+        for record in status.history.iter_mut().filter(|record| record.outcome == ScheduleTickOutcome::Running) {
             warn!(path = self.path, tick = %record.scheduled, runner = record.runner, "scheduled run was interrupted");
             if self.retry_interrupted && record.attempts < MAX_ATTEMPTS {
                 record.runner.clone_from(&self.id);
@@ -205,7 +209,7 @@ impl Schedule {
                 record.recorded = now;
                 restarts.push(record.scheduled);
             } else {
-                record.outcome = TickOutcome::Interrupted;
+                record.outcome = ScheduleTickOutcome::Interrupted;
             }
         }
         Ok(restarts)
@@ -213,12 +217,12 @@ impl Schedule {
 
     fn record_end(&self, status: &mut ScheduleStatus, (scheduled, result): EndedScheduleRun, now: Timestamp) {
         match result {
-            Some(Ok(())) => status.finish(scheduled, TickOutcome::Succeeded, "", now),
+            Some(Ok(())) => status.finish(scheduled, ScheduleTickOutcome::Succeeded, "", now),
             Some(Err(error)) => {
                 warn!(path = self.path, tick = %scheduled, error = error.message(), "scheduled run failed");
-                status.finish(scheduled, TickOutcome::Failed, error.message(), now);
+                status.finish(scheduled, ScheduleTickOutcome::Failed, error.message(), now);
             }
-            None => status.finish(scheduled, TickOutcome::Replaced, "", now),
+            None => status.finish(scheduled, ScheduleTickOutcome::Replaced, "", now),
         }
     }
 }
@@ -228,14 +232,14 @@ struct ScheduleLeaderTerm<'s> {
     schedule: &'s Schedule,
     held: HeldResource,
     shutdown: &'s ShutdownSignal,
-    clock: TickClock,
+    clock: ScheduleTimeSource,
 }
 
 impl ScheduleLeaderTerm<'_> {
     /// Starts and records ticks. Returns `Ok` once shutdown is requested and all runs are recorded.
     async fn lead<'a, F, W>(&self, runs: &mut ActiveScheduleRuns<'a>, handler: &mut F) -> Result<(), Error>
     where
-        F: FnMut(Tick) -> W,
+        F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send + 'a,
     {
         let schedule = self.schedule;
@@ -325,7 +329,7 @@ impl ScheduleLeaderTerm<'_> {
             }
         };
         match outcomes.first() {
-            Some(MultiOutcome::Set { stat }) => Ok(stat.mzxid.into()),
+            Some(MultiOpOutcome::Set { stat }) => Ok(stat.mzxid.into()),
             _ => Err(Error::Malformed { path: self.schedule.path.clone(), detail: "expected a Stat in the reply" }),
         }
     }
@@ -338,14 +342,14 @@ impl ScheduleLeaderTerm<'_> {
         token: FencingToken,
     ) -> Result<(), Error>
     where
-        F: FnMut(Tick) -> W,
+        F: FnMut(ScheduleTick) -> W,
         W: Future<Output = Result<(), HandlerError>> + Send + 'a,
     {
         // The process may have been paused since the tick was recorded.
         if !self.held.is_valid() {
             return Err(Error::lost(self.held.path(), self.held.lost().loss().unwrap_or(LossReason::DeadlinePassed)));
         }
-        let work = handler(Tick {
+        let work = handler(ScheduleTick {
             client: self.held.client().clone(),
             path: self.schedule.path.clone(),
             runner_path: self.held.path().to_owned(),

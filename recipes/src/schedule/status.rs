@@ -37,26 +37,26 @@ pub struct ScheduleStatus {
     /// The number of ticks that have ever been missed.
     pub missed: u64,
     /// The most recent records, oldest first.
-    pub history: Vec<TickRecord>,
+    pub history: Vec<ScheduleTickRecord>,
 }
 
 /// The record of one run, or of consecutive ticks that were missed for the same reason.
 ///
 /// ```
-/// use menagerie_recipes::schedule::TickRecord;
-/// fn describe(record: &TickRecord) -> String {
+/// use menagerie_recipes::schedule::ScheduleTickRecord;
+/// fn describe(record: &ScheduleTickRecord) -> String {
 ///     format!("{} on {}: {:?} {}", record.scheduled, record.runner, record.outcome, record.message)
 /// }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct TickRecord {
+pub struct ScheduleTickRecord {
     /// The time of the tick, or of the first missed tick.
     pub scheduled: Timestamp,
     /// The number of ticks that the record covers. It is 1 for a run.
     pub ticks: u64,
     /// The state of the run, or `Missed`.
-    pub outcome: TickOutcome,
+    pub outcome: ScheduleTickOutcome,
     /// The id of the runner that started the run, or that found the ticks missed.
     pub runner: String,
     /// The number of times that the run was started. It is 0 for missed ticks.
@@ -72,23 +72,24 @@ pub struct TickRecord {
 /// The outcome of a tick.
 ///
 /// ```
-/// use menagerie_recipes::schedule::{TickOutcome, TickRecord};
-/// fn needs_attention(record: &TickRecord) -> bool {
-///     !matches!(record.outcome, TickOutcome::Running | TickOutcome::Succeeded)
+/// use menagerie_recipes::schedule::{ScheduleTickOutcome, ScheduleTickRecord};
+/// fn needs_attention(record: &ScheduleTickRecord) -> bool {
+///     !matches!(record.outcome, ScheduleTickOutcome::Running | ScheduleTickOutcome::Succeeded)
 /// }
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
 #[non_exhaustive]
-pub enum TickOutcome {
+pub enum ScheduleTickOutcome {
     /// The run has started. If its runner has died, the record stays like this until there is a new leader.
     Running,
     /// The handler returned `Ok`.
     Succeeded,
     /// The handler returned an error, panicked or timed out.
     Failed,
-    /// The run was stopped for a later tick, under [`ScheduleOverlapPolicy::Replace`](super::ScheduleOverlapPolicy::Replace). This is the outcome
-    /// even if the handler returns during its grace period.
+    /// The run was stopped for a later tick, under
+    /// [`ScheduleOverlapPolicy::Replace`](super::ScheduleOverlapPolicy::Replace). This is the outcome even if the
+    /// handler returns during its grace period.
     Replaced,
     /// The runner died or lost the leadership. The handler may have done none, some or all of its work.
     Interrupted,
@@ -121,7 +122,8 @@ impl ScheduleStatus {
 
     /// Records the next tick as started, and moves on to `following`.
     pub(super) fn start_next(&mut self, following: Timestamp, runner: &str, now: Timestamp) {
-        self.history.push(TickRecord { attempts: 1, ..self.next_record(TickOutcome::Running, runner, now) });
+        self.history
+            .push(ScheduleTickRecord { attempts: 1, ..self.next_record(ScheduleTickOutcome::Running, runner, now) });
         self.started += 1;
         (self.handled_until, self.next) = (self.next, following);
     }
@@ -129,25 +131,35 @@ impl ScheduleStatus {
     /// Records the next tick as missed, and moves on to `following`.
     pub(super) fn miss_next(&mut self, following: Timestamp, runner: &str, now: Timestamp, reason: &str) {
         if let Some(last) = self.history.last_mut()
-            && last.outcome == TickOutcome::Missed
+            && last.outcome == ScheduleTickOutcome::Missed
             && last.message == reason
         {
             last.ticks += 1;
         } else {
             let message = reason.to_owned();
-            self.history.push(TickRecord { message, ..self.next_record(TickOutcome::Missed, runner, now) });
+            self.history
+                .push(ScheduleTickRecord { message, ..self.next_record(ScheduleTickOutcome::Missed, runner, now) });
         }
         self.missed += 1;
         (self.handled_until, self.next) = (self.next, following);
     }
 
-    fn next_record(&self, outcome: TickOutcome, runner: &str, recorded: Timestamp) -> TickRecord {
+    fn next_record(&self, outcome: ScheduleTickOutcome, runner: &str, recorded: Timestamp) -> ScheduleTickRecord {
         let (runner, message) = (runner.to_owned(), String::new());
-        TickRecord { scheduled: self.next, ticks: 1, outcome, runner, attempts: 0, recorded, ended: None, message }
+        ScheduleTickRecord {
+            scheduled: self.next,
+            ticks: 1,
+            outcome,
+            runner,
+            attempts: 0,
+            recorded,
+            ended: None,
+            message,
+        }
     }
 
     /// Records the end of the run of the tick `scheduled`.
-    pub(super) fn finish(&mut self, scheduled: Timestamp, outcome: TickOutcome, message: &str, now: Timestamp) {
+    pub(super) fn finish(&mut self, scheduled: Timestamp, outcome: ScheduleTickOutcome, message: &str, now: Timestamp) {
         if let Some(record) = self.history.iter_mut().find(|record| record.scheduled == scheduled) {
             (record.outcome, record.ended, record.message) = (outcome, Some(now), shorten(message));
         }
@@ -155,7 +167,7 @@ impl ScheduleStatus {
 
     /// Removes the oldest records beyond `limit`. Records of active runs are kept and not counted.
     pub(super) fn trim(&mut self, limit: usize) {
-        let is_final = |record: &TickRecord| record.outcome != TickOutcome::Running;
+        let is_final = |record: &ScheduleTickRecord| record.outcome != ScheduleTickOutcome::Running;
         let mut excess = self.history.iter().filter(|record| is_final(record)).count().saturating_sub(limit);
         self.history.retain(|record| {
             let is_removed = excess > 0 && is_final(record);

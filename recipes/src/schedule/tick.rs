@@ -11,14 +11,14 @@ use crate::guard::monitor::{LossSignal, valid_until};
 /// One run of a schedule: its time, its fencing token, and the signals that tell it to stop.
 ///
 /// ```
-/// use menagerie_recipes::{HandlerError, schedule::Tick};
-/// async fn handle(tick: Tick) -> Result<(), HandlerError> {
+/// use menagerie_recipes::{HandlerError, schedule::ScheduleTick};
+/// async fn handle(tick: ScheduleTick) -> Result<(), HandlerError> {
 ///     tick.fenced().set_data("/last-report", tick.scheduled().to_string(), -1).commit().await?;
 ///     Ok(())
 /// }
 /// ```
 #[derive(Debug, Clone)]
-pub struct Tick {
+pub struct ScheduleTick {
     pub(super) client: Client,
     pub(super) path: String,
     pub(super) runner_path: String,
@@ -29,7 +29,7 @@ pub struct Tick {
     pub(super) shutdown: ShutdownSignal,
 }
 
-impl Tick {
+impl ScheduleTick {
     /// Returns the time at which the tick was due. The run starts at that time or later.
     pub fn scheduled(&self) -> Timestamp {
         self.scheduled

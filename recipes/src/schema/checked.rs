@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, CreateOptions, CreatedNode, MultiBuilder, MultiOutcome, Version};
+use menagerie_core::client::{Client, CreateOptions, CreatedNode, MultiBuilder, MultiOpOutcome, Version};
 use menagerie_core::wire::Stat;
 
 use super::Schema;
@@ -98,8 +98,8 @@ impl SchemaCheckedClient {
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::schema::{ZnodeFlagRule, Schema};
-/// let schema = Schema::new().rule("/jobs/*", |rule| rule.ephemeral(ZnodeFlagRule::MustNot))?;
+/// use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
+/// let schema = Schema::new().rule("/jobs/*", |rule| rule.ephemeral(CreateFlagRequirement::MustNot))?;
 /// let checked = schema.on(&client);
 /// let multi = checked.multi()
 ///     .create("/jobs", "", CreateMode::Persistent)
@@ -149,7 +149,7 @@ impl SchemaCheckedMulti {
     ///
     /// # Cancel safety
     /// If the future is dropped, the transaction may or may not be applied.
-    pub async fn commit(self) -> Result<Vec<MultiOutcome>, Error> {
+    pub async fn commit(self) -> Result<Vec<MultiOpOutcome>, Error> {
         Ok(self.multi?.commit().await?)
     }
 

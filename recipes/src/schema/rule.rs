@@ -15,9 +15,11 @@ use crate::common::error::Error;
 /// ```
 /// # use bytes::Bytes;
 /// # use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::schema::{ZnodeFlagRule, Schema};
+/// use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
 /// let schema = Schema::new()
-///     .rule("/workers/*", |rule| rule.ephemeral(ZnodeFlagRule::Must).sequential(ZnodeFlagRule::MustNot))?;
+///     .rule("/workers/*", |rule| {
+///         rule.ephemeral(CreateFlagRequirement::Must).sequential(CreateFlagRequirement::MustNot)
+///     })?;
 /// let create = |mode| schema.check_create("/workers/host-7", &Bytes::new(), mode);
 /// assert!(create(CreateMode::Ephemeral).is_ok());
 /// assert!(create(CreateMode::Persistent).is_err(), "the znode must be ephemeral");
@@ -25,7 +27,7 @@ use crate::common::error::Error;
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum ZnodeFlagRule {
+pub enum CreateFlagRequirement {
     /// The property is required.
     Must,
     /// The property is optional.
@@ -51,8 +53,8 @@ pub enum ZnodeFlagRule {
 #[must_use = "return the rule from the closure, or its settings are lost"]
 pub struct SchemaRule {
     pattern: PathPattern,
-    ephemeral: ZnodeFlagRule,
-    sequential: ZnodeFlagRule,
+    ephemeral: CreateFlagRequirement,
+    sequential: CreateFlagRequirement,
     is_deletable: bool,
     validator: Option<DataValidator>,
 }
@@ -62,18 +64,18 @@ type DataValidator = Arc<dyn Fn(&Bytes) -> Result<(), String> + Send + Sync>;
 impl SchemaRule {
     pub(super) fn new(pattern: &str) -> Result<Self, Error> {
         let pattern = PathPattern::parse(pattern)?;
-        let (ephemeral, sequential) = (ZnodeFlagRule::May, ZnodeFlagRule::May);
+        let (ephemeral, sequential) = (CreateFlagRequirement::May, CreateFlagRequirement::May);
         Ok(SchemaRule { pattern, ephemeral, sequential, is_deletable: true, validator: None })
     }
 
     /// Sets whether new znodes must, may or must not be ephemeral.
-    pub fn ephemeral(mut self, allowed: ZnodeFlagRule) -> Self {
+    pub fn ephemeral(mut self, allowed: CreateFlagRequirement) -> Self {
         self.ephemeral = allowed;
         self
     }
 
     /// Sets whether new znodes must, may or must not be sequential.
-    pub fn sequential(mut self, allowed: ZnodeFlagRule) -> Self {
+    pub fn sequential(mut self, allowed: CreateFlagRequirement) -> Self {
         self.sequential = allowed;
         self
     }
@@ -132,11 +134,11 @@ impl SchemaRule {
     }
 }
 
-impl ZnodeFlagRule {
+impl CreateFlagRequirement {
     fn check(self, has_property: bool, property: &str) -> Result<(), String> {
         match self {
-            ZnodeFlagRule::Must if !has_property => Err(format!("it must be {property}")),
-            ZnodeFlagRule::MustNot if has_property => Err(format!("it must not be {property}")),
+            CreateFlagRequirement::Must if !has_property => Err(format!("it must be {property}")),
+            CreateFlagRequirement::MustNot if has_property => Err(format!("it must not be {property}")),
             _ => Ok(()),
         }
     }

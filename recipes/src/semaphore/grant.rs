@@ -4,7 +4,7 @@
 //! for each.
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, MultiOutcome, OneshotWatch, Version};
+use menagerie_core::client::{self, Client, MultiOpOutcome, OneshotWatch, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{Instrument, debug, debug_span};
 use uuid::Uuid;
@@ -18,7 +18,7 @@ use crate::guard::held::HoldOptions;
 use crate::guard::monitor::read_and_watch_node;
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::reliable_write::protected::{ChildNameKind, NamingScheme, kind_of};
+use crate::reliable_write::protected::{NamingScheme, WaitQueueChildKind, kind_of};
 use crate::wait_queue::queue::{WaitQueueEntry, contenders, lease_number};
 
 /// The parameters of one request for permits.
@@ -187,9 +187,9 @@ impl PermitGrantAttempt {
     }
 }
 
-fn created(outcome: MultiOutcome) -> Option<String> {
+fn created(outcome: MultiOpOutcome) -> Option<String> {
     match outcome {
-        MultiOutcome::Created { path, .. } => Some(path),
+        MultiOpOutcome::Created { path, .. } => Some(path),
         _ => None,
     }
 }
@@ -206,7 +206,7 @@ impl NamingScheme for LeaseNaming {
         format!("_c_{guid}-lease-")
     }
 
-    fn classify(&self, name: &str) -> ChildNameKind {
+    fn classify(&self, name: &str) -> WaitQueueChildKind {
         kind_of(name, lease_number(name))
     }
 

@@ -19,9 +19,9 @@ pub(crate) type CombinerCallerId = u64;
 
 /// The worker's view of the callers that wait for a reply. `Q` is the type of their requests and `R` that of the
 /// replies.
-pub(crate) struct CombinerCallers<Q, R>(Arc<SharedWorkerCallQueue<Q, R>>);
+pub(crate) struct CombinerCallers<Q, R>(Arc<CallCombinerQueue<Q, R>>);
 
-struct SharedWorkerCallQueue<Q, R> {
+struct CallCombinerQueue<Q, R> {
     state: Mutex<CombinerCallQueueState<Q, R>>,
     /// Notified when a caller arrives or leaves.
     changed: Notify,
@@ -41,7 +41,7 @@ type CallCombinerKey = (String, String, String);
 struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, RunningCallCombiner<Q, R>>>);
 
 struct RunningCallCombiner<Q, R> {
-    queue: Arc<SharedWorkerCallQueue<Q, R>>,
+    queue: Arc<CallCombinerQueue<Q, R>>,
     /// The number of calls that have not returned, including answered ones.
     calls: usize,
     /// Dropping this sender cancels the worker.
@@ -52,7 +52,7 @@ struct RunningCallCombiner<Q, R> {
 struct PendingCombinerCall<Q, R> {
     registry: Arc<CallCombinerRegistry<Q, R>>,
     key: CallCombinerKey,
-    queue: Arc<SharedWorkerCallQueue<Q, R>>,
+    queue: Arc<CallCombinerQueue<Q, R>>,
     id: CombinerCallerId,
 }
 
@@ -86,7 +86,7 @@ where
         let worker = workers.entry(key.clone()).or_insert_with(|| {
             let (stop, stop_rx) = oneshot::channel();
             stopped = Some(stop_rx);
-            RunningCallCombiner { queue: Arc::new(SharedWorkerCallQueue::new()), calls: 0, _stop: stop }
+            RunningCallCombiner { queue: Arc::new(CallCombinerQueue::new()), calls: 0, _stop: stop }
         });
         worker.calls += 1;
         Arc::clone(&worker.queue)
@@ -171,10 +171,10 @@ impl<Q, R> Drop for CombinerCallers<Q, R> {
     }
 }
 
-impl<Q, R> SharedWorkerCallQueue<Q, R> {
+impl<Q, R> CallCombinerQueue<Q, R> {
     fn new() -> Self {
         let state = CombinerCallQueueState { waiting: BTreeMap::new(), next_id: 0, is_stopped: false };
-        SharedWorkerCallQueue { state: Mutex::new(state), changed: Notify::new() }
+        CallCombinerQueue { state: Mutex::new(state), changed: Notify::new() }
     }
 
     fn push(&self, request: Q) -> (CombinerCallerId, oneshot::Receiver<Result<R, Error>>) {

@@ -4,11 +4,11 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
-use menagerie_core::client::{self, Client, MultiOutcome, Version};
+use menagerie_core::client::{self, Client, MultiOpOutcome, Version};
 use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span};
 
-use super::StartPosition;
+use super::TopicStartPosition;
 use super::message_name::{MESSAGE_PREFIX, is_message, sequence_number, sorted_messages};
 use super::reader::{TopicReader, TopicSubscription};
 use crate::common::codec::{Codec, DynCodec};
@@ -28,8 +28,8 @@ const MAX_TRIM_STEPS: usize = 16;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::topic::{RetentionPolicy, Topic};
-/// let topic = Topic::<u32>::at("/news").on(&client).retention(RetentionPolicy::Last(2));
+/// use menagerie_recipes::topic::{TopicRetentionPolicy, Topic};
+/// let topic = Topic::<u32>::at("/news").on(&client).retention(TopicRetentionPolicy::Last(2));
 /// for number in 1..=5 {
 ///     topic.publish(&number).await?;
 /// }
@@ -38,7 +38,7 @@ const MAX_TRIM_STEPS: usize = 16;
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum RetentionPolicy {
+pub enum TopicRetentionPolicy {
     /// Keeps only the newest messages. Each publish deletes the older ones.
     Last(
         /// The number of messages to keep.
@@ -56,10 +56,10 @@ pub enum RetentionPolicy {
     Forever,
 }
 
-impl Default for RetentionPolicy {
+impl Default for TopicRetentionPolicy {
     /// Returns a policy that keeps the last 1,000 messages.
     fn default() -> Self {
-        RetentionPolicy::Last(1000)
+        TopicRetentionPolicy::Last(1000)
     }
 }
 
@@ -79,13 +79,13 @@ impl Default for RetentionPolicy {
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
-/// use menagerie_recipes::topic::{StartPosition, Topic};
+/// use menagerie_recipes::topic::{TopicStartPosition, Topic};
 /// let topic = Topic::<String>::at("/news").on(&client);
 /// topic.publish(&"one".to_owned()).await?;
 /// topic.publish(&"two".to_owned()).await?;
-/// let first = topic.subscribe(StartPosition::Beginning).await?.try_next().await?.ok_or("no message")?;
+/// let first = topic.subscribe(TopicStartPosition::Beginning).await?.try_next().await?.ok_or("no message")?;
 /// assert_eq!(first.payload, "one");
-/// let second = topic.subscribe(StartPosition::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
+/// let second = topic.subscribe(TopicStartPosition::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
 /// assert_eq!(second.payload, "two");
 /// # Ok(()) });
 /// ```
@@ -93,7 +93,7 @@ pub struct Topic<T> {
     client: Option<Client>,
     path: String,
     codec: DynCodec<T>,
-    retention: RetentionPolicy,
+    retention: TopicRetentionPolicy,
     parents: ParentPolicy,
 }
 
@@ -112,7 +112,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
             client: None,
             path: path.into(),
             codec: Arc::new(codec),
-            retention: RetentionPolicy::default(),
+            retention: TopicRetentionPolicy::default(),
             parents: ParentPolicy::default(),
         }
     }
@@ -121,9 +121,9 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     /// Sets the retention policy that this handle applies when it publishes.
     ///
-    /// The default is [`RetentionPolicy::Last`] with 1,000 messages.
+    /// The default is [`TopicRetentionPolicy::Last`] with 1,000 messages.
     #[must_use]
-    pub fn retention(mut self, retention: RetentionPolicy) -> Self {
+    pub fn retention(mut self, retention: TopicRetentionPolicy) -> Self {
         self.retention = retention;
         self
     }
@@ -176,7 +176,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
                     Err(error) => return Err(error),
                 }
             };
-            if let RetentionPolicy::Last(count) = self.retention
+            if let TopicRetentionPolicy::Last(count) = self.retention
                 && let Err(error) = trim(&client, &messages, count, sequence).await
             {
                 // The publish itself succeeded, and the next one trims again.
@@ -191,12 +191,12 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// Subscribes to the topic, starting at `from`.
     ///
     /// The subscription includes every message that is published after this method returns, unless the retention policy
-    /// deletes it before it is read. With [`StartPosition::Now`], it excludes every message that was published before
-    /// the call.
+    /// deletes it before it is read. With [`TopicStartPosition::Now`], it excludes every message that was published
+    /// before the call.
     ///
     /// # Errors
     /// Returns [`Error::Client`] if the server does not allow listing the messages.
-    pub async fn subscribe(&self, from: StartPosition) -> Result<TopicSubscription<T>, Error> {
+    pub async fn subscribe(&self, from: TopicStartPosition) -> Result<TopicSubscription<T>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let reader =
             TopicReader::start(client, self.messages(), Arc::clone(&self.codec), self.messages_policy(), from).await?;
@@ -229,15 +229,15 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     fn ttl(&self) -> Option<Duration> {
         match self.retention {
-            RetentionPolicy::For(time) => Some(time),
+            TopicRetentionPolicy::For(time) => Some(time),
             _ => None,
         }
     }
 }
 
 /// Returns the sequence number of a new message, unless the server's counter has overflowed.
-fn created_number(outcome: &MultiOutcome) -> Option<SequenceNumber> {
-    let MultiOutcome::Created { path, .. } = outcome else { return None };
+fn created_number(outcome: &MultiOpOutcome) -> Option<SequenceNumber> {
+    let MultiOpOutcome::Created { path, .. } = outcome else { return None };
     sequence_number(path::name(path)).filter(|number| is_from_counter(*number))
 }
 

@@ -5,9 +5,9 @@
 //! ```
 //! # menagerie_recipes::testing::doc_example(async |_| {
 //! use futures_util::TryStreamExt;
-//! use menagerie_recipes::topic::{StartPosition, Topic};
+//! use menagerie_recipes::topic::{TopicStartPosition, Topic};
 //! let prices = Topic::<f64>::at("/prices");
-//! let mut updates = prices.subscribe(StartPosition::Now).await?;
+//! let mut updates = prices.subscribe(TopicStartPosition::Now).await?;
 //! prices.publish(&9.5).await?;
 //! let message = updates.try_next().await?.ok_or("stream ended")?;
 //! assert_eq!(message.payload, 9.5);
@@ -18,7 +18,7 @@
 //!
 //! Each publish is applied exactly once. A subscriber receives the messages in publication order, and each retained
 //! message at least once. One subscription never repeats a message, but a subscriber that resumes from an older
-//! [`ResumeToken`] after a crash receives the later messages again.
+//! [`TopicResumeToken`] after a crash receives the later messages again.
 //!
 //! # Failure handling
 //!
@@ -47,6 +47,6 @@ mod position;
 mod reader;
 mod token;
 
-pub use handle::{RetentionPolicy, Topic};
+pub use handle::{Topic, TopicRetentionPolicy};
 pub use reader::{TopicMessage, TopicSubscription};
-pub use token::{ResumeToken, StartPosition};
+pub use token::{TopicResumeToken, TopicStartPosition};

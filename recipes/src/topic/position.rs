@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use menagerie_core::wire::{Stat, Zxid};
 
-use super::{ResumeToken, StartPosition};
+use super::{TopicResumeToken, TopicStartPosition};
 use crate::common::number::{self, SequenceNumber, is_from_counter, synthetic_number};
 
 /// The messages that a subscriber has skipped and not yet reported.
@@ -30,19 +30,21 @@ pub(super) struct TopicPosition {
 
 impl TopicPosition {
     /// Returns the position for `from` in a directory with the given `Stat` and messages.
-    pub(super) fn start(from: StartPosition, directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) -> Self {
+    pub(super) fn start(from: TopicStartPosition, directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) -> Self {
         let after = |sequence: SequenceNumber| listed.range(sequence..).next().map(|(sequence, _)| *sequence);
         let newest = listed.last_key_value().map_or(0, |(sequence, _)| sequence + 1);
         let end = newest.max(number::children_created(directory));
         let (epoch, next) = match from {
-            StartPosition::Now => (directory.czxid.0, end),
-            StartPosition::Beginning => (directory.czxid.0, after(0).unwrap_or(end)),
-            StartPosition::Token(token) => (token.epoch, token.sequence + 1),
+            TopicStartPosition::Now => (directory.czxid.0, end),
+            TopicStartPosition::Beginning => (directory.czxid.0, after(0).unwrap_or(end)),
+            TopicStartPosition::Token(token) => (token.epoch, token.sequence + 1),
         };
         let successor = match from {
             // The token's message is deleted, so its zxid and its successor's synthetic number are unknown. Expect the
             // directory's first synthetic number, so that any higher one is reported as a possible gap.
-            StartPosition::Token(token) if !listed.contains_key(&token.sequence) => synthetic_number(Zxid(epoch), 0),
+            TopicStartPosition::Token(token) if !listed.contains_key(&token.sequence) => {
+                synthetic_number(Zxid(epoch), 0)
+            }
             _ => after(next).unwrap_or_else(|| synthetic_number(directory.mzxid, 0)),
         };
         // The first synthetic number of a directory is derived from the directory's own zxid.
@@ -61,10 +63,10 @@ impl TopicPosition {
     }
 
     /// Moves past the message with the given number and czxid, and returns its token.
-    pub(super) fn advance(&mut self, sequence: SequenceNumber, czxid: Zxid) -> ResumeToken {
+    pub(super) fn advance(&mut self, sequence: SequenceNumber, czxid: Zxid) -> TopicResumeToken {
         self.gap.counted = self.gap.counted.saturating_add(number::count_between(self.next, sequence));
         self.gap.is_open_ended |= !is_from_counter(sequence) && sequence > self.successor;
         (self.next, self.successor) = (sequence + 1, synthetic_number(czxid, 0));
-        ResumeToken { epoch: self.epoch, sequence }
+        TopicResumeToken { epoch: self.epoch, sequence }
     }
 }

@@ -14,7 +14,7 @@ use menagerie_core::wire::{Stat, Zxid, path};
 
 use super::message_name::{sequence_number, sorted_messages};
 use super::position::{SkippedTopicMessages, TopicPosition};
-use super::{ResumeToken, StartPosition};
+use super::{TopicResumeToken, TopicStartPosition};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::number::SequenceNumber;
@@ -31,14 +31,14 @@ const READ_AHEAD: usize = 32;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::TryStreamExt;
-/// use menagerie_recipes::topic::{RetentionPolicy, StartPosition, Topic};
-/// let topic = Topic::<u32>::at("/news").on(&client).retention(RetentionPolicy::Last(1));
-/// let mut all = topic.subscribe(StartPosition::Now).await?;
+/// use menagerie_recipes::topic::{TopicRetentionPolicy, TopicStartPosition, Topic};
+/// let topic = Topic::<u32>::at("/news").on(&client).retention(TopicRetentionPolicy::Last(1));
+/// let mut all = topic.subscribe(TopicStartPosition::Now).await?;
 /// topic.publish(&1).await?;
 /// let first = all.try_next().await?.ok_or("no message")?;
 /// topic.publish(&2).await?;
 /// topic.publish(&3).await?;
-/// let message = topic.subscribe(StartPosition::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
+/// let message = topic.subscribe(TopicStartPosition::Token(first.token)).await?.try_next().await?.ok_or("no message")?;
 /// assert_eq!((message.payload, message.missed), (3, 1));
 /// # Ok(()) });
 /// ```
@@ -48,7 +48,7 @@ pub struct TopicMessage<T> {
     /// The decoded payload.
     pub payload: T,
     /// The token for resuming after this message. Store it once the message has been processed.
-    pub token: ResumeToken,
+    pub token: TopicResumeToken,
     /// The time at which the message was published, by the server's clock.
     pub published: SystemTime,
     /// The number of messages that were deleted before they could be read, since the previous message or the start of
@@ -69,9 +69,9 @@ pub struct TopicMessage<T> {
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::{StreamExt, TryStreamExt};
-/// use menagerie_recipes::topic::{StartPosition, Topic};
+/// use menagerie_recipes::topic::{TopicStartPosition, Topic};
 /// let topic = Topic::<u32>::at("/news").on(&client);
-/// let news = topic.subscribe(StartPosition::Now).await?;
+/// let news = topic.subscribe(TopicStartPosition::Now).await?;
 /// topic.publish(&1).await?;
 /// topic.publish(&2).await?;
 /// let two: Vec<_> = news.map_ok(|message| message.payload).take(2).try_collect().await?;
@@ -97,7 +97,7 @@ impl<T> fmt::Debug for TopicSubscription<T> {
 }
 
 /// An in-flight read of one message.
-struct PendingMessageRead {
+struct PendingTopicMessageRead {
     sequence: SequenceNumber,
     path: String,
     call: Call<(Bytes, Stat)>,
@@ -118,7 +118,7 @@ pub(super) struct TopicReader<T> {
     /// The higher of the directory's pzxid and mzxid at the last listing. A message with a czxid up to this one belongs
     /// to the listed directory, and not to a recreated one.
     listed_at: Zxid,
-    pending_reads: VecDeque<PendingMessageRead>,
+    pending_reads: VecDeque<PendingTopicMessageRead>,
     is_finished: bool,
 }
 
@@ -128,7 +128,7 @@ impl<T: Send + 'static> TopicReader<T> {
         messages: String,
         codec: DynCodec<T>,
         parents: ParentPolicy,
-        from: StartPosition,
+        from: TopicStartPosition,
     ) -> Result<Self, Error> {
         let mut reader = TopicReader {
             client,
@@ -180,11 +180,15 @@ impl<T: Send + 'static> TopicReader<T> {
         {
             if sequence >= self.next_read {
                 let path = path::join(&self.messages, &name);
-                self.pending_reads.push_back(PendingMessageRead { sequence, call: self.client.get_data(&path), path });
+                self.pending_reads.push_back(PendingTopicMessageRead {
+                    sequence,
+                    call: self.client.get_data(&path),
+                    path,
+                });
                 self.next_read = sequence + 1;
             }
         }
-        if let Some(PendingMessageRead { sequence, path, call }) = self.pending_reads.pop_front() {
+        if let Some(PendingTopicMessageRead { sequence, path, call }) = self.pending_reads.pop_front() {
             let (data, stat) = match await_or_retry(call, || self.client.get_data(&path)).await {
                 // The message was deleted before it was read. The next message reports it as missed.
                 Err(error) if error.is_no_node() => return Ok(None),

@@ -9,14 +9,14 @@ use crate::common::number::{self, SequenceNumber};
 /// The position at which a subscription starts.
 ///
 /// ```
-/// use menagerie_recipes::topic::{StartPosition, ResumeToken};
+/// use menagerie_recipes::topic::{TopicStartPosition, TopicResumeToken};
 /// // Resume after the last processed message, or start from the beginning if no token was stored.
-/// let stored: Option<ResumeToken> = None;
-/// let start = stored.map_or(StartPosition::Beginning, StartPosition::Token);
-/// assert_eq!(start, StartPosition::Beginning);
+/// let stored: Option<TopicResumeToken> = None;
+/// let start = stored.map_or(TopicStartPosition::Beginning, TopicStartPosition::Token);
+/// assert_eq!(start, TopicStartPosition::Beginning);
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-pub enum StartPosition {
+pub enum TopicStartPosition {
     /// Starts with the first message that is published after subscribing.
     Now,
     /// Starts with the oldest retained message.
@@ -24,7 +24,7 @@ pub enum StartPosition {
     /// Starts after the message that the token came from.
     Token(
         /// The [`TopicMessage::token`](super::TopicMessage::token) of the last processed message.
-        ResumeToken,
+        TopicResumeToken,
     ),
 }
 
@@ -34,27 +34,27 @@ pub enum StartPosition {
 /// converts to and from a string.
 ///
 /// ```
-/// use menagerie_recipes::topic::ResumeToken;
-/// let token: ResumeToken = "1f:42".parse()?;
+/// use menagerie_recipes::topic::TopicResumeToken;
+/// let token: TopicResumeToken = "1f:42".parse()?;
 /// assert_eq!(token.to_string(), "1f:42");
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[cfg_attr(feature = "json", derive(serde::Serialize, serde::Deserialize))]
-pub struct ResumeToken {
+pub struct TopicResumeToken {
     /// The czxid of the messages directory. Sequence numbers restart when the directory is recreated.
     pub(super) epoch: i64,
     /// The message's sequence number.
     pub(super) sequence: SequenceNumber,
 }
 
-impl fmt::Display for ResumeToken {
+impl fmt::Display for TopicResumeToken {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{:x}:{}", self.epoch, self.sequence)
     }
 }
 
-impl FromStr for ResumeToken {
+impl FromStr for TopicResumeToken {
     type Err = Error;
 
     /// Parses a token from its `Display` form.
@@ -65,7 +65,7 @@ impl FromStr for ResumeToken {
         let parse = || {
             let (epoch, sequence) = text.split_once(':')?;
             let epoch = u64::from_str_radix(epoch, 16).ok()? as i64;
-            Some(ResumeToken { epoch, sequence: number::parse(sequence)? })
+            Some(TopicResumeToken { epoch, sequence: number::parse(sequence)? })
         };
         parse().ok_or_else(|| Error::Invalid(format!("invalid topic token {text:?}")))
     }
@@ -81,13 +81,13 @@ mod tests {
     #[test]
     fn tokens_round_trip_through_strings() {
         for token in [
-            ResumeToken { epoch: 0x1_0000_0002, sequence: 7 },
-            ResumeToken { epoch: -1, sequence: number::synthetic_number(Zxid(5), 0) },
+            TopicResumeToken { epoch: 0x1_0000_0002, sequence: 7 },
+            TopicResumeToken { epoch: -1, sequence: number::synthetic_number(Zxid(5), 0) },
         ] {
-            assert_eq!(token.to_string().parse::<ResumeToken>().unwrap(), token);
+            assert_eq!(token.to_string().parse::<TopicResumeToken>().unwrap(), token);
         }
         for text in ["", "1", "x:1", "1:", "1:2147483648"] {
-            assert!(matches!(text.parse::<ResumeToken>(), Err(Error::Invalid(_))), "{text}");
+            assert!(matches!(text.parse::<TopicResumeToken>(), Err(Error::Invalid(_))), "{text}");
         }
     }
 }

@@ -88,6 +88,6 @@ mod transactions;
 mod txn_node;
 
 pub use coordinator::{CoordinatorBuilder, TwoPhaseCoordinator};
-pub use participant::{TwoPhaseParticipant, VoteOutcome};
+pub use participant::{TwoPhaseParticipant, TwoPhaseVoteOutcome};
 pub use record::{TwoPhaseDecision, TwoPhaseVote};
-pub use transactions::{TwoPhaseTxn, TwoPhaseTxnHandle, UnfinishedTwoPhaseTxn};
+pub use transactions::{TwoPhaseRootHandle, TwoPhaseTxn, UnfinishedTwoPhaseTxn};

@@ -44,18 +44,18 @@ pub struct TwoPhaseParticipant {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::two_phase::{VoteOutcome, TwoPhaseTxn, TwoPhaseVote};
+/// use menagerie_recipes::two_phase::{TwoPhaseVoteOutcome, TwoPhaseTxn, TwoPhaseVote};
 /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
 /// let tx = transactions.coordinate(["bank", "shop"]).begin().await?;
 /// let (bank, shop) =
 ///     (transactions.participant(tx.id(), "bank").await?, transactions.participant(tx.id(), "shop").await?);
-/// assert_eq!(bank.vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::Counted);
+/// assert_eq!(bank.vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::Counted);
 /// let decision = tx.abort("out of stock").await?;
-/// assert_eq!(shop.vote(TwoPhaseVote::Yes, "").await?, VoteOutcome::TooLate(decision));
+/// assert_eq!(shop.vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::TooLate(decision));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum VoteOutcome {
+pub enum TwoPhaseVoteOutcome {
     /// The vote was recorded.
     Counted,
     /// The transaction was decided before this vote. Follow the decision.
@@ -105,7 +105,7 @@ impl TwoPhaseParticipant {
     /// `reason` is stored for operators to read. The reason of a no vote also becomes part of the abort reason.
     ///
     /// The vote is written atomically with a check that the transaction is open, so a vote after the decision returns
-    /// [`VoteOutcome::TooLate`]. Repeating the same vote has no further effect.
+    /// [`TwoPhaseVoteOutcome::TooLate`]. Repeating the same vote has no further effect.
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the participant has already cast a different vote.
@@ -113,12 +113,12 @@ impl TwoPhaseParticipant {
     ///
     /// # Cancel safety
     /// If the future is dropped, the vote may or may not be recorded.
-    pub async fn vote(&self, vote: TwoPhaseVote, reason: &str) -> Result<VoteOutcome, Error> {
+    pub async fn vote(&self, vote: TwoPhaseVote, reason: &str) -> Result<TwoPhaseVoteOutcome, Error> {
         let span = debug_span!("tx.vote", path = self.node.path, participant = self.name, %vote);
         self.cast(vote, reason).instrument(span).await
     }
 
-    async fn cast(&self, vote: TwoPhaseVote, reason: &str) -> Result<VoteOutcome, Error> {
+    async fn cast(&self, vote: TwoPhaseVote, reason: &str) -> Result<TwoPhaseVoteOutcome, Error> {
         let (client, vote_path) = (&self.node.client, self.node.participant_path(&self.name));
         let data = vote.encode(reason);
         loop {
@@ -128,7 +128,7 @@ impl TwoPhaseParticipant {
                 INITIAL_VERSION,
             );
             match multi.commit().await {
-                Ok(_) => return Ok(VoteOutcome::Counted),
+                Ok(_) => return Ok(TwoPhaseVoteOutcome::Counted),
                 // Retrying is safe: if the vote was applied, the retry fails its version check.
                 Err(error) if error.is_retryable() => retry::pause_after(&error).await,
                 Err(error) => return self.resolve_rejected_vote(vote, error).await,
@@ -137,7 +137,11 @@ impl TwoPhaseParticipant {
     }
 
     /// Determines the outcome of a rejected vote. This handle or another one may have voted earlier.
-    async fn resolve_rejected_vote(&self, vote: TwoPhaseVote, error: client::Error) -> Result<VoteOutcome, Error> {
+    async fn resolve_rejected_vote(
+        &self,
+        vote: TwoPhaseVote,
+        error: client::Error,
+    ) -> Result<TwoPhaseVoteOutcome, Error> {
         if !matches!(error.multi_failure(), Some((_, ErrorCode::BadVersion))) {
             return Err(error.into());
         }
@@ -147,11 +151,11 @@ impl TwoPhaseParticipant {
             _ => None,
         };
         match (self.node.vote_of(&self.name).await?, decision) {
-            (Some((earlier, _)), _) if earlier == vote => Ok(VoteOutcome::Counted),
+            (Some((earlier, _)), _) if earlier == vote => Ok(TwoPhaseVoteOutcome::Counted),
             (Some((earlier, _)), _) => Err(Error::Invalid(format!("{} has already voted {earlier}", self.name))),
-            (None, Some(decision)) => Ok(VoteOutcome::TooLate(decision)),
+            (None, Some(decision)) => Ok(TwoPhaseVoteOutcome::TooLate(decision)),
             // Another handle for this participant has voted and then acknowledged the decision.
-            (None, None) => Ok(VoteOutcome::TooLate(self.node.read_decision().await?)),
+            (None, None) => Ok(TwoPhaseVoteOutcome::TooLate(self.node.read_decision().await?)),
         }
     }
 

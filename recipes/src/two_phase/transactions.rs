@@ -43,17 +43,17 @@ impl TwoPhaseTxn {
         TwoPhaseTxn::at(path).coordinate(participants)
     }
 
-    /// Takes over as coordinator of an existing transaction. See [`TwoPhaseTxnHandle::resume`].
+    /// Takes over as coordinator of an existing transaction. See [`TwoPhaseRootHandle::resume`].
     pub async fn resume(path: impl Into<String>, id: &str) -> Result<TwoPhaseCoordinator, Error> {
         TwoPhaseTxn::at(path).resume(id).await
     }
 
-    /// Lists the unfinished transactions under `path`. See [`TwoPhaseTxnHandle::unfinished`].
+    /// Lists the unfinished transactions under `path`. See [`TwoPhaseRootHandle::unfinished`].
     pub async fn unfinished(path: impl Into<String>) -> Result<Vec<UnfinishedTwoPhaseTxn>, Error> {
         TwoPhaseTxn::at(path).unfinished().await
     }
 
-    /// Opens a transaction as the participant `name`. See [`TwoPhaseTxnHandle::participant`].
+    /// Opens a transaction as the participant `name`. See [`TwoPhaseRootHandle::participant`].
     pub async fn participant(
         path: impl Into<String>,
         id: &str,
@@ -76,8 +76,8 @@ impl TwoPhaseTxn {
     /// assert!(transactions.unfinished().await?.is_empty());
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> TwoPhaseTxnHandle {
-        TwoPhaseTxnHandle { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> TwoPhaseRootHandle {
+        TwoPhaseRootHandle { client: None, path: path.into() }
     }
 }
 
@@ -94,7 +94,7 @@ impl TwoPhaseTxn {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct TwoPhaseTxnHandle {
+pub struct TwoPhaseRootHandle {
     client: Option<Client>,
     path: String,
 }
@@ -126,7 +126,7 @@ pub struct UnfinishedTwoPhaseTxn {
     pub decision: Option<TwoPhaseDecision>,
 }
 
-impl TwoPhaseTxnHandle {
+impl TwoPhaseRootHandle {
     on_client!(client);
 
     /// Creates a builder for a transaction. Call [`begin`](CoordinatorBuilder::begin) to start it.
@@ -184,7 +184,7 @@ impl TwoPhaseTxnHandle {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if the transaction has no such participant.
-    /// - The errors of [`TwoPhaseTxnHandle::resume`].
+    /// - The errors of [`TwoPhaseRootHandle::resume`].
     ///
     /// # Cancel safety
     /// This method is read-only and cancel safe.

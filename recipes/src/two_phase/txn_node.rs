@@ -58,7 +58,7 @@ impl TwoPhaseAckScope<'_> {
 }
 
 /// The result of counting the votes cast so far.
-enum VoteTally {
+enum TwoPhaseVoteTally {
     AllYes,
     /// The transaction must abort, for this reason.
     No(String),
@@ -94,18 +94,18 @@ impl TwoPhaseNode {
             let is_late = deadline.is_some_and(|deadline| deadline <= Instant::now());
             match (&state.record.decision, self.tally(&state.record, &children)?) {
                 (Some(decision), _) => return Ok(decision.clone()),
-                (None, VoteTally::AllYes) => {
+                (None, TwoPhaseVoteTally::AllYes) => {
                     if let Some(decision) = self.commit(&state.record).await? {
                         return Ok(decision);
                     }
                     // The cached votes are stale. Reread them.
                     children = new_children();
                 }
-                (None, VoteTally::No(reason)) => return self.abort(&state.record, reason).await,
-                (None, VoteTally::Missing(names)) if is_late => {
+                (None, TwoPhaseVoteTally::No(reason)) => return self.abort(&state.record, reason).await,
+                (None, TwoPhaseVoteTally::Missing(names)) if is_late => {
                     return self.abort(&state.record, format!("no vote in time from {}", names.join(", "))).await;
                 }
-                (None, VoteTally::Missing(_)) => tokio::select! {
+                (None, TwoPhaseVoteTally::Missing(_)) => tokio::select! {
                     biased;
                     () = children.changed() => {}
                     _event = state.watch.changed() => {}
@@ -162,25 +162,25 @@ impl TwoPhaseNode {
         Error::Malformed { path: self.path.clone(), detail: "expected a decision" }
     }
 
-    fn tally(&self, record: &TwoPhaseRecord, children: &ChildrenCache) -> Result<VoteTally, Error> {
+    fn tally(&self, record: &TwoPhaseRecord, children: &ChildrenCache) -> Result<TwoPhaseVoteTally, Error> {
         let mut missing = Vec::new();
         for name in &record.participants {
             let Some((data, stat)) = children.get(name) else {
-                return Ok(VoteTally::No(format!("the znode of participant {name} is missing")));
+                return Ok(TwoPhaseVoteTally::No(format!("the znode of participant {name} is missing")));
             };
             match TwoPhaseVote::decode(&self.participant_path(name), data)? {
                 Some((TwoPhaseVote::Yes, _)) if stat.version == VOTED_VERSION => {}
                 Some((TwoPhaseVote::Yes, _)) => {
-                    return Ok(VoteTally::No(format!("the vote of {name} was tampered with")));
+                    return Ok(TwoPhaseVoteTally::No(format!("the vote of {name} was tampered with")));
                 }
                 Some((TwoPhaseVote::No, reason)) if reason.is_empty() => {
-                    return Ok(VoteTally::No(format!("{name} voted no")));
+                    return Ok(TwoPhaseVoteTally::No(format!("{name} voted no")));
                 }
-                Some((TwoPhaseVote::No, reason)) => return Ok(VoteTally::No(format!("{name}: {reason}"))),
+                Some((TwoPhaseVote::No, reason)) => return Ok(TwoPhaseVoteTally::No(format!("{name}: {reason}"))),
                 None => missing.push(name.clone()),
             }
         }
-        Ok(if missing.is_empty() { VoteTally::AllYes } else { VoteTally::Missing(missing) })
+        Ok(if missing.is_empty() { TwoPhaseVoteTally::AllYes } else { TwoPhaseVoteTally::Missing(missing) })
     }
 
     /// Acknowledges the decision for the participants in `scope`, and deletes the transaction if no other participant

@@ -7,28 +7,28 @@ use menagerie_core::wire::ErrorCode;
 use tracing::debug;
 
 use super::plan::{self, CommitPlan};
-use super::transaction::{BufferedWrite, ReadWriteSet, RecordedRead};
+use super::transaction::{BufferedWrite, ReadSetEntry, ReadWriteSet};
 use super::witness::CommitWitness;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::{self, until_answered};
 
 /// Commits transactions through one client. `witnesses` is the directory of the witness znodes.
-pub(super) struct TxnCommitter<'a> {
+pub(super) struct OptimisticTxnCommitter<'a> {
     pub(super) client: &'a Client,
     pub(super) witnesses: &'a str,
 }
 
 /// The outcome of a commit.
-pub(super) enum CommitOutcome {
+pub(super) enum OptimisticCommitOutcome {
     Committed,
     /// Another client changed the znode at this path, so nothing was written.
     Conflict(String),
 }
 
-impl TxnCommitter<'_> {
+impl OptimisticTxnCommitter<'_> {
     /// Applies the transaction's writes, provided that its reads are still valid.
-    pub(super) async fn commit(&self, mut rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
+    pub(super) async fn commit(&self, mut rw_set: ReadWriteSet) -> Result<OptimisticCommitOutcome, Error> {
         if rw_set.writes.is_empty() {
             return self.validate(rw_set).await;
         }
@@ -39,7 +39,7 @@ impl TxnCommitter<'_> {
         // The delete of a missing znode is left out of the multi, which is correct only while the znode stays missing.
         for (path, &exists) in &present {
             if !exists && rw_set.writes.get(path) == Some(&BufferedWrite::Delete) {
-                rw_set.reads.insert(path.clone(), RecordedRead::absent(self.client, path).await?);
+                rw_set.reads.insert(path.clone(), ReadSetEntry::absent(self.client, path).await?);
             }
         }
         let rejection = match self.apply(&plan::plan(&rw_set, &present)).await {
@@ -49,7 +49,7 @@ impl TxnCommitter<'_> {
         // A multi reports only its first failure, so a later operation may have had a conflict. The closure may then
         // have chosen the rejected write because of a stale read.
         match self.check_reads(rw_set).await {
-            Ok(conflict @ CommitOutcome::Conflict(_)) => Ok(conflict),
+            Ok(conflict @ OptimisticCommitOutcome::Conflict(_)) => Ok(conflict),
             Err(error) if error.is_session_over() => Err(error),
             _ => Err(rejection.into()),
         }
@@ -57,24 +57,24 @@ impl TxnCommitter<'_> {
 
     /// Checks that the transaction's reads form a consistent snapshot, and ignores its writes. Returns `Committed` if
     /// they do. A single read needs no check.
-    pub(super) async fn validate(&self, rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
+    pub(super) async fn validate(&self, rw_set: ReadWriteSet) -> Result<OptimisticCommitOutcome, Error> {
         if rw_set.reads.len() < 2 {
-            return Ok(CommitOutcome::Committed);
+            return Ok(OptimisticCommitOutcome::Committed);
         }
         self.check_reads(rw_set).await
     }
 
     /// Returns `Committed` if all reads are still valid. Ignores the writes.
-    async fn check_reads(&self, rw_set: ReadWriteSet) -> Result<CommitOutcome, Error> {
+    async fn check_reads(&self, rw_set: ReadWriteSet) -> Result<OptimisticCommitOutcome, Error> {
         let plan = plan::plan(&ReadWriteSet { writes: BTreeMap::new(), ..rw_set }, &BTreeMap::new());
         // The multi has no net effect, so it is safe to retry.
         match until_answered(|| plan::append_to(&plan, self.client.multi()).commit()).await {
-            Ok(_) => Ok(CommitOutcome::Committed),
+            Ok(_) => Ok(OptimisticCommitOutcome::Committed),
             Err(error) => classify_failure(&plan, 0, error),
         }
     }
 
-    async fn apply(&self, plan: &CommitPlan) -> Result<CommitOutcome, Error> {
+    async fn apply(&self, plan: &CommitPlan) -> Result<OptimisticCommitOutcome, Error> {
         loop {
             let witness = CommitWitness::acquire(self.client, self.witnesses).await?;
             if let Some(outcome) = self.apply_with_witness(witness, plan).await? {
@@ -89,7 +89,7 @@ impl TxnCommitter<'_> {
         &self,
         witness: CommitWitness,
         plan: &CommitPlan,
-    ) -> Result<Option<CommitOutcome>, Error> {
+    ) -> Result<Option<OptimisticCommitOutcome>, Error> {
         let guid = random::guid().to_string();
         let mut lost_reply: Option<client::Error> = None;
         loop {
@@ -128,9 +128,9 @@ impl TxnCommitter<'_> {
     }
 }
 
-fn committed(witness: CommitWitness) -> CommitOutcome {
+fn committed(witness: CommitWitness) -> OptimisticCommitOutcome {
     witness.recycle();
-    CommitOutcome::Committed
+    OptimisticCommitOutcome::Committed
 }
 
 fn indeterminate(plan: &CommitPlan, cause: &client::Error) -> Error {
@@ -139,10 +139,12 @@ fn indeterminate(plan: &CommitPlan, cause: &client::Error) -> Error {
 }
 
 /// Maps a failed multi to a conflict or an error. `offset` is the number of operations that precede the plan's.
-fn classify_failure(plan: &CommitPlan, offset: usize, error: client::Error) -> Result<CommitOutcome, Error> {
+fn classify_failure(plan: &CommitPlan, offset: usize, error: client::Error) -> Result<OptimisticCommitOutcome, Error> {
     let failed_op = error.multi_failure().and_then(|(index, code)| Some((plan.get(index.checked_sub(offset)?)?, code)));
     match failed_op {
-        Some(((path, step), code)) if plan::is_conflict(step, code) => Ok(CommitOutcome::Conflict(path.clone())),
+        Some(((path, step), code)) if plan::is_conflict(step, code) => {
+            Ok(OptimisticCommitOutcome::Conflict(path.clone()))
+        }
         _ => Err(error.into()),
     }
 }

@@ -85,9 +85,9 @@ use crate::common::random;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
 use crate::session::combiner::{self, CombinerCallers};
-use commit::{CommitOutcome, TxnCommitter};
+use commit::{OptimisticCommitOutcome, OptimisticTxnCommitter};
 
-pub use transaction::TxnContext;
+pub use transaction::OptimisticTxnContext;
 
 /// The default maximum number of times that the closure runs.
 const DEFAULT_ATTEMPTS: usize = 50;
@@ -155,7 +155,7 @@ impl TxnRunner {
     ///
     /// # Cancel safety
     /// Dropping the future abandons the transaction. If the commit was already sent, it may still be applied.
-    pub async fn run<R, E, W>(&self, mut work: impl FnMut(TxnContext) -> W) -> Result<R, E>
+    pub async fn run<R, E, W>(&self, mut work: impl FnMut(OptimisticTxnContext) -> W) -> Result<R, E>
     where
         W: Future<Output = Result<R, E>>,
         E: From<Error>,
@@ -163,12 +163,12 @@ impl TxnRunner {
         let client = ambient::select(self.client.clone(), &self.witnesses).await?;
         let (mut attempt, mut turn) = (0, None);
         loop {
-            let transaction = TxnContext::begin(&client, attempt > 0);
+            let transaction = OptimisticTxnContext::begin(&client, attempt > 0);
             let result = work(transaction.clone()).instrument(debug_span!("txn.attempt", attempt)).await;
             let (rw_set, should_commit) = (&transaction.end(), result.is_ok());
             // Version checks protect the reads, so the commit may use a later session than they did.
             let finish = |session: Client| async move {
-                let committer = TxnCommitter { client: &session, witnesses: &self.witnesses };
+                let committer = OptimisticTxnCommitter { client: &session, witnesses: &self.witnesses };
                 if should_commit {
                     committer.commit(rw_set.clone()).await
                 } else {
@@ -177,7 +177,7 @@ impl TxnRunner {
             };
             let outcome = across_sessions(&client, finish).await?;
             drop(turn.take());
-            let CommitOutcome::Conflict(path) = outcome else { return result };
+            let OptimisticCommitOutcome::Conflict(path) = outcome else { return result };
             attempt += 1;
             debug!(path, attempt, "transaction conflict");
             if attempt >= self.attempts {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::{MultiBuilder, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 
-use super::transaction::{BufferedWrite, ReadWriteSet, RecordedRead};
+use super::transaction::{BufferedWrite, ReadSetEntry, ReadWriteSet};
 
 /// One operation of a commit's multi.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -38,8 +38,8 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> C
     let paths: BTreeSet<_> = rw_set.reads.keys().chain(rw_set.writes.keys()).collect();
     for path in paths {
         let version = match rw_set.reads.get(path) {
-            Some(RecordedRead::Present { version, .. }) => Some(Version::Is(*version)),
-            Some(RecordedRead::Absent { highest }) => {
+            Some(ReadSetEntry::Present { version, .. }) => Some(Version::Is(*version)),
+            Some(ReadSetEntry::Absent { highest }) => {
                 absent.insert(highest);
                 None
             }
@@ -52,7 +52,7 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> C
             // A check treats version -1 as "any version". Rewrite the data instead, which advances the version and
             // makes concurrent readers retry.
             (None, Some(version @ Version::Is(-1))) => match rw_set.reads.get(path) {
-                Some(RecordedRead::Present { data, .. }) => (&mut sets, CommitOp::Set(data.clone(), version)),
+                Some(ReadSetEntry::Present { data, .. }) => (&mut sets, CommitOp::Set(data.clone(), version)),
                 _ => continue,
             },
             (None, Some(Version::Is(version))) => (&mut checks, CommitOp::Check(version)),
@@ -96,19 +96,19 @@ pub(super) fn is_conflict(op: &CommitOp, code: ErrorCode) -> bool {
 mod tests {
     use super::*;
 
-    fn present(version: i32) -> RecordedRead {
-        RecordedRead::Present { data: Bytes::new(), version }
+    fn present(version: i32) -> ReadSetEntry {
+        ReadSetEntry::Present { data: Bytes::new(), version }
     }
 
-    fn absent(highest: &str) -> RecordedRead {
-        RecordedRead::Absent { highest: highest.to_owned() }
+    fn absent(highest: &str) -> ReadSetEntry {
+        ReadSetEntry::Absent { highest: highest.to_owned() }
     }
 
     fn put(data: &'static str) -> BufferedWrite {
         BufferedWrite::Put(data.into())
     }
 
-    fn rw_set(reads: &[(&str, RecordedRead)], writes: &[(&str, BufferedWrite)]) -> ReadWriteSet {
+    fn rw_set(reads: &[(&str, ReadSetEntry)], writes: &[(&str, BufferedWrite)]) -> ReadWriteSet {
         let own = |path: &&str| (*path).to_owned();
         ReadWriteSet {
             reads: reads.iter().map(|(path, seen)| (own(path), seen.clone())).collect(),

@@ -22,8 +22,8 @@ use crate::common::retry::until_answered;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Error, txn::{TxnContext, TxnRunner}};
-/// let increment = |t: TxnContext| async move {
+/// use menagerie_recipes::{Error, txn::{OptimisticTxnContext, TxnRunner}};
+/// let increment = |t: OptimisticTxnContext| async move {
 ///     let visits = t.get::<u32>("/visits").await?.unwrap_or(0) + 1;
 ///     t.set("/visits", &visits)?;
 ///     Ok::<_, Error>(visits)
@@ -32,16 +32,16 @@ use crate::common::retry::until_answered;
 /// # Ok(()) });
 /// ```
 #[derive(Clone)]
-pub struct TxnContext {
+pub struct OptimisticTxnContext {
     client: Client,
     /// Whether an earlier attempt had a conflict. Reads then sync first, because the connected server may not have
     /// applied the conflicting write yet.
     is_retry: bool,
-    state: Arc<Mutex<TxnContextState>>,
+    state: Arc<Mutex<OptimisticTxnAttemptState>>,
 }
 
 #[derive(Debug, Default)]
-struct TxnContextState {
+struct OptimisticTxnAttemptState {
     rw_set: ReadWriteSet,
     has_ended: bool,
 }
@@ -49,13 +49,13 @@ struct TxnContextState {
 /// The reads and buffered writes of a transaction, keyed by path.
 #[derive(Debug, Clone, Default)]
 pub(super) struct ReadWriteSet {
-    pub(super) reads: BTreeMap<String, RecordedRead>,
+    pub(super) reads: BTreeMap<String, ReadSetEntry>,
     pub(super) writes: BTreeMap<String, BufferedWrite>,
 }
 
 /// The result of reading one path.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum RecordedRead {
+pub(super) enum ReadSetEntry {
     Present {
         data: Bytes,
         version: i32,
@@ -72,9 +72,9 @@ pub(super) enum BufferedWrite {
     Delete,
 }
 
-impl TxnContext {
+impl OptimisticTxnContext {
     pub(super) fn begin(client: &Client, is_retry: bool) -> Self {
-        TxnContext { client: client.clone(), is_retry, state: Arc::default() }
+        OptimisticTxnContext { client: client.clone(), is_retry, state: Arc::default() }
     }
 
     pub(super) fn end(&self) -> ReadWriteSet {
@@ -89,7 +89,7 @@ impl TxnContext {
     /// Returns [`Error::Client`] if the server rejects the read, for example with `NOAUTH`.
     pub async fn read(&self, path: &str) -> Result<Option<Bytes>, Error> {
         check_path(path)?;
-        if let Some(TxnCachedData(data)) = self.active_state()?.rw_set.cached(path) {
+        if let Some(OptimisticTxnCachedData(data)) = self.active_state()?.rw_set.cached(path) {
             return Ok(data);
         }
         if self.is_retry {
@@ -105,7 +105,7 @@ impl TxnContext {
     /// Reads the znode at `path` and decodes it with `codec`. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Returns [`Error::Payload`] if decoding fails, or an error of [`TxnContext::read`].
+    /// Returns [`Error::Payload`] if decoding fails, or an error of [`OptimisticTxnContext::read`].
     pub async fn get_as<T>(&self, codec: &(impl Codec<T> + Sync), path: &str) -> Result<Option<T>, Error> {
         let data = self.read(path).await?;
         let decode = |data| codec.decode(&data).map_err(|source| Error::payload(path, source));
@@ -115,7 +115,7 @@ impl TxnContext {
     /// Reads the znode at `path` and decodes it as JSON. Returns `None` if it does not exist.
     ///
     /// # Errors
-    /// Returns [`Error::Payload`] if decoding fails, or an error of [`TxnContext::read`].
+    /// Returns [`Error::Payload`] if decoding fails, or an error of [`OptimisticTxnContext::read`].
     #[cfg(feature = "json")]
     pub async fn get<T: serde::Serialize + serde::de::DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
         self.get_as(&crate::common::codec::Json, path).await
@@ -132,7 +132,7 @@ impl TxnContext {
         self.record(path, BufferedWrite::Put(data.into()))
     }
 
-    /// Like [`TxnContext::write`], but encodes `value` with `codec`.
+    /// Like [`OptimisticTxnContext::write`], but encodes `value` with `codec`.
     ///
     /// # Errors
     /// Returns [`Error::Payload`] if encoding fails, or [`Error::Path`] if the path is invalid.
@@ -140,7 +140,7 @@ impl TxnContext {
         self.write(path, codec.encode(value).map_err(|source| Error::payload(path, source))?)
     }
 
-    /// Like [`TxnContext::write`], but encodes `value` as JSON.
+    /// Like [`OptimisticTxnContext::write`], but encodes `value` as JSON.
     ///
     /// # Errors
     /// Returns [`Error::Payload`] if encoding fails, or [`Error::Path`] if the path is invalid.
@@ -164,40 +164,40 @@ impl TxnContext {
         Ok(())
     }
 
-    async fn fetch(&self, path: &str) -> Result<RecordedRead, Error> {
+    async fn fetch(&self, path: &str) -> Result<ReadSetEntry, Error> {
         match until_answered(|| self.client.get_data(path)).await {
-            Ok((data, stat)) => Ok(RecordedRead::Present { data, version: stat.version }),
-            Err(error) if error.is_no_node() => RecordedRead::absent(&self.client, path).await,
+            Ok((data, stat)) => Ok(ReadSetEntry::Present { data, version: stat.version }),
+            Err(error) if error.is_no_node() => ReadSetEntry::absent(&self.client, path).await,
             Err(error) => Err(error.into()),
         }
     }
 
-    fn active_state(&self) -> Result<MutexGuard<'_, TxnContextState>, Error> {
+    fn active_state(&self) -> Result<MutexGuard<'_, OptimisticTxnAttemptState>, Error> {
         let state = self.state();
         if state.has_ended { Err(Error::Invalid("the transaction has already ended".to_owned())) } else { Ok(state) }
     }
 
-    fn state(&self) -> MutexGuard<'_, TxnContextState> {
+    fn state(&self) -> MutexGuard<'_, OptimisticTxnAttemptState> {
         // Poisoning is ignored: no code panics while holding this lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
 /// The transaction's view of a path: its data, or `None` if the znode is absent.
-struct TxnCachedData(Option<Bytes>);
+struct OptimisticTxnCachedData(Option<Bytes>);
 
 impl ReadWriteSet {
     /// Returns the buffered write or the earlier read of `path`, if there is one.
-    fn cached(&self, path: &str) -> Option<TxnCachedData> {
+    fn cached(&self, path: &str) -> Option<OptimisticTxnCachedData> {
         let written = self.writes.get(path).map(|write| match write {
             BufferedWrite::Put(data) => Some(data.clone()),
             BufferedWrite::Delete => None,
         });
-        written.or_else(|| self.reads.get(path).map(RecordedRead::data)).map(TxnCachedData)
+        written.or_else(|| self.reads.get(path).map(ReadSetEntry::data)).map(OptimisticTxnCachedData)
     }
 }
 
-impl RecordedRead {
+impl ReadSetEntry {
     /// Returns the record for `path`, which was found missing. Reads its ancestors to find the topmost missing one.
     pub(super) async fn absent(client: &Client, path: &str) -> Result<Self, Error> {
         let mut highest = path;
@@ -205,21 +205,21 @@ impl RecordedRead {
         while highest != "/" && until_answered(|| client.exists(path::parent(highest))).await?.is_none() {
             highest = path::parent(highest);
         }
-        Ok(RecordedRead::Absent { highest: highest.to_owned() })
+        Ok(ReadSetEntry::Absent { highest: highest.to_owned() })
     }
 
     fn data(&self) -> Option<Bytes> {
         match self {
-            RecordedRead::Present { data, .. } => Some(data.clone()),
-            RecordedRead::Absent { .. } => None,
+            ReadSetEntry::Present { data, .. } => Some(data.clone()),
+            ReadSetEntry::Absent { .. } => None,
         }
     }
 }
 
-impl fmt::Debug for TxnContext {
+impl fmt::Debug for OptimisticTxnContext {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = self.state();
         let (reads, writes) = (state.rw_set.reads.keys(), state.rw_set.writes.keys());
-        f.debug_struct("TxnContext").field("read", &reads).field("written", &writes).finish_non_exhaustive()
+        f.debug_struct("OptimisticTxnContext").field("read", &reads).field("written", &writes).finish_non_exhaustive()
     }
 }

@@ -22,7 +22,7 @@ use crate::reliable_write::parents::{self, ParentPolicy};
 pub(super) struct CommitWitness {
     node: CommitWitnessNode,
     pool: Arc<CommitWitnessPool>,
-    key: WitnessPoolKey,
+    key: ChrootAndCommitWitnessDir,
 }
 
 #[derive(Debug)]
@@ -34,13 +34,13 @@ struct CommitWitnessNode {
 
 /// The client's chroot and the witness directory. Handles with different chroots share a session, and so share its
 /// pool.
-type WitnessPoolKey = (String, String);
+type ChrootAndCommitWitnessDir = (String, String);
 
 /// The unused witnesses of one session.
 #[derive(Debug, Default)]
-struct CommitWitnessPool(Mutex<WitnessMap>);
+struct CommitWitnessPool(Mutex<UnusedCommitWitnessNodes>);
 
-type WitnessMap = BTreeMap<WitnessPoolKey, Vec<CommitWitnessNode>>;
+type UnusedCommitWitnessNodes = BTreeMap<ChrootAndCommitWitnessDir, Vec<CommitWitnessNode>>;
 
 impl CommitWitness {
     /// Takes an unused witness from the session's pool, or creates one.
@@ -108,7 +108,7 @@ async fn create(client: &Client, directory: &str) -> Result<CommitWitnessNode, E
 }
 
 impl CommitWitnessPool {
-    fn lock(&self) -> MutexGuard<'_, WitnessMap> {
+    fn lock(&self) -> MutexGuard<'_, UnusedCommitWitnessNodes> {
         // Poisoning is ignored: no code panics while holding this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -19,7 +19,7 @@ use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::{self, RevocationRequest};
-use crate::reliable_write::protected::{ChildNameKind, NamingScheme};
+use crate::reliable_write::protected::{NamingScheme, WaitQueueChildKind};
 
 /// A holder or waiter in the queue of a lock, semaphore or election.
 ///
@@ -233,7 +233,8 @@ fn has_replacement(naming: &dyn NamingScheme, queue: &[String], missing: &[Strin
 
 /// Returns `true` if the znode named `new` may have taken the queue position of the znode named `old`.
 fn may_replace(naming: &dyn NamingScheme, new: &str, old: &str) -> bool {
-    let (ChildNameKind::Contender(new), ChildNameKind::Contender(old)) = (naming.classify(new), naming.classify(old))
+    let (WaitQueueChildKind::Contender(new), WaitQueueChildKind::Contender(old)) =
+        (naming.classify(new), naming.classify(old))
     else {
         return false;
     };

@@ -2,7 +2,7 @@
 //! them.
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, MultiOutcome, Version};
+use menagerie_core::client::{self, Client, MultiOpOutcome, Version};
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::time::Instant;
 use tracing::debug;
@@ -95,7 +95,7 @@ impl EphemeralNodeClaim {
         let outcomes = multi.set_data(counter_path, data.clone(), Version::Any).commit().await?;
         // Servers before 3.8.2 return no `Stat` for a create in a multi. The `setData` has the same zxid, so use that.
         Ok(outcomes.iter().find_map(|outcome| match outcome {
-            MultiOutcome::Set { stat } => Some(stat.mzxid),
+            MultiOpOutcome::Set { stat } => Some(stat.mzxid),
             _ => None,
         }))
     }

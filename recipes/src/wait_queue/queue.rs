@@ -17,7 +17,7 @@ use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::reliable_write::protected::{self, ChildNameKind, LockNaming, NamingScheme, find, is_owner};
+use crate::reliable_write::protected::{self, LockNaming, NamingScheme, WaitQueueChildKind, find, is_owner};
 use crate::session::timeout::wait_label;
 
 /// The name of the child of a semaphore that contains one lease znode per held permit.
@@ -83,7 +83,7 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
         let mut cleanup = CleanupGuard::arm_for(&self.client, mode, target);
         let node = self.create(&prefix, mode, &mut cleanup).await?;
         cleanup.retarget(CleanupTarget::Unique(node.path.clone()));
-        if let ChildNameKind::Contender(sequence) = self.naming.classify(path::name(&node.path)) {
+        if let WaitQueueChildKind::Contender(sequence) = self.naming.classify(path::name(&node.path)) {
             Span::current().record("seq", tracing::field::display(sequence));
         }
         debug!(path = node.path, czxid = node.czxid.0, "enqueued");
@@ -364,9 +364,9 @@ pub(crate) fn contenders(
     let mut foreign = Vec::new();
     for name in names {
         match naming.classify(&name) {
-            ChildNameKind::Contender(number) => queue.push((number, name)),
-            ChildNameKind::Foreign => foreign.push(name),
-            ChildNameKind::Other => {}
+            WaitQueueChildKind::Contender(number) => queue.push((number, name)),
+            WaitQueueChildKind::Foreign => foreign.push(name),
+            WaitQueueChildKind::Other => {}
         }
     }
     reject_foreign_names(directory, foreign)?;

@@ -6,7 +6,7 @@ use super::contenders::{ContenderInfo, list};
 use crate::common::error::Error;
 use crate::common::retry::{self, until_answered};
 use crate::guard::owner::DurableLockOwnerHeader;
-use crate::guard::revocation_request::RevocationFormat;
+use crate::guard::revocation_request::RevocationRequestEncoding;
 use crate::reliable_write::protected::NamingScheme;
 
 /// Writes a revocation request to the znode of `holder`. Returns `false` if the znode was gone before any attempt could
@@ -14,7 +14,7 @@ use crate::reliable_write::protected::NamingScheme;
 pub(crate) async fn request(
     client: &Client,
     holder: &ContenderInfo,
-    format: RevocationFormat,
+    format: RevocationRequestEncoding,
     reason: &str,
 ) -> Result<bool, Error> {
     let header = holder.owner.clone().map(|owner| DurableLockOwnerHeader { owner, token: Some(holder.token) });
@@ -40,7 +40,7 @@ pub(crate) async fn request_first(
     client: &Client,
     directory: &str,
     naming: &dyn NamingScheme,
-    format: RevocationFormat,
+    format: RevocationRequestEncoding,
     reason: &str,
 ) -> Result<Option<ContenderInfo>, Error> {
     // Sync first: a lagging server may not have seen the holder acquire through another server.

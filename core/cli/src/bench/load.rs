@@ -17,9 +17,9 @@ use super::interrupt::InterruptCounter;
 use super::options::{BenchOptions, BenchWorkload};
 use super::pace::{RequestPacer, RequestPacing};
 use super::process::MonitoredProcesses;
-use super::raw::RawSession;
+use super::raw::RawBenchSession;
 use super::report::{BenchReport, OpenLoopStats};
-use super::requests::{PendingBenchRequest, RequestGenerator};
+use super::requests::{BenchRequestGenerator, PendingBenchRequest};
 use super::window::{MeasurementStats, MeasurementWindow};
 use super::{BenchError, connect, server_error};
 
@@ -106,10 +106,11 @@ async fn prepare(
             _ => Ok(shared.clone().unwrap_or_default()),
         };
         let directory = directory.map_err(|error| server_error(options, "create a directory", error))?;
-        let requests = RequestGenerator::new(options, workload, Arc::clone(&keys), &data, directory, u64::from(number));
+        let requests =
+            BenchRequestGenerator::new(options, workload, Arc::clone(&keys), &data, directory, u64::from(number));
         let depth = options.depth() as usize;
         workers.push(if options.raw {
-            LoadConnection::Raw(RawSession::open(&options.connect, number, depth).await?, requests)
+            LoadConnection::Raw(RawBenchSession::open(&options.connect, number, depth).await?, requests)
         } else {
             LoadConnection::Client(ClientLoadWorker { client: connect(options).await?, requests, depth })
         });
@@ -125,13 +126,13 @@ pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
 /// A connection that generates load, either through `Client` or over a raw socket.
 enum LoadConnection {
     Client(ClientLoadWorker),
-    Raw(RawSession, RequestGenerator),
+    Raw(RawBenchSession, BenchRequestGenerator),
 }
 
 /// A load-generating connection that uses `Client`.
 struct ClientLoadWorker {
     client: Client,
-    requests: RequestGenerator,
+    requests: BenchRequestGenerator,
     depth: usize,
 }
 
@@ -148,7 +149,7 @@ struct BenchConnectionStats {
 
 /// Requests in flight, each with the time from which its latency is measured. Replies arrive in request order, so only
 /// the front needs to be awaited.
-type InFlightRequests = VecDeque<(Instant, PendingBenchRequest)>;
+type InFlightBenchRequests = VecDeque<(Instant, PendingBenchRequest)>;
 
 impl ClientLoadWorker {
     async fn run(
@@ -158,7 +159,7 @@ impl ClientLoadWorker {
         mut window: MeasurementWindow,
         ops: Arc<AtomicU64>,
     ) -> BenchConnectionStats {
-        let mut in_flight = InFlightRequests::with_capacity(self.depth);
+        let mut in_flight = InFlightBenchRequests::with_capacity(self.depth);
         loop {
             while in_flight.len() < self.depth
                 && let Some(due) = pace.take_due()
@@ -199,7 +200,7 @@ impl ClientLoadWorker {
     /// because callers of an overloaded server would see that delay.
     async fn drain(
         &self,
-        mut in_flight: InFlightRequests,
+        mut in_flight: InFlightBenchRequests,
         mut pace: RequestPacing,
         stats: &mut BenchConnectionStats,
         window: &mut MeasurementWindow,
@@ -235,8 +236,8 @@ impl ClientLoadWorker {
 
 /// Generates load on a raw session until the measurement ends or the connection is lost.
 async fn run_raw(
-    mut session: RawSession,
-    mut requests: RequestGenerator,
+    mut session: RawBenchSession,
+    mut requests: BenchRequestGenerator,
     mut stats: BenchConnectionStats,
     mut window: MeasurementWindow,
     ops: Arc<AtomicU64>,
@@ -288,7 +289,10 @@ impl BenchConnectionStats {
 }
 
 /// Waits for the reply to the oldest request. Never completes if no request is in flight. Cancel safe.
-async fn oldest_reply(in_flight: &mut InFlightRequests, client: &Client) -> Result<Option<PendingBenchRequest>, Error> {
+async fn oldest_reply(
+    in_flight: &mut InFlightBenchRequests,
+    client: &Client,
+) -> Result<Option<PendingBenchRequest>, Error> {
     match in_flight.front_mut() {
         Some((_, request)) => request.wait_for_reply(client).await,
         None => std::future::pending().await,

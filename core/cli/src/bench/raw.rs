@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 
 use super::BenchError;
 use super::options::SESSION_TIMEOUT;
-use super::requests::{RequestGenerator, UnsentBenchRequest};
+use super::requests::{BenchRequestGenerator, UnsentBenchRequest};
 
 /// Buffer space reserved for each read, in bytes.
 const READ_BYTES: usize = 8 << 10;
@@ -24,7 +24,7 @@ const READ_BYTES: usize = 8 << 10;
 const MAX_REPLY_BYTES: usize = 256 << 20;
 
 /// A session on a plain TCP connection that bypasses `Client`.
-pub(super) struct RawSession {
+pub(super) struct RawBenchSession {
     stream: TcpStream,
     depth: usize,
     last_xid: i32,
@@ -37,7 +37,7 @@ pub(super) struct RawSession {
     out: BytesMut,
 }
 
-impl RawSession {
+impl RawBenchSession {
     /// Opens a session that keeps `depth` requests in flight. `number` selects one of `hosts`, round-robin.
     pub(super) async fn open(hosts: &str, number: u32, depth: usize) -> Result<Self, BenchError> {
         if hosts.contains('/') {
@@ -46,7 +46,7 @@ impl RawSession {
         let host = hosts.split(',').cycle().nth(number as usize).unwrap_or(hosts).trim();
         let opened =
             tokio::time::timeout(SESSION_TIMEOUT, handshake(host)).await.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        Ok(RawSession {
+        Ok(RawBenchSession {
             stream: opened.map_err(|error| BenchError::Raw { host: host.to_owned(), error })?,
             depth,
             last_xid: 0,
@@ -59,7 +59,7 @@ impl RawSession {
     }
 
     /// Queues requests until `depth` are in flight, then performs one socket read or write. Cancel safe.
-    pub(super) async fn exchange(&mut self, requests: &mut RequestGenerator) -> io::Result<()> {
+    pub(super) async fn exchange(&mut self, requests: &mut BenchRequestGenerator) -> io::Result<()> {
         let now = Instant::now();
         while self.in_flight.len() < self.depth {
             let xid = self.next_xid(now);

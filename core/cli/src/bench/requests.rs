@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, Stat};
 use super::options::{BenchOptions, BenchWorkload};
 
 /// The request generator of one connection. The same options and seed produce the same sequence.
-pub(super) struct RequestGenerator {
+pub(super) struct BenchRequestGenerator {
     workload: BenchWorkload,
     /// The fraction of reads in `mixed`, as `(reads, total)`.
     read_fraction: (u32, u32),
@@ -26,7 +26,7 @@ pub(super) struct RequestGenerator {
     rng: fastrand::Rng,
 }
 
-impl RequestGenerator {
+impl BenchRequestGenerator {
     pub(super) fn new(
         options: &BenchOptions,
         workload: BenchWorkload,

@@ -27,7 +27,7 @@ const ERROR_BACKOFF: Duration = Duration::from_millis(10);
 /// Time limit for closing a watcher's session.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
 
-type ErrorCounts = BTreeMap<String, u64>;
+type BenchErrorCounts = BTreeMap<String, u64>;
 
 /// Runs the `watch` workload and returns the report. Each delivered event counts as one operation.
 pub(super) async fn run(
@@ -68,14 +68,14 @@ async fn prepare(
     client: &Client,
     bench_root: &BenchRoot,
     data: &Bytes,
-) -> Result<Vec<WatcherConnection>, BenchError> {
+) -> Result<Vec<BenchWatcherClient>, BenchError> {
     let result = bench_root.create_keys(client, 1, data).await;
     result.map_err(|error| server_error(options, "create the watched znode", error))?;
     let mut watchers = Vec::new();
     for _ in 0..options.connections {
         let client = connect(options).await?;
         let watch = client.watch(&bench_root.key(0), AddWatchMode::Persistent).await;
-        watchers.push(WatcherConnection {
+        watchers.push(BenchWatcherClient {
             watch: watch.map_err(|error| server_error(options, "watch a znode", error))?,
             client,
         });
@@ -90,8 +90,8 @@ async fn change(
     data: Bytes,
     tracker: &WatchFanOutTracker,
     mut window: MeasurementWindow,
-) -> ErrorCounts {
-    let mut errors = ErrorCounts::new();
+) -> BenchErrorCounts {
+    let mut errors = BenchErrorCounts::new();
     let changes = async {
         loop {
             tracker.start_change();
@@ -168,12 +168,12 @@ impl WatchFanOutTracker {
 }
 
 /// A connection and its persistent watch.
-struct WatcherConnection {
+struct BenchWatcherClient {
     watch: PersistentWatch,
     client: Client,
 }
 
-impl WatcherConnection {
+impl BenchWatcherClient {
     /// Records the latency from each change to its event until the measurement ends.
     async fn listen(
         mut self,
@@ -181,8 +181,8 @@ impl WatcherConnection {
         tracker: Arc<WatchFanOutTracker>,
         mut window: MeasurementWindow,
         events: Arc<AtomicU64>,
-    ) -> (Histogram<u64>, ErrorCounts) {
-        let (mut errors, mut last) = (ErrorCounts::new(), 0);
+    ) -> (Histogram<u64>, BenchErrorCounts) {
+        let (mut errors, mut last) = (BenchErrorCounts::new(), 0);
         loop {
             let event = tokio::select! {
                 biased;

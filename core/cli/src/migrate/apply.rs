@@ -13,9 +13,9 @@ use tokio::task::spawn_blocking;
 
 use super::collect::{MigrationSurveyTargets, collect_survey};
 use super::findings::{self, MigrationFinding};
-use super::interrupt::{InterruptListener, InterruptibleStepError};
+use super::interrupt::{InterruptListener, MigrationSignalOrError};
 use super::options::MigrateOptions;
-use super::outcome::{MigrationError, MigrationStepResult};
+use super::outcome::{MigrationError, ReplacedMemberStatus};
 use super::plan::{MigrationPlan, MigrationStep, plan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
@@ -39,10 +39,10 @@ pub(super) async fn apply(
     let mut reported_warnings = Vec::new();
     let mut interrupts = InterruptListener::listen();
     let to_idle_error = |ended| match ended {
-        InterruptibleStepError::Signal(signal) => {
+        MigrationSignalOrError::Signal(signal) => {
             MigrationError::Interrupted { signal, description: "no step was in progress".to_owned() }
         }
-        InterruptibleStepError::Failed(never) => match never {},
+        MigrationSignalOrError::Failed(never) => match never {},
     };
     loop {
         let surveyed = async { Ok::<_, Infallible>(collect_survey(targets).await) };
@@ -155,13 +155,13 @@ impl MigrationStepRunner<'_> {
         Ok(())
     }
 
-    fn to_error(&self, ended: InterruptibleStepError<String>, started: bool) -> MigrationError {
+    fn to_error(&self, ended: MigrationSignalOrError<String>, started: bool) -> MigrationError {
         let (id, rollback) = (self.step.id, text::rollback_instructions(self.step, self.goal, started));
         match ended {
-            InterruptibleStepError::Failed(description) => {
+            MigrationSignalOrError::Failed(description) => {
                 MigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
             }
-            InterruptibleStepError::Signal(signal) => {
+            MigrationSignalOrError::Signal(signal) => {
                 let done = if started { "was started, but not yet confirmed healthy" } else { "was being stopped" };
                 MigrationError::Interrupted { signal, description: format!("server.{id} {done}\n{rollback}") }
             }
@@ -206,7 +206,7 @@ impl MigrationStepRunner<'_> {
     }
 
     /// Waits until the restarted member is healthy, and returns its state and how its tree was verified.
-    async fn wait_until_healthy(&self) -> Result<MigrationStepResult, String> {
+    async fn wait_until_healthy(&self) -> Result<ReplacedMemberStatus, String> {
         let deadline = Instant::now() + self.timeout();
         let mut catch_up = RestartedMemberProgress::default();
         loop {
@@ -226,7 +226,7 @@ impl MigrationStepRunner<'_> {
         &self,
         survey: &EnsembleSurvey,
         catch_up: &mut RestartedMemberProgress,
-    ) -> Result<MigrationStepResult, String> {
+    ) -> Result<ReplacedMemberStatus, String> {
         let (leader, _) = survey.leader().ok_or("no member is the leader")?;
         let target = *catch_up.target.get_or_insert_with(|| survey.last_transaction());
         let member = survey.members.get(&self.step.id).ok_or("it is no longer in the member list")?;
@@ -259,7 +259,7 @@ impl MigrationStepRunner<'_> {
                         in common with the other members. Retry after 128 more writes, or pass --without-digests"
                 .to_owned());
         }
-        Ok(MigrationStepResult { mode: info.mode.clone(), zxid: info.zxid, leader, compared_at })
+        Ok(ReplacedMemberStatus { mode: info.mode.clone(), zxid: info.zxid, leader, compared_at })
     }
 }
 

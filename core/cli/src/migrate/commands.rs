@@ -6,7 +6,7 @@ use super::server_info::ServerImplementation;
 
 /// Command templates for stopping and starting members of either implementation.
 #[derive(Clone, Debug, clap::Args)]
-pub struct ServiceCommands {
+pub struct MemberStartStopCommands {
     /// Command that stops an Apache member on this host
     #[arg(long, value_name = "COMMAND", default_value = "systemctl stop zookeeper")]
     pub stop_apache: String,
@@ -21,7 +21,7 @@ pub struct ServiceCommands {
     pub start_menagerie: String,
 }
 
-impl ServiceCommands {
+impl MemberStartStopCommands {
     /// Returns the command that stops member `id` when it runs the given implementation.
     pub(super) fn stop(&self, implementation: ServerImplementation, id: i64, config: Option<&Path>) -> String {
         let template = match implementation {

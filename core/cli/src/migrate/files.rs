@@ -4,7 +4,9 @@ use std::sync::Arc;
 
 use menagerie_core::server::{ServerConfig, ServerError};
 use menagerie_core::state::tree::DataTree;
-use menagerie_core::storage::{Disk, RealDisk, RecoverOptions, RecoveredData, recover_from_snapshot, snapshot_files};
+use menagerie_core::storage::{
+    Disk, RealDisk, RecoveredData, StorageRecoveryOptions, recover_from_snapshot, snapshot_files,
+};
 
 /// Recovers the tree from the newest readable snapshot and the log after it. The log is needed because the newest
 /// snapshot can be months old.
@@ -14,7 +16,8 @@ use menagerie_core::storage::{Disk, RealDisk, RecoverOptions, RecoveredData, rec
 pub(super) fn recover(config: &ServerConfig) -> Result<RecoveredData, String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let [snapshots, logs] = [&config.data_dir, &config.data_log_dir].map(|directory| directory.join("version-2"));
-    let options = RecoverOptions { max_entry_bytes: config.max_entry_bytes(), ..RecoverOptions::default() };
+    let options =
+        StorageRecoveryOptions { max_entry_bytes: config.max_entry_bytes(), ..StorageRecoveryOptions::default() };
     let mut newest = None;
     for file in snapshot_files(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?.iter().rev() {
         match recover_from_snapshot(&disk, file, Some(&logs), &options) {

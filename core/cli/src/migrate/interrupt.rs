@@ -13,26 +13,26 @@ const SIGNAL_GRACE_PERIOD: Duration = Duration::from_millis(200);
 
 /// The signal that interrupted the migration.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum StopSignal {
+pub(super) enum MigrationInterruptSignal {
     #[error("interrupted")]
     Interrupt,
     #[error("terminated (SIGTERM)")]
     Terminate,
 }
 
-impl StopSignal {
+impl MigrationInterruptSignal {
     /// Returns the exit code that shells use for a process killed by this signal.
     pub(super) fn exit_code(self) -> u8 {
         match self {
-            StopSignal::Interrupt => exit_code::INTERRUPTED,
-            StopSignal::Terminate => exit_code::TERMINATED,
+            MigrationInterruptSignal::Interrupt => exit_code::INTERRUPTED,
+            MigrationInterruptSignal::Terminate => exit_code::TERMINATED,
         }
     }
 }
 
 /// The reason why an interruptible operation did not succeed.
-pub(super) enum InterruptibleStepError<E> {
-    Signal(StopSignal),
+pub(super) enum MigrationSignalOrError<E> {
+    Signal(MigrationInterruptSignal),
     Failed(E),
 }
 
@@ -50,20 +50,24 @@ impl InterruptListener {
     pub(super) async fn run_until_interrupted<T, E>(
         &mut self,
         work: impl Future<Output = Result<T, E>>,
-    ) -> Result<T, InterruptibleStepError<E>> {
+    ) -> Result<T, MigrationSignalOrError<E>> {
         let failed = tokio::select! {
             biased;
-            signal = self.next() => return Err(InterruptibleStepError::Signal(signal)),
+            signal = self.next() => return Err(MigrationSignalOrError::Signal(signal)),
             done = work => match done {
                 Ok(done) => return Ok(done),
                 Err(failed) => failed,
             },
         };
         let late = tokio::time::timeout(SIGNAL_GRACE_PERIOD, self.next()).await;
-        Err(late.map_or(InterruptibleStepError::Failed(failed), InterruptibleStepError::Signal))
+        Err(late.map_or(MigrationSignalOrError::Failed(failed), MigrationSignalOrError::Signal))
     }
 
-    async fn next(&mut self) -> StopSignal {
-        if self.0.recv().await == SignalKind::interrupt() { StopSignal::Interrupt } else { StopSignal::Terminate }
+    async fn next(&mut self) -> MigrationInterruptSignal {
+        if self.0.recv().await == SignalKind::interrupt() {
+            MigrationInterruptSignal::Interrupt
+        } else {
+            MigrationInterruptSignal::Terminate
+        }
     }
 }

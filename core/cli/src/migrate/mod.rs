@@ -41,7 +41,7 @@ use server_info::ServerImplementation;
 
 use survey::{EnsembleSurvey, MemberStatus};
 
-pub use commands::ServiceCommands;
+pub use commands::MemberStartStopCommands;
 pub use options::MigrateOptions;
 
 /// The exit codes of `menagerie migrate`.

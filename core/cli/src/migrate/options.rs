@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use menagerie_core::wire::HostPort;
 
-use super::commands::ServiceCommands;
+use super::commands::MemberStartStopCommands;
 
 /// The arguments of `menagerie migrate`.
 #[derive(Debug, Clone, clap::Args)]
@@ -50,7 +50,7 @@ pub struct MigrateOptions {
 
     /// Commands that stop and start members
     #[command(flatten)]
-    pub commands: ServiceCommands,
+    pub commands: MemberStartStopCommands,
 }
 
 fn address(text: &str) -> Result<HostPort, String> {

@@ -4,7 +4,7 @@ use menagerie_core::wire::Zxid;
 use serde_json::json;
 
 use super::findings::MigrationFinding;
-use super::interrupt::StopSignal;
+use super::interrupt::MigrationInterruptSignal;
 
 /// The reason why `--apply` stopped before finishing.
 #[derive(Debug, thiserror::Error)]
@@ -26,14 +26,14 @@ pub(super) enum MigrationError {
     /// SIGINT or SIGTERM was received.
     #[error("{signal}: {description}")]
     Interrupted {
-        signal: StopSignal,
+        signal: MigrationInterruptSignal,
         /// The action that was in progress, and the commands that roll it back.
         description: String,
     },
 }
 
 /// The state of a member after it was successfully replaced.
-pub(super) struct MigrationStepResult {
+pub(super) struct ReplacedMemberStatus {
     pub(super) mode: String,
     pub(super) zxid: Zxid,
     pub(super) leader: i64,
@@ -42,7 +42,7 @@ pub(super) struct MigrationStepResult {
     pub(super) compared_at: Option<usize>,
 }
 
-impl MigrationStepResult {
+impl ReplacedMemberStatus {
     pub(super) fn to_json(&self) -> serde_json::Value {
         json!({
             "mode": self.mode, "zxid": self.zxid.to_string(), "leader": self.leader, "comparedAt": self.compared_at,

@@ -6,7 +6,7 @@ use menagerie_core::storage::DEFAULT_MAX_ENTRY_BYTES;
 use menagerie_core::wire::HostPort;
 use menagerie_core::wire::ensemble::MemberRole;
 
-use super::commands::ServiceCommands;
+use super::commands::MemberStartStopCommands;
 use super::server_info::ServerImplementation;
 use super::survey::EnsembleSurvey;
 
@@ -47,7 +47,11 @@ pub(super) struct MigrationStep {
 }
 
 /// Builds the plan. A member whose implementation is unknown is treated as not yet replaced.
-pub(super) fn plan(survey: &EnsembleSurvey, goal: ServerImplementation, commands: &ServiceCommands) -> MigrationPlan {
+pub(super) fn plan(
+    survey: &EnsembleSurvey,
+    goal: ServerImplementation,
+    commands: &MemberStartStopCommands,
+) -> MigrationPlan {
     let mut order: Vec<_> = survey.members.iter().collect();
     order.sort_by_key(|(id, member)| {
         let is_leader = member.role_label() == "the leader";

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use serde_json::{Value, json};
 
 use super::findings::MigrationFinding;
-use super::outcome::{MigrationError, MigrationStepResult};
+use super::outcome::{MigrationError, ReplacedMemberStatus};
 use super::plan::{MigrationPlan, MigrationStep};
 use super::server_info::ServerImplementation;
 use super::{json, text};
@@ -50,7 +50,7 @@ impl MigrationReporter {
         );
     }
 
-    pub(super) fn step_succeeded(self, step: &MigrationStep, result: &MigrationStepResult) {
+    pub(super) fn step_succeeded(self, step: &MigrationStep, result: &ReplacedMemberStatus) {
         let compared_with = if result.leader == step.id { "another member's" } else { "the leader's" };
         let compared = match result.compared_at {
             Some(0) => "no common digest to compare yet".to_owned(),

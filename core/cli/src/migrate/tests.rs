@@ -9,7 +9,7 @@ use menagerie_core::server::config::FourLetterWhitelist;
 use menagerie_core::wire::ensemble::{EnsembleConfig, MemberRole};
 use menagerie_core::wire::{HostPort, Zxid};
 
-use super::commands::ServiceCommands;
+use super::commands::MemberStartStopCommands;
 use super::findings::{self, MigrationFinding};
 use super::server_info::{
     ConfResponse, FourLetterQueryResult, FourLetterServerInfo, MntrResponse, ServerImplementation, digests,
@@ -21,8 +21,8 @@ use super::{json, plan, text};
 const MEMBERS: &str = "server.1=zk1:2888:3888:participant;2181\nserver.2=zk2:2888:3888:participant;2181\n\
     server.3=zk3:2888:3888:participant;2181\nserver.4=zk4:2888:3888:observer;2181\nversion=0";
 
-fn commands() -> ServiceCommands {
-    ServiceCommands {
+fn commands() -> MemberStartStopCommands {
+    MemberStartStopCommands {
         stop_apache: "systemctl stop zookeeper".to_owned(),
         start_apache: "systemctl start zookeeper".to_owned(),
         stop_menagerie: "systemctl stop menagerie".to_owned(),
@@ -248,7 +248,8 @@ fn epoch_without_transactions_is_not_a_catch_up_target() {
 #[test]
 fn json_report_contains_members_and_steps() {
     let survey = healthy();
-    let commands = ServiceCommands { start_menagerie: "systemctl start menagerie@{id}".to_owned(), ..commands() };
+    let commands =
+        MemberStartStopCommands { start_menagerie: "systemctl start menagerie@{id}".to_owned(), ..commands() };
     let (found, plan) = (
         findings::find(&survey, ServerImplementation::Menagerie),
         plan::plan(&survey, ServerImplementation::Menagerie, &commands),

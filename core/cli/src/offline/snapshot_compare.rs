@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use serde_json::json;
 
 use super::options::SnapshotCompareOptions;
-use super::snapshot_map::{InMemorySnapshot, InMemoryZnode, SubtreeTotals, depth};
+use super::snapshot_map::{InMemorySnapshot, LoadedSnapshotZnode, SubtreeTotals, depth};
 use super::{OfflineToolContext, OfflineToolResult, render, source};
 use crate::text::hex;
 
@@ -113,8 +113,8 @@ fn difference_name(sign: char) -> &'static str {
 }
 
 /// Returns `(field, left value, right value)` for each field that differs. For JSON, data is given in full as base64.
-fn changes(left: &InMemoryZnode, right: &InMemoryZnode, json: bool) -> Vec<(&'static str, String, String)> {
-    let data = |node: &InMemoryZnode| match render::base64(node.data.as_deref()) {
+fn changes(left: &LoadedSnapshotZnode, right: &LoadedSnapshotZnode, json: bool) -> Vec<(&'static str, String, String)> {
+    let data = |node: &LoadedSnapshotZnode| match render::base64(node.data.as_deref()) {
         Some(base64) if json => base64,
         _ => render::data(node.data.as_deref(), render::DATA_SHOWN),
     };

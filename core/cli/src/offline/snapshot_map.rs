@@ -12,14 +12,14 @@ use super::{OfflineToolContext, OfflineToolError};
 /// The znodes and sessions of a snapshot, held in memory.
 pub(super) struct InMemorySnapshot {
     /// All znodes by path, with the root as `/`. A parent sorts before its descendants.
-    pub(super) nodes: BTreeMap<String, InMemoryZnode>,
+    pub(super) nodes: BTreeMap<String, LoadedSnapshotZnode>,
     /// Session timeouts in milliseconds by id.
     pub(super) sessions: BTreeMap<i64, i32>,
 }
 
 /// The data, ACL and stat of a znode in a snapshot.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct InMemoryZnode {
+pub(super) struct LoadedSnapshotZnode {
     pub(super) data: Option<Box<[u8]>>,
     pub(super) acl: Arc<[Acl]>,
     pub(super) stat: StatPersisted,
@@ -60,7 +60,7 @@ impl InMemorySnapshot {
                         return Err(Error::Corrupt { path: file.path.clone(), offset: reader.offset(), reason }.into());
                     };
                     let path = if path.is_empty() { "/".to_owned() } else { path };
-                    map.nodes.insert(path, InMemoryZnode { data: reader.data().map(Box::from), acl, stat });
+                    map.nodes.insert(path, LoadedSnapshotZnode { data: reader.data().map(Box::from), acl, stat });
                 }
             }
         }

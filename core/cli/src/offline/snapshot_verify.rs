@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use menagerie_core::storage::snapshot::SnapshotDigest;
-use menagerie_core::storage::{Error, RecoverOptions, RecoveredData, recover_from_snapshot};
+use menagerie_core::storage::{Error, RecoveredData, StorageRecoveryOptions, recover_from_snapshot};
 use serde_json::json;
 
 use super::options::SnapshotVerifyOptions;
@@ -39,7 +39,8 @@ fn verify(
         (true, None) => Some(source::parent_dir(path).to_owned()),
         (true, Some(dir)) => Some(source::data_directory(tool.disk.as_ref(), dir)?),
     };
-    let recover = RecoverOptions { max_entry_bytes: options.limits.max_buffer, ..RecoverOptions::default() };
+    let recover =
+        StorageRecoveryOptions { max_entry_bytes: options.limits.max_buffer, ..StorageRecoveryOptions::default() };
     tool.start_progress(path);
     let recovered = match recover_from_snapshot(&tool.disk, &snapshot.file, log_dir.as_deref(), &recover) {
         Ok(recovered) => recovered,

@@ -26,7 +26,7 @@ pub(super) struct ContentWalk {
 
 /// One item of a `ContentWalk`: a znode, or the path of a znode that the session may not read.
 #[derive(Debug)]
-pub(super) enum WalkItem {
+pub(super) enum ZnodeWalkItem {
     Znode(ZnodeContents),
     Denied(String),
 }
@@ -70,22 +70,22 @@ impl ContentWalk {
     ///
     /// # Errors
     /// `NONODE` if the root does not exist, or any error that aborts the walk, such as a connection loss.
-    pub(super) async fn next(&mut self) -> Result<Option<WalkItem>, Error> {
+    pub(super) async fn next(&mut self) -> Result<Option<ZnodeWalkItem>, Error> {
         loop {
             self.prefetch().await?;
             let PendingZnodeRead { node, data, acl } = match self.inflight.pop_front() {
                 None => return Ok(None),
-                Some(PendingWalkItem::Denied(path)) => return Ok(Some(WalkItem::Denied(path))),
+                Some(PendingWalkItem::Denied(path)) => return Ok(Some(ZnodeWalkItem::Denied(path))),
                 Some(PendingWalkItem::Znode(fetch)) => *fetch,
             };
             self.inflight_bytes -= node.stat.data_length.max(0) as usize;
             let (data, acl) = (data.await, acl.await);
             match data.and_then(|data| acl.map(|acl| (data, acl))) {
                 Ok(((data, stat), (acl, _))) => {
-                    return Ok(Some(WalkItem::Znode(ZnodeContents { path: node.path, stat, data, acl })));
+                    return Ok(Some(ZnodeWalkItem::Znode(ZnodeContents { path: node.path, stat, data, acl })));
                 }
                 Err(error) if error.is_no_node() => {}
-                Err(error) if is_denied(&error) => return Ok(Some(WalkItem::Denied(node.path))),
+                Err(error) if is_denied(&error) => return Ok(Some(ZnodeWalkItem::Denied(node.path))),
                 Err(error) => return Err(error),
             }
         }

@@ -4,7 +4,7 @@ use menagerie_core::client::Client;
 
 use super::command::ShellCommand;
 use super::error::ShellError;
-use super::execute::CommandRunner;
+use super::execute::ShellCommandRunner;
 use super::options::ShellOptions;
 use super::output::{OutputWriter, ShellOutputSettings};
 use super::parser::{ParsedCommand, parse_command};
@@ -221,7 +221,7 @@ impl Shell {
             ShellCommand::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
             _ => {
                 let (client, watches, options) = (&self.client, &mut self.watches, &self.options);
-                CommandRunner { client, watches, options, format }.run(command, out).await?;
+                ShellCommandRunner { client, watches, options, format }.run(command, out).await?;
                 if let ShellCommand::Move { from, to } = command {
                     self.follow_move(from, to);
                 }

@@ -15,7 +15,7 @@ const FORMAT_VERSION: u32 = 1;
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum ExportLine {
     ExportHeader(ExportHeader),
-    Znode(ZnodeRecord),
+    Znode(ExportedZnode),
     ExportEndMarker(ExportEndMarker),
 }
 
@@ -41,10 +41,10 @@ pub(super) struct ExportEndMarker {
 /// One znode in an export file.
 #[derive(Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(super) struct ZnodeRecord {
+pub(super) struct ExportedZnode {
     pub(super) path: String,
-    #[serde(default, skip_serializing_if = "ZnodeKind::is_persistent")]
-    pub(super) kind: ZnodeKind,
+    #[serde(default, skip_serializing_if = "ExportedZnodeKind::is_persistent")]
+    pub(super) kind: ExportedZnodeKind,
     /// Time to live in milliseconds. Present if and only if `kind` is `ttl`.
     #[serde(default, deserialize_with = "non_null", skip_serializing_if = "Option::is_none")]
     pub(super) ttl: Option<u64>,
@@ -68,7 +68,7 @@ pub(super) struct ZnodeRecord {
 /// The kind of an exported znode.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum ZnodeKind {
+pub(super) enum ExportedZnodeKind {
     #[default]
     Persistent,
     Ephemeral,
@@ -76,7 +76,7 @@ pub(super) enum ZnodeKind {
     Ttl,
 }
 
-impl ZnodeKind {
+impl ExportedZnodeKind {
     #[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
     fn is_persistent(&self) -> bool {
         *self == Self::Persistent
@@ -106,7 +106,7 @@ impl ExportEndMarker {
     }
 }
 
-impl From<&ZnodeContents> for ZnodeRecord {
+impl From<&ZnodeContents> for ExportedZnode {
     fn from(znode: &ZnodeContents) -> Self {
         let owner = znode.stat.ephemeral_owner;
         let (data, base64) = match DataJson::of(&znode.data) {
@@ -116,7 +116,7 @@ impl From<&ZnodeContents> for ZnodeRecord {
         };
         Self {
             path: znode.path.clone(),
-            kind: if owner == 0 { ZnodeKind::Persistent } else { ZnodeKind::Ephemeral },
+            kind: if owner == 0 { ExportedZnodeKind::Persistent } else { ExportedZnodeKind::Ephemeral },
             ttl: None,
             owner: (owner != 0).then(|| hex(owner)),
             data,
@@ -133,7 +133,7 @@ pub(super) fn counter(cversion: i32, num_children: i32) -> u32 {
     u32::try_from(i64::midpoint(i64::from(cversion), i64::from(num_children))).unwrap_or(0)
 }
 
-impl ZnodeRecord {
+impl ExportedZnode {
     /// Decodes the znode's data.
     pub(super) fn data(&self) -> Result<Vec<u8>, String> {
         use base64::Engine;
@@ -158,9 +158,9 @@ impl ZnodeRecord {
     /// Returns the mode to create the znode with. Ephemeral znodes are imported as persistent.
     pub(super) fn mode(&self) -> CreateMode {
         match self.kind {
-            ZnodeKind::Persistent | ZnodeKind::Ephemeral => CreateMode::Persistent,
-            ZnodeKind::Container => CreateMode::Container,
-            ZnodeKind::Ttl => CreateMode::PersistentWithTtl,
+            ExportedZnodeKind::Persistent | ExportedZnodeKind::Ephemeral => CreateMode::Persistent,
+            ExportedZnodeKind::Container => CreateMode::Container,
+            ExportedZnodeKind::Ttl => CreateMode::PersistentWithTtl,
         }
     }
 
@@ -168,7 +168,7 @@ impl ZnodeRecord {
         path::validate(&self.path).map_err(|error| format!("{:?}: {error}", self.path))?;
         self.data()?;
         self.acl()?;
-        if (self.kind == ZnodeKind::Ttl) != self.ttl.is_some() {
+        if (self.kind == ExportedZnodeKind::Ttl) != self.ttl.is_some() {
             return Err("a ttl field is required for the kind ttl, and not allowed otherwise".to_owned());
         }
         Ok(())
@@ -197,7 +197,7 @@ impl ExportLine {
         if value.get("end").is_some() {
             return serde_json::from_value(value).map(Self::ExportEndMarker).map_err(json);
         }
-        let record: ZnodeRecord = serde_json::from_value(value).map_err(json)?;
+        let record: ExportedZnode = serde_json::from_value(value).map_err(json)?;
         record.check()?;
         Ok(Self::Znode(record))
     }
@@ -217,10 +217,10 @@ mod tests {
 
     #[test]
     fn default_fields_are_omitted_from_a_record() {
-        let record = ZnodeRecord::from(&znode(b"x".to_vec(), Acl::open(), Stat::default()));
+        let record = ExportedZnode::from(&znode(b"x".to_vec(), Acl::open(), Stat::default()));
         assert_eq!(serde_json::to_string(&record).unwrap(), r#"{"path":"/a","data":"x"}"#);
         let stat = Stat { ephemeral_owner: 0x1f, cversion: 3, num_children: 1, ..Stat::default() };
-        let record = ZnodeRecord::from(&znode(Vec::new(), Acl::read_only(), stat));
+        let record = ExportedZnode::from(&znode(Vec::new(), Acl::read_only(), stat));
         let line = r#"{"path":"/a","kind":"ephemeral","owner":"0x1f","acl":["world:anyone:r"],"counter":2}"#;
         assert_eq!(serde_json::to_string(&record).unwrap(), line);
     }
@@ -265,7 +265,7 @@ mod tests {
             perms in 0..32,
         ) {
             let acl = vec![Acl::new(Perms(perms), "digest", id)];
-            let record = ZnodeRecord::from(&znode(data.clone(), acl.clone(), Stat::default()));
+            let record = ExportedZnode::from(&znode(data.clone(), acl.clone(), Stat::default()));
             let line = serde_json::to_vec(&record).unwrap();
             prop_assert_eq!(ExportLine::parse(&line), Ok(ExportLine::Znode(record)));
             let Ok(ExportLine::Znode(record)) = ExportLine::parse(&line) else { return Ok(()) };

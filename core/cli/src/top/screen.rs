@@ -225,7 +225,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use menagerie_core::inspect::activity::{ClientActivity, ClientDetails, PathActivity, TrafficRates};
+    use menagerie_core::inspect::activity::{ClientDetails, PathActivity, SessionTrafficReport, TrafficRates};
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
 
@@ -246,7 +246,7 @@ mod tests {
             let mut report = MemberReport { id: Some(id), role: role.to_owned(), ..MemberReport::default() };
             let (op, path) = ("getData".to_owned(), path.to_owned());
             report.short.paths.push(PathActivity { path: path.clone(), rates, ..PathActivity::default() });
-            report.short.clients.push(ClientActivity { client, rates, op, path: Some(path) });
+            report.short.clients.push(SessionTrafficReport { client, rates, op, path: Some(path) });
             report.history.push(LoadHistoryPoint { reads_per_s: requests, ..LoadHistoryPoint::default() });
             MemberStatus { address: Some(format!("zk{id}:2181")), ..MemberStatus::from_report(report) }
         });

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 
 use menagerie_core::inspect::activity::{
-    ClientActivity, ContendedLock, IdentityActivity, MemberReport, PathActivity, SlowRequest, TrafficRankings,
+    ContendedLock, IdentityActivity, MemberReport, PathActivity, SessionTrafficReport, SlowRequest, TrafficRankings,
 };
 use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberDiagnosisInput, MemberQueryOutcome};
 use serde::Serialize;
@@ -31,7 +31,7 @@ pub(super) struct EnsembleOverview<'a> {
     pub(super) notes: Vec<String>,
     pub(super) members: &'a [MemberStatus],
     window: HeavyHittersWindow,
-    pub(super) clients: Vec<MemberLoadReportEntry<&'a ClientActivity>>,
+    pub(super) clients: Vec<MemberLoadReportEntry<&'a SessionTrafficReport>>,
     pub(super) identities: Vec<IdentityActivity>,
     pub(super) paths: Vec<PathActivity>,
     /// The slow requests of all members, newest first.

@@ -117,9 +117,14 @@ pub(super) fn plain_text(snapshot: &EnsembleOverview<'_>) -> String {
 }
 
 /// The leading cells of a row, its rates, its most frequent operation, and its last cell.
-type RankingRow<'a> = (Vec<Option<String>>, TrafficRates, &'a str, Option<String>);
+type TrafficRankingRow<'a> = (Vec<Option<String>>, TrafficRates, &'a str, Option<String>);
 
-fn ranking(leading: &[Column], last: &'static str, mut rows: Vec<RankingRow<'_>>, sort: Option<usize>) -> TextTable {
+fn ranking(
+    leading: &[Column],
+    last: &'static str,
+    mut rows: Vec<TrafficRankingRow<'_>>,
+    sort: Option<usize>,
+) -> TextTable {
     if let Some(sort) = sort {
         rows.sort_by(|a, b| rate_values(a.1)[sort].total_cmp(&rate_values(b.1)[sort]).reverse());
     }

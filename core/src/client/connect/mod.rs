@@ -4,14 +4,14 @@ pub(crate) mod missing_chroot;
 
 use std::sync::Arc;
 
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::handle::RequestDefaults;
 use crate::client::net::connect_string;
 use crate::client::net::connector::ServerConnector;
 use crate::client::session::SessionConfig;
 use crate::client::settings::SessionConfigTemplate;
 use crate::client::task::chain::ClientSessionChain;
-use crate::client::task::executor::SessionExecutor;
+use crate::client::task::executor::ClientTaskSpawner;
 use crate::client::task::shared::UnstartedSession;
 use crate::client::task::transport::{self, SessionRenewalPolicy};
 use crate::client::{Client, ClientBuilder, Error, SessionCredentials, State};
@@ -73,14 +73,16 @@ impl ClientBuilder {
                 biased;
                 state = states.wait_for(State::is_connected) => match state {
                     state if state.is_connected() => Ok(()),
-                    ended => Err(ErrorCause::from_final_state(ended)),
+                    ended => Err(ClientErrorCause::from_final_state(ended)),
                 },
-                reason = client.all_hosts_refused(), if !should_wait => Err(ErrorCause::Refused(Box::new(reason))),
+                reason = client.all_hosts_refused(), if !should_wait => Err(ClientErrorCause::Refused(Box::new(reason))),
             }
         };
         let outcome = tokio::time::timeout(wait, session).await;
         outcome
-            .unwrap_or_else(|_elapsed| Err(ErrorCause::Timeout { reason: client.unavailable_reason().map(Box::new) }))
+            .unwrap_or_else(|_elapsed| {
+                Err(ClientErrorCause::Timeout { reason: client.unavailable_reason().map(Box::new) })
+            })
             .map_err(Error::new)?;
         Ok(client)
     }
@@ -141,7 +143,7 @@ impl ClientBuilder {
         // All sessions share this connector, so starting a new session after an expiry cannot fail to load the
         // certificates.
         let connector = self.build_connector()?;
-        let executor = SessionExecutor::new(self.dedicated_thread)?;
+        let executor = ClientTaskSpawner::new(self.dedicated_thread)?;
         #[expect(clippy::disallowed_methods, reason = "the client's only source of a random seed")]
         let seed = self.seed.unwrap_or_else(|| fastrand::u64(..));
         let ClientBuilder { auths, session_timeout, read_only, resume, acl, max_request_bytes, .. } = self;

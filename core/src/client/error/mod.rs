@@ -21,14 +21,14 @@ pub struct Error {
 }
 
 struct ErrorInner {
-    cause: ErrorCause,
+    cause: ClientErrorCause,
     op: Option<OpCode>,
     path: Option<Box<str>>,
 }
 
 /// The internal cause of an [`Error`].
 #[derive(Debug, Clone)]
-pub(super) enum ErrorCause {
+pub(super) enum ClientErrorCause {
     /// The server returned an error code.
     Code { code: ErrorCode, write: bool },
     /// One operation of a multi failed, so none was applied.
@@ -59,28 +59,28 @@ pub(super) enum ErrorCause {
     NotMenagerie,
 }
 
-impl ErrorCause {
+impl ClientErrorCause {
     /// Returns the cause that calls fail with after the session has ended in `state`.
     pub(super) fn from_final_state(state: State) -> Self {
         match state {
-            State::Expired => ErrorCause::SessionExpired,
-            State::AuthFailed => ErrorCause::AuthFailed,
-            _ => ErrorCause::Closed,
+            State::Expired => ClientErrorCause::SessionExpired,
+            State::AuthFailed => ClientErrorCause::AuthFailed,
+            _ => ClientErrorCause::Closed,
         }
     }
 }
 
 impl Error {
-    pub(super) fn new(cause: ErrorCause) -> Self {
+    pub(super) fn new(cause: ClientErrorCause) -> Self {
         Error { inner: Arc::new(ErrorInner { cause, op: None, path: None }) }
     }
 
     pub(super) fn invalid(message: impl fmt::Display) -> Self {
-        Self::new(ErrorCause::Invalid(message.to_string().into()))
+        Self::new(ClientErrorCause::Invalid(message.to_string().into()))
     }
 
     /// Creates an error whose message names the operation and path.
-    pub(super) fn for_call(cause: ErrorCause, op: OpCode, path: &str) -> Self {
+    pub(super) fn for_call(cause: ClientErrorCause, op: OpCode, path: &str) -> Self {
         Error { inner: Arc::new(ErrorInner { cause, op: Some(op), path: Some(path.into()) }) }
     }
 
@@ -101,16 +101,18 @@ impl Error {
     /// timeout. Returns `None` for a closed client and for refused connections.
     pub fn code(&self) -> Option<ErrorCode> {
         match &self.inner.cause {
-            ErrorCause::Code { code, .. } | ErrorCause::Multi { code, .. } => Some(*code),
-            ErrorCause::ConnectionLoss { .. } => Some(ErrorCode::ConnectionLoss),
-            ErrorCause::NoChroot(_) => Some(ErrorCode::NoNode),
-            ErrorCause::SessionExpired | ErrorCause::SessionReplaced => Some(ErrorCode::SessionExpired),
-            ErrorCause::AuthFailed => Some(ErrorCode::AuthFailed),
-            ErrorCause::Timeout { .. } => Some(ErrorCode::OperationTimeout),
-            ErrorCause::MalformedReply { .. } | ErrorCause::MalformedText { .. } => Some(ErrorCode::MarshallingError),
-            ErrorCause::Invalid(_) => Some(ErrorCode::BadArguments),
-            ErrorCause::NotMenagerie => Some(ErrorCode::Unimplemented),
-            ErrorCause::Closed | ErrorCause::Refused(_) => None,
+            ClientErrorCause::Code { code, .. } | ClientErrorCause::Multi { code, .. } => Some(*code),
+            ClientErrorCause::ConnectionLoss { .. } => Some(ErrorCode::ConnectionLoss),
+            ClientErrorCause::NoChroot(_) => Some(ErrorCode::NoNode),
+            ClientErrorCause::SessionExpired | ClientErrorCause::SessionReplaced => Some(ErrorCode::SessionExpired),
+            ClientErrorCause::AuthFailed => Some(ErrorCode::AuthFailed),
+            ClientErrorCause::Timeout { .. } => Some(ErrorCode::OperationTimeout),
+            ClientErrorCause::MalformedReply { .. } | ClientErrorCause::MalformedText { .. } => {
+                Some(ErrorCode::MarshallingError)
+            }
+            ClientErrorCause::Invalid(_) => Some(ErrorCode::BadArguments),
+            ClientErrorCause::NotMenagerie => Some(ErrorCode::Unimplemented),
+            ClientErrorCause::Closed | ClientErrorCause::Refused(_) => None,
         }
     }
 
@@ -153,7 +155,7 @@ impl Error {
     /// Returns `true` if the client was closed, for example by [`Client::close`](crate::client::Client::close), by
     /// dropping its last clone, or by the shutdown of its runtime.
     pub fn is_closed(&self) -> bool {
-        matches!(self.inner.cause, ErrorCause::Closed)
+        matches!(self.inner.cause, ClientErrorCause::Closed)
     }
 
     /// Returns `true` if authentication failed. The client can no longer be used.
@@ -175,7 +177,7 @@ impl Error {
     /// [`Error::unavailable_reason`] has the details per host. To wait for servers that start later, use
     /// [`ClientBuilder::wait_for_servers`](crate::client::ClientBuilder::wait_for_servers).
     pub fn is_refused(&self) -> bool {
-        matches!(self.inner.cause, ErrorCause::Refused(_))
+        matches!(self.inner.cause, ClientErrorCause::Refused(_))
     }
 
     /// Returns `true` if no session was established within
@@ -189,8 +191,8 @@ impl Error {
     /// exist.
     pub fn unavailable_reason(&self) -> Option<&ClientUnavailableReason> {
         match &self.inner.cause {
-            ErrorCause::Timeout { reason } => reason.as_deref(),
-            ErrorCause::NoChroot(reason) | ErrorCause::Refused(reason) => Some(reason),
+            ClientErrorCause::Timeout { reason } => reason.as_deref(),
+            ClientErrorCause::NoChroot(reason) | ClientErrorCause::Refused(reason) => Some(reason),
             _ => None,
         }
     }
@@ -201,9 +203,9 @@ impl Error {
     /// the state before retrying it.
     pub fn may_have_applied(&self) -> bool {
         match &self.inner.cause {
-            ErrorCause::ConnectionLoss { may_have_applied, .. } => *may_have_applied,
-            ErrorCause::MalformedReply { write, .. } | ErrorCause::MalformedText { write, .. } => *write,
-            ErrorCause::Code { code, write } => {
+            ClientErrorCause::ConnectionLoss { may_have_applied, .. } => *may_have_applied,
+            ClientErrorCause::MalformedReply { write, .. } | ClientErrorCause::MalformedText { write, .. } => *write,
+            ClientErrorCause::Code { code, write } => {
                 *write
                     && matches!(
                         code,
@@ -226,7 +228,7 @@ impl Error {
             || self.is_refused()
             || self.is_timeout()
             || self.is_read_only()
-            || matches!(self.inner.cause, ErrorCause::SessionReplaced)
+            || matches!(self.inner.cause, ClientErrorCause::SessionReplaced)
             || self.code() == Some(ErrorCode::ThrottledOp)
     }
 
@@ -235,7 +237,7 @@ impl Error {
     /// [`Error::path`] returns that operation's path. None of the operations was applied.
     pub fn multi_failure(&self) -> Option<(usize, ErrorCode)> {
         match self.inner.cause {
-            ErrorCause::Multi { index, code, .. } => Some((index, code)),
+            ClientErrorCause::Multi { index, code, .. } => Some((index, code)),
             _ => None,
         }
     }
@@ -246,7 +248,7 @@ impl Error {
     /// attempted and have [`ErrorCode::RuntimeInconsistency`].
     pub fn multi_codes(&self) -> Option<&[ErrorCode]> {
         match &self.inner.cause {
-            ErrorCause::Multi { codes, .. } => Some(codes),
+            ClientErrorCause::Multi { codes, .. } => Some(codes),
             _ => None,
         }
     }
@@ -271,40 +273,42 @@ impl fmt::Display for Error {
     }
 }
 
-impl fmt::Display for ErrorCause {
+impl fmt::Display for ClientErrorCause {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            ErrorCause::Code { code: code @ ErrorCode::SessionClosedRequireSaslAuth, .. } => {
+            ClientErrorCause::Code { code: code @ ErrorCode::SessionClosedRequireSaslAuth, .. } => {
                 write!(
                     f,
                     "{code}: the server requires authentication (enforce.auth.schemes): configure the client \
                      with `sasl` or a JAAS file"
                 )
             }
-            ErrorCause::Code { code, .. } => write!(f, "{code}"),
-            ErrorCause::Multi { index, code, .. } => {
+            ClientErrorCause::Code { code, .. } => write!(f, "{code}"),
+            ClientErrorCause::Multi { index, code, .. } => {
                 write!(f, "{code}, in operation {index} of a multi, counted from 0: none was applied")
             }
-            ErrorCause::ConnectionLoss { may_have_applied, reason } => {
+            ClientErrorCause::ConnectionLoss { may_have_applied, reason } => {
                 write!(f, "connection lost before the reply")?;
                 reason.iter().try_for_each(|reason| write!(f, " ({reason})"))?;
                 f.write_str(if *may_have_applied { "; the write may have been applied" } else { "" })
             }
-            ErrorCause::NoChroot(reason) => write!(f, "{}: {reason}", ErrorCode::NoNode),
-            ErrorCause::SessionExpired | ErrorCause::SessionReplaced => write!(f, "the session has expired"),
-            ErrorCause::Closed => write!(f, "the client is closed"),
-            ErrorCause::AuthFailed => {
+            ClientErrorCause::NoChroot(reason) => write!(f, "{}: {reason}", ErrorCode::NoNode),
+            ClientErrorCause::SessionExpired | ClientErrorCause::SessionReplaced => {
+                write!(f, "the session has expired")
+            }
+            ClientErrorCause::Closed => write!(f, "the client is closed"),
+            ClientErrorCause::AuthFailed => {
                 write!(f, "the credentials were refused: check the scheme, the user and the password, or the JAAS file")
             }
-            ErrorCause::Refused(reason) => write!(f, "{reason}"),
-            ErrorCause::Timeout { reason: None } => write!(f, "no session within the connect timeout"),
-            ErrorCause::Timeout { reason: Some(reason) } => {
+            ClientErrorCause::Refused(reason) => write!(f, "{reason}"),
+            ClientErrorCause::Timeout { reason: None } => write!(f, "no session within the connect timeout"),
+            ClientErrorCause::Timeout { reason: Some(reason) } => {
                 write!(f, "no session within the connect timeout: {reason}")
             }
-            ErrorCause::MalformedReply { error, .. } => write!(f, "unreadable reply: {error}"),
-            ErrorCause::MalformedText { expected, .. } => write!(f, "unreadable reply, expected {expected}"),
-            ErrorCause::Invalid(message) => write!(f, "{message}"),
-            ErrorCause::NotMenagerie => {
+            ClientErrorCause::MalformedReply { error, .. } => write!(f, "unreadable reply: {error}"),
+            ClientErrorCause::MalformedText { expected, .. } => write!(f, "unreadable reply, expected {expected}"),
+            ClientErrorCause::Invalid(message) => write!(f, "{message}"),
+            ClientErrorCause::NotMenagerie => {
                 write!(f, "the server runs ZooKeeper, which lacks this operation: connect to a Menagerie member")
             }
         }
@@ -314,7 +318,7 @@ impl fmt::Display for ErrorCause {
 impl std::error::Error for Error {
     fn source(&self) -> Option<&(dyn std::error::Error + 'static)> {
         match &self.inner.cause {
-            ErrorCause::MalformedReply { error, .. } => Some(error),
+            ClientErrorCause::MalformedReply { error, .. } => Some(error),
             _ => None,
         }
     }
@@ -326,20 +330,20 @@ mod tests {
 
     #[test]
     fn only_a_write_that_was_sent_may_have_been_applied() {
-        let lost = |may_have_applied| Error::new(ErrorCause::ConnectionLoss { may_have_applied, reason: None });
+        let lost = |may_have_applied| Error::new(ClientErrorCause::ConnectionLoss { may_have_applied, reason: None });
         assert!(lost(true).may_have_applied() && lost(true).is_connection_loss() && lost(true).is_retryable());
         assert!(!lost(false).may_have_applied());
-        let code = |code, write| Error::new(ErrorCause::Code { code, write });
+        let code = |code, write| Error::new(ClientErrorCause::Code { code, write });
         assert!(code(ErrorCode::RequestTimeout, true).may_have_applied());
         assert!(!code(ErrorCode::RequestTimeout, false).may_have_applied());
         assert!(!code(ErrorCode::NodeExists, true).may_have_applied());
-        assert!(!Error::new(ErrorCause::SessionExpired).may_have_applied());
+        assert!(!Error::new(ClientErrorCause::SessionExpired).may_have_applied());
     }
 
     #[test]
     fn failed_multi_reports_the_code_of_its_failed_operation() {
         let codes = [ErrorCode::Ok, ErrorCode::BadVersion];
-        let error = Error::new(ErrorCause::Multi { index: 1, code: ErrorCode::BadVersion, codes: codes.into() });
+        let error = Error::new(ClientErrorCause::Multi { index: 1, code: ErrorCode::BadVersion, codes: codes.into() });
         assert!(error.is_bad_version());
         assert_eq!(error.multi_failure(), Some((1, ErrorCode::BadVersion)));
         assert_eq!(error.multi_codes(), Some(&codes[..]));
@@ -347,13 +351,13 @@ mod tests {
 
     #[test]
     fn a_message_names_the_operation_and_the_path() {
-        let cause = ErrorCause::Code { code: ErrorCode::NoNode, write: false };
+        let cause = ClientErrorCause::Code { code: ErrorCode::NoNode, write: false };
         assert_eq!(Error::for_call(cause, OpCode::GetData, "/a").to_string(), "GetData /a: NONODE");
         assert_eq!(
-            Error::for_call(ErrorCause::AuthFailed, OpCode::Auth, "").to_string(),
+            Error::for_call(ClientErrorCause::AuthFailed, OpCode::Auth, "").to_string(),
             "Auth: the credentials were refused: check the scheme, the user and the password, or the JAAS file"
         );
-        assert!(Error::new(ErrorCause::Closed).code().is_none());
+        assert!(Error::new(ClientErrorCause::Closed).code().is_none());
     }
 
     #[test]

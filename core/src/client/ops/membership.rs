@@ -3,8 +3,8 @@
 use bytes::Bytes;
 
 use super::reads::into_owned_data;
-use crate::client::call::{Call, CallMeta};
-use crate::client::error::ErrorCause;
+use crate::client::call::{Call, ReplyDecodeContext};
+use crate::client::error::ClientErrorCause;
 use crate::client::session::request::{RawResult, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
@@ -160,10 +160,10 @@ fn config_request(watch: bool) -> PathRequest {
     PathRequest { path: CONFIG_PATH.to_owned(), watch }
 }
 
-fn decode_config(meta: &mut CallMeta, result: RawResult) -> Result<(EnsembleConfig, Stat), Error> {
+fn decode_config(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<(EnsembleConfig, Stat), Error> {
     let GetDataResponse { data, stat } = meta.decode(result)?;
     let malformed =
-        |expected: String| meta.error(ErrorCause::MalformedText { expected: expected.into(), write: meta.write });
+        |expected: String| meta.error(ClientErrorCause::MalformedText { expected: expected.into(), write: meta.write });
     let data = data.unwrap_or_default();
     let text = std::str::from_utf8(&data).map_err(|error| malformed(error.to_string()))?;
     Ok((text.parse().map_err(malformed)?, stat))

@@ -6,8 +6,8 @@ use bytes::Bytes;
 
 use super::options::CreateRecord;
 use super::reads::into_owned_data;
-use crate::client::call::{Call, CallMeta, SentMultiOps};
-use crate::client::error::ErrorCause;
+use crate::client::call::{Call, ReplyDecodeContext, SentMultiOps};
+use crate::client::error::ClientErrorCause;
 use crate::client::session::request::RawResult;
 use crate::client::{Client, CreateOptions, Error, Version};
 use crate::wire::proto::{
@@ -53,7 +53,7 @@ impl MultiOpsToSend {
 /// The outcome of one operation of a [`MultiBuilder`].
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub enum MultiOutcome {
+pub enum MultiOpOutcome {
     /// The znode was created.
     Created {
         /// The znode's path, including the sequence number if it is sequential.
@@ -155,7 +155,7 @@ impl MultiBuilder {
     ///
     /// If an operation fails, none is applied. [`Error::multi_failure`] identifies the failed operation, and
     /// [`Error::multi_codes`] has the code of each.
-    pub fn commit(self) -> Call<Vec<MultiOutcome>> {
+    pub fn commit(self) -> Call<Vec<MultiOpOutcome>> {
         send(self.operations, |request| self.client.write(OpCode::Multi, "", request, outcomes))
     }
 
@@ -256,7 +256,7 @@ pub(crate) fn delete(path: String, version: Version) -> impl Iterator<Item = Mul
     write.into_iter().flatten().chain(iter::once(MultiOp::Delete(PathVersionRequest { path, version })))
 }
 
-pub(crate) fn outcomes(meta: &mut CallMeta, raw_result: RawResult) -> Result<Vec<MultiOutcome>, Error> {
+pub(crate) fn outcomes(meta: &mut ReplyDecodeContext, raw_result: RawResult) -> Result<Vec<MultiOpOutcome>, Error> {
     let results = meta.decode::<MultiResponse>(raw_result)?.results;
     // In a failed multi, every result is an error. The failed operation is the one whose code is neither OK (rolled
     // back) nor RUNTIMEINCONSISTENCY (not attempted).
@@ -273,29 +273,29 @@ pub(crate) fn outcomes(meta: &mut CallMeta, raw_result: RawResult) -> Result<Vec
     if let Some((at, failure)) = failure {
         let Some(index) = (0..=at).filter(|at| is_visible(*at)).count().checked_sub(1) else {
             // A precondition from `multi_while` failed. Preconditions come before all of the caller's operations.
-            return Err(meta.operation_error(at, ErrorCause::Code { code: failure, write: true }));
+            return Err(meta.operation_error(at, ClientErrorCause::Code { code: failure, write: true }));
         };
         let mut codes: Vec<_> =
             results.iter().map(code).enumerate().filter(|(at, _)| is_visible(*at)).map(|(_, code)| code).collect();
         codes[index] = failure;
-        return Err(meta.operation_error(at, ErrorCause::Multi { index, code: failure, codes: codes.into() }));
+        return Err(meta.operation_error(at, ClientErrorCause::Multi { index, code: failure, codes: codes.into() }));
     }
     let mut outcomes = Vec::with_capacity(results.len());
     for (at, result) in results.into_iter().enumerate() {
         let outcome = match result {
             MultiResult::Created { path, stat } => {
-                MultiOutcome::Created { path: meta.chroot.to_client_path(path), stat }
+                MultiOpOutcome::Created { path: meta.chroot.to_client_path(path), stat }
             }
-            MultiResult::DataSet { stat } => MultiOutcome::Set { stat },
-            MultiResult::Deleted => MultiOutcome::Deleted,
-            MultiResult::Checked => MultiOutcome::Checked,
+            MultiResult::DataSet { stat } => MultiOpOutcome::Set { stat },
+            MultiResult::Deleted => MultiOpOutcome::Deleted,
+            MultiResult::Checked => MultiOpOutcome::Checked,
             MultiResult::Error { .. } | MultiResult::Data { .. } | MultiResult::Children { .. } => {
-                return Err(meta.error(ErrorCause::Code { code: ErrorCode::RuntimeInconsistency, write: true }));
+                return Err(meta.error(ClientErrorCause::Code { code: ErrorCode::RuntimeInconsistency, write: true }));
             }
         };
         if is_visible(at) {
             outcomes.push(outcome);
-        } else if outcome == MultiOutcome::Deleted {
+        } else if outcome == MultiOpOutcome::Deleted {
             // A delete of version −1: report the deletion instead of the write that verified the version.
             outcomes.pop();
             outcomes.push(outcome);
@@ -304,7 +304,10 @@ pub(crate) fn outcomes(meta: &mut CallMeta, raw_result: RawResult) -> Result<Vec
     Ok(outcomes)
 }
 
-fn read_outcomes(meta: &mut CallMeta, raw_result: RawResult) -> Result<Vec<Result<MultiReadOutcome, Error>>, Error> {
+fn read_outcomes(
+    meta: &mut ReplyDecodeContext,
+    raw_result: RawResult,
+) -> Result<Vec<Result<MultiReadOutcome, Error>>, Error> {
     let results = meta.decode::<MultiResponse>(raw_result)?.results;
     let outcome = |(at, result)| {
         let code = match result {
@@ -315,7 +318,7 @@ fn read_outcomes(meta: &mut CallMeta, raw_result: RawResult) -> Result<Vec<Resul
             MultiResult::Error { err } => ErrorCode::from_i32(err),
             _ => ErrorCode::RuntimeInconsistency,
         };
-        Err(meta.operation_error(at, ErrorCause::Code { code, write: false }))
+        Err(meta.operation_error(at, ClientErrorCause::Code { code, write: false }))
     };
     Ok(results.into_iter().enumerate().map(outcome).collect())
 }
@@ -327,14 +330,14 @@ mod tests {
     use crate::client::chroot::Chroot;
     use crate::wire::jute::Encode;
 
-    fn meta() -> CallMeta {
+    fn meta() -> ReplyDecodeContext {
         meta_with(Vec::new())
     }
 
-    fn meta_with(hidden: Vec<usize>) -> CallMeta {
+    fn meta_with(hidden: Vec<usize>) -> ReplyDecodeContext {
         let operations = [OpCode::Check, OpCode::SetData, OpCode::Delete].map(|op| (op, format!("/app/{op:?}")));
         let chroot = Chroot::root().nested("/app").unwrap();
-        CallMeta {
+        ReplyDecodeContext {
             follows_renewal: false,
             op: OpCode::Multi,
             path: "".into(),
@@ -372,10 +375,10 @@ mod tests {
             MultiResult::Deleted,
         ];
         let expected = vec![
-            MultiOutcome::Created { path: "/a".into(), stat: None },
-            MultiOutcome::Checked,
-            MultiOutcome::Set { stat: Stat::default() },
-            MultiOutcome::Deleted,
+            MultiOpOutcome::Created { path: "/a".into(), stat: None },
+            MultiOpOutcome::Checked,
+            MultiOpOutcome::Set { stat: Stat::default() },
+            MultiOpOutcome::Deleted,
         ];
         assert_eq!(outcomes(&mut meta(), Ok(reply(results))).unwrap(), expected);
     }
@@ -393,8 +396,8 @@ mod tests {
         let (set, check) = (MultiResult::DataSet { stat: Stat::default() }, MultiResult::Checked);
         let results =
             [&set, &set, &check, &set, &check, &MultiResult::Deleted, &MultiResult::Deleted].map(Clone::clone);
-        let is_set = MultiOutcome::Set { stat: Stat::default() };
-        let expected = [is_set.clone(), is_set, MultiOutcome::Deleted, MultiOutcome::Deleted];
+        let is_set = MultiOpOutcome::Set { stat: Stat::default() };
+        let expected = [is_set.clone(), is_set, MultiOpOutcome::Deleted, MultiOpOutcome::Deleted];
         assert_eq!(outcomes(&mut meta, Ok(reply(results.to_vec()))).unwrap(), expected);
         let errors = [0, 0, 0, 0, -103, -2, -2].map(|err| MultiResult::Error { err }).to_vec();
         let error = outcomes(&mut meta, Ok(reply(errors))).unwrap_err();
@@ -407,7 +410,7 @@ mod tests {
     fn preconditions_do_not_count_as_operations() {
         let mut meta = meta_with(vec![0, 1]);
         let results = vec![MultiResult::Checked, MultiResult::Checked, MultiResult::Deleted];
-        assert_eq!(outcomes(&mut meta, Ok(reply(results))).unwrap(), [MultiOutcome::Deleted]);
+        assert_eq!(outcomes(&mut meta, Ok(reply(results))).unwrap(), [MultiOpOutcome::Deleted]);
         let mut fail = |errors: [i32; 3]| {
             let errors = errors.map(|err| MultiResult::Error { err }).to_vec();
             outcomes(&mut meta, Ok(reply(errors))).unwrap_err()

@@ -6,7 +6,7 @@
 use bytes::Bytes;
 
 use crate::client::call::{Call, ReplyDecoder, missing_is_none};
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::handle::OutgoingRequest;
 use crate::client::session::request::{EmptyRecord, SessionControlRequestKind, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
@@ -87,7 +87,7 @@ impl Client {
     /// path. Znodes outside this client's chroot are omitted. Requires ZooKeeper 3.6 or later.
     pub fn get_ephemerals(&self, prefix: &str) -> Call<Vec<String>> {
         if !prefix.starts_with('/') {
-            let error = ErrorCause::Invalid("the prefix must begin with /".into());
+            let error = ClientErrorCause::Invalid("the prefix must begin with /".into());
             return Call::failed(Error::for_call(error, OpCode::GetEphemerals, prefix));
         }
         let record = GetEphemeralsRequest { prefix: Some(self.chroot.to_server_path(prefix).into_owned()) };

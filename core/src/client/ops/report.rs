@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::{Call, Client, Error};
 use crate::wire::OpCode;
 use crate::wire::proto::{MEMBER_EXTENSIONS_PATH, MemberReportRequest, MemberReportResponse};
@@ -19,7 +19,7 @@ impl Client {
     #[doc(hidden)]
     pub async fn member_report(&self, with_history: bool) -> Result<Bytes, Error> {
         if !self.is_menagerie_member().await? {
-            return Err(Error::for_call(ErrorCause::NotMenagerie, OpCode::MemberReport, ""));
+            return Err(Error::for_call(ClientErrorCause::NotMenagerie, OpCode::MemberReport, ""));
         }
         let call: Call<MemberReportResponse> =
             self.read(OpCode::MemberReport, "", MemberReportRequest { with_history }, |meta, result| {

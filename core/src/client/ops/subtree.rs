@@ -8,7 +8,7 @@ use std::sync::{Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use crate::client::call::missing_is_none;
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::{Call, Client, Error, Version};
 use crate::wire::proto::{
     ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, PathRequest, RemoveRecursiveRequest,
@@ -106,7 +106,7 @@ impl Client {
             };
             bytes += DELETE_OVERHEAD_BYTES + self.chroot.to_server_path(&node.path).len();
             if bytes > self.inner.defaults.max_request_bytes {
-                let cause = ErrorCause::Code { code: ErrorCode::NotEmpty, write: true };
+                let cause = ClientErrorCause::Code { code: ErrorCode::NotEmpty, write: true };
                 return Err(Error::for_call(cause, OpCode::RemoveRecursive, path));
             }
             paths.push(node.path);

@@ -4,12 +4,12 @@ use bytes::Bytes;
 
 use super::multi::{WRAPPED_VERSION, delete, outcomes, set};
 use super::options::CreateRecord;
-use crate::client::call::{Call, CallMeta};
+use crate::client::call::{Call, ReplyDecodeContext};
 use crate::client::created::CreatedNode;
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::handle::OutgoingRequest;
 use crate::client::session::request::{RawResult, SessionControlRequestKind, WatchKind, encode_frame};
-use crate::client::{Client, CreateOptions, Error, MultiOutcome, PersistentWatch, Version};
+use crate::client::{Client, CreateOptions, Error, MultiOpOutcome, PersistentWatch, Version};
 use crate::wire::proto::{
     AddWatchRequest, AuthPacket, Create2Response, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest,
     StatResponse,
@@ -24,7 +24,7 @@ impl Client {
     /// The path of a sequential znode may end with `/`, in which case its name is just the sequence number. Requires
     /// ZooKeeper 3.5 or later.
     pub fn create(&self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Call<CreatedNode> {
-        fn decode_created(meta: &mut CallMeta, result: RawResult) -> Result<CreatedNode, Error> {
+        fn decode_created(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<CreatedNode, Error> {
             let Create2Response { path, stat } = meta.decode(result)?;
             Ok(CreatedNode { path: meta.chroot.to_client_path(path), stat })
         }
@@ -127,23 +127,23 @@ impl Client {
     }
 }
 
-fn decode_empty(meta: &mut CallMeta, result: RawResult) -> Result<(), Error> {
+fn decode_empty(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<(), Error> {
     result.map(|_| ()).map_err(|cause| meta.error(cause))
 }
 
 /// Decodes the reply to a single write that was sent as a multi. Returns the `Stat` from its first operation.
-fn decode_single_write(meta: &mut CallMeta, result: RawResult) -> Result<Stat, Error> {
+fn decode_single_write(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<Stat, Error> {
     let first = outcomes(meta, result).map_err(|error| match error.code() {
         // The caller made a single write, so hide the multi in the error.
-        Some(code) if error.multi_failure().is_some() => meta.error(ErrorCause::Code { code, write: true }),
+        Some(code) if error.multi_failure().is_some() => meta.error(ClientErrorCause::Code { code, write: true }),
         _ => error,
     })?;
     match first.into_iter().next() {
-        Some(MultiOutcome::Set { stat }) => Ok(stat),
-        _ => Err(meta.error(ErrorCause::Code { code: ErrorCode::RuntimeInconsistency, write: true })),
+        Some(MultiOpOutcome::Set { stat }) => Ok(stat),
+        _ => Err(meta.error(ClientErrorCause::Code { code: ErrorCode::RuntimeInconsistency, write: true })),
     }
 }
 
-fn stat(meta: &mut CallMeta, result: RawResult) -> Result<Stat, Error> {
+fn stat(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<Stat, Error> {
     meta.decode::<StatResponse>(result).map(|response| response.stat)
 }

@@ -9,31 +9,33 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::request::{CallResponder, EmptyRecord, QueuedRequest, SessionControlRequestKind, SessionTime, WatchSink};
+use super::request::{
+    CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind, UnsentRequest, WatchSink,
+};
 use super::{ClientSession, ConnectionState};
 use crate::client::State;
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
 use crate::client::event::EventKind;
 use crate::wire::OpCode;
 
 /// State of a session that is being closed.
 #[derive(Debug)]
-pub(super) struct ClosingState<T> {
-    deadline: SessionTime,
+pub(super) struct SessionClosingState<T> {
+    deadline: ClientSessionElapsedTime,
     /// Callers waiting for the close. Emptied once a round of hosts has failed.
     responders: Vec<T>,
 }
 
-impl<T> ClosingState<T> {
+impl<T> SessionClosingState<T> {
     /// Returns when to stop trying to close. By then the ensemble expires the session itself.
-    pub(super) fn deadline(&self) -> SessionTime {
+    pub(super) fn deadline(&self) -> ClientSessionElapsedTime {
         self.deadline
     }
 }
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
-    pub(super) fn close(&mut self, now: SessionTime, responder: Option<T>) {
+    pub(super) fn close(&mut self, now: ClientSessionElapsedTime, responder: Option<T>) {
         if self.state.is_session_over() {
             return self.complete(responder, Ok(Bytes::new()));
         }
@@ -46,7 +48,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             // retry.
             return self.finish(State::Closed, false);
         }
-        self.closing = Some(ClosingState { deadline: now + self.timeout, responders: responder.into_iter().collect() });
+        self.closing =
+            Some(SessionClosingState { deadline: now + self.timeout, responders: responder.into_iter().collect() });
         self.read_write_search = None;
         self.switch_deadline = None;
         self.outage = None;
@@ -64,7 +67,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Appends a `closeSession` request to `out` if the session is connected, and returns whether it did.
     ///
     /// Used when the driver is dropped and cannot wait for a reply. Nothing may be transmitted afterwards.
-    pub(in crate::client) fn write_final_close(&mut self, now: SessionTime, out: &mut BytesMut) -> bool {
+    pub(in crate::client) fn write_final_close(&mut self, now: ClientSessionElapsedTime, out: &mut BytesMut) -> bool {
         let is_connected = matches!(self.connection_state, ConnectionState::Up { .. });
         if is_connected {
             self.pending.write(close_request(), now, out);
@@ -77,7 +80,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     pub(super) fn detach(&mut self, responder: Option<T>) {
         let end = if self.closing.is_some() { State::Closed } else { self.state };
         if end.is_session_over() {
-            return self.complete(responder, Err(ErrorCause::from_final_state(end)));
+            return self.complete(responder, Err(ClientErrorCause::from_final_state(end)));
         }
         self.finish(State::Closed, true);
         self.complete(responder, Ok(Bytes::new()));
@@ -90,9 +93,9 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         if self.state.is_session_over() {
             return;
         }
-        let Some(ClosingState { deadline, .. }) = self.closing else { return };
+        let Some(SessionClosingState { deadline, .. }) = self.closing else { return };
         self.complete_all(State::Closed, false);
-        self.closing = Some(ClosingState { deadline, responders: Vec::new() });
+        self.closing = Some(SessionClosingState { deadline, responders: Vec::new() });
         self.pending.enqueue(close_request());
     }
 
@@ -124,7 +127,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         let no_server = format_failures(&self.hosts.failures());
         let reason = Some(no_server).filter(|reason| !reason.is_empty()).map(Into::into);
         let responders = self.closing.take().map(|closing| closing.responders).unwrap_or_default();
-        let cause = ErrorCause::from_final_state(state);
+        let cause = ClientErrorCause::from_final_state(state);
         self.fail_outstanding(&cause);
         for request in self.pending.drain_queued() {
             self.complete(request.responder, Err(cause.clone()));
@@ -138,13 +141,13 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             self.notify(watcher, kind, &path);
         }
         for responder in responders {
-            let lost = ErrorCause::ConnectionLoss { may_have_applied: false, reason: reason.clone() };
+            let lost = ClientErrorCause::ConnectionLoss { may_have_applied: false, reason: reason.clone() };
             self.complete(Some(responder), if confirmed { Ok(Bytes::new()) } else { Err(lost) });
         }
     }
 }
 
 /// Returns a `closeSession` request.
-pub(super) fn close_request<T, W>() -> QueuedRequest<T, W> {
-    QueuedRequest::new(OpCode::CloseSession, false, Some(SessionControlRequestKind::Close), &EmptyRecord)
+pub(super) fn close_request<T, W>() -> UnsentRequest<T, W> {
+    UnsentRequest::new(OpCode::CloseSession, false, Some(SessionControlRequestKind::Close), &EmptyRecord)
 }

@@ -7,14 +7,14 @@ use bytes::Bytes;
 
 use super::closing::close_request;
 use super::outage::OutageState;
-use super::request::{CallResponder, SessionControlRequestKind, SessionTime, WatchSink};
+use super::request::{CallResponder, ClientSessionElapsedTime, SessionControlRequestKind, WatchSink};
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
     ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingReservedXidRequests, SessionOutput, backoff,
     rewatch,
 };
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::event::EventKind;
 use crate::client::net::login::SaslExchange;
 use crate::client::{ConnectFailure, State};
@@ -43,7 +43,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// handshake.
     pub(in crate::client) fn on_connected(
         &mut self,
-        now: SessionTime,
+        now: ClientSessionElapsedTime,
         host: HostPort,
         sasl_exchange: Option<Box<dyn SaslExchange>>,
     ) {
@@ -65,7 +65,12 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Handles a failed connection attempt to `host`.
-    pub(in crate::client) fn on_connect_failed(&mut self, now: SessionTime, host: &HostPort, error: &io::Error) {
+    pub(in crate::client) fn on_connect_failed(
+        &mut self,
+        now: ClientSessionElapsedTime,
+        host: &HostPort,
+        error: &io::Error,
+    ) {
         self.record_host_failure(host, ConnectFailure::from_connect_error(error));
         // Only the latest attempt triggers the next one. The session has already moved on from earlier hosts.
         if matches!(self.connection_state, ConnectionState::Connecting { .. }) && self.host.as_ref() == Some(host) {
@@ -74,7 +79,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Handles the loss of the open connection.
-    pub(in crate::client) fn on_disconnected(&mut self, now: SessionTime, error: &io::Error) {
+    pub(in crate::client) fn on_disconnected(&mut self, now: ClientSessionElapsedTime, error: &io::Error) {
         match self.connection_state {
             ConnectionState::Waiting { .. } | ConnectionState::Connecting { .. } | ConnectionState::Ended => return,
             ConnectionState::Handshake { .. } | ConnectionState::Login { .. } => {
@@ -98,17 +103,17 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Moves on from a slow connection attempt, which stays in progress in parallel with the next one.
-    pub(super) fn on_attempt_delay_elapsed(&mut self, now: SessionTime) {
+    pub(super) fn on_attempt_delay_elapsed(&mut self, now: ClientSessionElapsedTime) {
         self.record_failure(ConnectFailure::TimedOut);
         self.handle_connection_loss(now, "connection attempt is slow; trying the next host", false);
     }
 
     /// Closes the connection and schedules the next attempt.
-    pub(super) fn drop_connection(&mut self, now: SessionTime, reason: &str) {
+    pub(super) fn drop_connection(&mut self, now: ClientSessionElapsedTime, reason: &str) {
         self.handle_connection_loss(now, reason, true);
     }
 
-    fn handle_connection_loss(&mut self, now: SessionTime, reason: &str, disconnect: bool) {
+    fn handle_connection_loss(&mut self, now: ClientSessionElapsedTime, reason: &str, disconnect: bool) {
         tracing::debug!(session = format_args!("0x{:x}", self.id), zxid = %self.last_zxid, reason, "connection lost");
         if disconnect {
             self.outputs.push_back(SessionOutput::Disconnect);
@@ -130,7 +135,10 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         }
         // Leave `Up` first, so that the calls below queue no requests for the lost connection.
         self.connection_state = ConnectionState::Waiting { until: now };
-        self.fail_outstanding(&ErrorCause::ConnectionLoss { may_have_applied: false, reason: Some(reason.into()) });
+        self.fail_outstanding(&ClientErrorCause::ConnectionLoss {
+            may_have_applied: false,
+            reason: Some(reason.into()),
+        });
         self.watches.disarm();
         if self.closing.is_some() && !self.needs_close_request() {
             return self.finish(State::Closed, false);
@@ -149,7 +157,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Starts a connection attempt to the next host.
-    pub(super) fn connect_next(&mut self, now: SessionTime) {
+    pub(super) fn connect_next(&mut self, now: ClientSessionElapsedTime) {
         if self.attempts == 0 {
             self.round_began = now;
         }
@@ -181,7 +189,12 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Handles the server's response to the connect request.
-    pub(super) fn on_connect_response(&mut self, now: SessionTime, sent_at: SessionTime, response: &ConnectResponse) {
+    pub(super) fn on_connect_response(
+        &mut self,
+        now: ClientSessionElapsedTime,
+        sent_at: ClientSessionElapsedTime,
+        response: &ConnectResponse,
+    ) {
         // A different session ID in the response means that the requested session is gone.
         let is_different_session = self.is_global && response.session_id != self.id;
         if response.timeout_ms <= 0 || is_different_session {
@@ -206,7 +219,12 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 
     /// Marks the session as connected and restores its credentials and watches. `sent_at` is when the connect request
     /// was sent.
-    pub(super) fn on_established(&mut self, now: SessionTime, sent_at: SessionTime, read_only: bool) {
+    pub(super) fn on_established(
+        &mut self,
+        now: ClientSessionElapsedTime,
+        sent_at: ClientSessionElapsedTime,
+        read_only: bool,
+    ) {
         let is_reconnect = self.connections > 0;
         self.connection_state = ConnectionState::Up { last_sent: now, last_received: now };
         self.connections += 1;
@@ -233,7 +251,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Resends credentials and then watches on a new connection. Credentials go first, because watches may need them.
-    fn restore_auth_and_watches(&mut self, now: SessionTime) {
+    fn restore_auth_and_watches(&mut self, now: ClientSessionElapsedTime) {
         for (index, auth) in self.auths.iter().enumerate() {
             self.control.extend_from_slice(&auth.frame);
             self.pending_control.auths.push_back((now, index));
@@ -257,9 +275,9 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 
     /// Fails all outstanding requests. Reads fail with the given cause. Writes always fail with connection loss,
     /// because their outcome is unknown.
-    pub(super) fn fail_outstanding(&mut self, read_cause: &ErrorCause) {
+    pub(super) fn fail_outstanding(&mut self, read_cause: &ClientErrorCause) {
         let reason = match read_cause {
-            ErrorCause::ConnectionLoss { reason, .. } => reason.clone(),
+            ClientErrorCause::ConnectionLoss { reason, .. } => reason.clone(),
             _ => None,
         };
         for lost in self.pending.take_outstanding() {
@@ -270,7 +288,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             if lost.special == Some(SessionControlRequestKind::Close) && !self.is_ended() {
                 self.pending.enqueue(close_request());
             }
-            let unknown = || ErrorCause::ConnectionLoss { may_have_applied: true, reason: reason.clone() };
+            let unknown = || ClientErrorCause::ConnectionLoss { may_have_applied: true, reason: reason.clone() };
             let cause = if lost.write { unknown() } else { read_cause.clone() };
             self.complete(lost.responder, Err(cause));
         }

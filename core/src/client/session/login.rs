@@ -1,6 +1,6 @@
 //! SASL authentication, which runs on every connection before any other request. Tokens are opaque to the session.
 
-use super::request::{CallResponder, SessionTime, WatchSink, encode_frame};
+use super::request::{CallResponder, ClientSessionElapsedTime, WatchSink, encode_frame};
 use super::{ClientSession, ConnectionState};
 use crate::client::State;
 use crate::client::net::login::SaslExchange;
@@ -14,13 +14,18 @@ pub(super) struct SaslLoginState {
     /// The xid of the last token sent.
     xid: i32,
     /// When the connect request was sent.
-    connect_sent_at: SessionTime,
+    connect_sent_at: ClientSessionElapsedTime,
     read_only: bool,
 }
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Starts SASL authentication if it is configured. Otherwise marks the session as connected.
-    pub(super) fn log_in(&mut self, now: SessionTime, connect_sent_at: SessionTime, read_only: bool) {
+    pub(super) fn log_in(
+        &mut self,
+        now: ClientSessionElapsedTime,
+        connect_sent_at: ClientSessionElapsedTime,
+        read_only: bool,
+    ) {
         let Some(exchange) = self.sasl_exchange.take() else {
             return self.on_established(now, connect_sent_at, read_only);
         };
@@ -30,7 +35,11 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Handles the server's reply to a SASL token.
-    pub(super) fn on_token(&mut self, now: SessionTime, reader: &mut JuteReader<'_>) -> Result<(), DecodeError> {
+    pub(super) fn on_token(
+        &mut self,
+        now: ClientSessionElapsedTime,
+        reader: &mut JuteReader<'_>,
+    ) -> Result<(), DecodeError> {
         match ErrorCode::from_i32(ReplyHeader::decode(reader)?.err) {
             ErrorCode::Ok => match SaslToken::decode(reader)?.token {
                 Some(token) => self.advance_login(now, &token),
@@ -54,7 +63,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Passes the server's token to the SASL exchange, then sends the next token or completes the login.
-    fn advance_login(&mut self, now: SessionTime, token: &[u8]) {
+    fn advance_login(&mut self, now: ClientSessionElapsedTime, token: &[u8]) {
         let Some(login) = &mut self.login_state else { return };
         match login.exchange.step(token) {
             Ok(Some(token)) => {

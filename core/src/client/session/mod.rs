@@ -43,19 +43,19 @@ use bytes::{Bytes, BytesMut};
 use outage::OutageState;
 use server_switch::ReadWriteServerSearch;
 
-use super::error::ErrorCause;
+use super::error::ClientErrorCause;
 use super::event::{EventKind, WatchedEvent};
 use super::net::hosts::HostList;
 use super::net::login::SaslExchange;
 use super::{ConnectFailure, HostFailure, SessionCredentials, State};
 use crate::wire::proto::{AuthPacket, PASSWORD_LENGTH, WatchesRequest, xid};
 use crate::wire::{HostPort, OpCode, Secret, Zxid};
-use closing::ClosingState;
+use closing::SessionClosingState;
 use login::SaslLoginState;
 use pending::ClientRequestQueue;
 use request::{
-    CallResponder, EmptyRecord, QueuedRequest, RawResult, SessionCommand, SessionControlRequestKind, SessionTime,
-    WatchRequest, WatchSink, append_frame, encode_frame,
+    CallResponder, ClientSessionElapsedTime, EmptyRecord, RawResult, SessionCommand, SessionControlRequestKind,
+    UnsentRequest, WatchRequest, WatchSink, append_frame, encode_frame,
 };
 use watch_table::{ClientWatchTable, UnneededServerWatch, WatchRegistrationOutcome};
 
@@ -119,14 +119,14 @@ pub(super) struct SessionStateMachineStatus {
     pub(super) credentials: Option<SessionCredentials>,
     pub(super) timeout: Duration,
     pub(super) last_zxid: Zxid,
-    pub(super) valid_until: Option<SessionTime>,
+    pub(super) valid_until: Option<ClientSessionElapsedTime>,
     pub(super) queued: usize,
     pub(super) outstanding: usize,
     pub(super) watched_paths: usize,
     pub(super) connections: u64,
     pub(super) connect_failure: Option<ConnectFailure>,
     /// Start of the current outage, if the session is disconnected.
-    pub(super) disconnected_since: Option<SessionTime>,
+    pub(super) disconnected_since: Option<ClientSessionElapsedTime>,
     /// Whether the session ended before its timeout could have elapsed.
     pub(super) expired_early: bool,
 }
@@ -149,7 +149,7 @@ impl SessionStateMachineStatus {
             watched_paths: 0,
             connections: 0,
             connect_failure: None,
-            disconnected_since: Some(SessionTime::ZERO),
+            disconnected_since: Some(ClientSessionElapsedTime::ZERO),
             expired_early: false,
         }
     }
@@ -180,12 +180,12 @@ pub(super) struct ClientSession<T, W> {
     /// The newest zxid in a watch event. ZooKeeper reports it since 3.9.
     last_event_zxid: Zxid,
     /// Time until which the session is known to be valid, based on the last acknowledged request.
-    valid_until: Option<SessionTime>,
+    valid_until: Option<ClientSessionElapsedTime>,
     /// Number of connection attempts in the current round of hosts. Reset when a round ends, when a server answers a
     /// request, and when the client switches servers on purpose.
     attempts: usize,
     /// When the current round of attempts began.
-    round_began: SessionTime,
+    round_began: ClientSessionElapsedTime,
     /// Number of handshake timeouts since a server last answered a request.
     handshake_timeouts: u32,
     /// The current period without a server. `None` while connected and after the session has ended. A close clears it.
@@ -208,23 +208,23 @@ pub(super) struct ClientSession<T, W> {
     connections: u64,
     read_write_search: Option<ReadWriteServerSearch>,
     /// Set while switching servers: the deadline for the current server's outstanding replies.
-    switch_deadline: Option<SessionTime>,
-    closing: Option<ClosingState<T>>,
+    switch_deadline: Option<ClientSessionElapsedTime>,
+    closing: Option<SessionClosingState<T>>,
     outputs: VecDeque<SessionOutput<T, W>>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 enum ConnectionState {
     /// Backing off, because all hosts failed or the session has a start delay. The next round starts at `until`.
-    Waiting { until: SessionTime },
+    Waiting { until: ClientSessionElapsedTime },
     /// A connection attempt is in progress. The next host is tried at `until`.
-    Connecting { until: SessionTime },
+    Connecting { until: ClientSessionElapsedTime },
     /// Waiting for the response to the connect request.
-    Handshake { deadline: SessionTime, sent_at: SessionTime },
+    Handshake { deadline: ClientSessionElapsedTime, sent_at: ClientSessionElapsedTime },
     /// The handshake is complete and SASL authentication is in progress.
-    Login { deadline: SessionTime },
+    Login { deadline: ClientSessionElapsedTime },
     /// The session is established and can send requests.
-    Up { last_sent: SessionTime, last_received: SessionTime },
+    Up { last_sent: ClientSessionElapsedTime, last_received: ClientSessionElapsedTime },
     /// The session has ended.
     Ended,
 }
@@ -238,15 +238,15 @@ struct AuthEntry<T> {
 
 #[derive(Debug, Default)]
 struct PendingReservedXidRequests {
-    pings: VecDeque<SessionTime>,
-    rewatches: VecDeque<SessionTime>,
+    pings: VecDeque<ClientSessionElapsedTime>,
+    rewatches: VecDeque<ClientSessionElapsedTime>,
     /// Send time and index into `ClientSession::auths` of each auth request.
-    auths: VecDeque<(SessionTime, usize)>,
+    auths: VecDeque<(ClientSessionElapsedTime, usize)>,
 }
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Creates a session and starts connecting to the first host, after the configured delay.
-    pub(super) fn new(config: SessionConfig, now: SessionTime) -> Self {
+    pub(super) fn new(config: SessionConfig, now: ClientSessionElapsedTime) -> Self {
         let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed, last_zxid, delay } = config;
         let auths = auths.into_iter().map(|(scheme, auth)| {
             let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
@@ -294,7 +294,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Handles a command from a client handle.
-    pub(super) fn handle(&mut self, now: SessionTime, command: SessionCommand<T, W>) {
+    pub(super) fn handle(&mut self, now: ClientSessionElapsedTime, command: SessionCommand<T, W>) {
         match command {
             SessionCommand::Submit(request) => self.submit(request),
             SessionCommand::Unwatch(id) => {
@@ -318,7 +318,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Appends the next batch to `out`: control bytes first, then queued requests in order.
-    pub(super) fn transmit(&mut self, now: SessionTime, out: &mut BytesMut) {
+    pub(super) fn transmit(&mut self, now: ClientSessionElapsedTime, out: &mut BytesMut) {
         let before = out.len();
         out.extend_from_slice(&self.control);
         self.control.clear();
@@ -345,7 +345,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Returns when to call [`ClientSession::handle_timeout`] next, or `None` once the session has ended.
-    pub(super) fn poll_timeout(&self) -> Option<SessionTime> {
+    pub(super) fn poll_timeout(&self) -> Option<ClientSessionElapsedTime> {
         let next = match self.connection_state {
             ConnectionState::Waiting { until } | ConnectionState::Connecting { until } => until,
             ConnectionState::Handshake { deadline, .. } | ConnectionState::Login { deadline } => deadline,
@@ -354,7 +354,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             }
             ConnectionState::Ended => return None,
         };
-        let closing = self.closing.as_ref().map(ClosingState::deadline);
+        let closing = self.closing.as_ref().map(SessionClosingState::deadline);
         let search = self.read_write_search.as_ref().map(ReadWriteServerSearch::next_timeout);
         let outage = self.outage.as_ref().map(OutageState::next_timeout);
         [closing, search, outage, self.switch_deadline]
@@ -366,7 +366,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 
     /// Handles all timers that are due at `now`, for example by starting a connection attempt, sending a ping or
     /// disconnecting from an unresponsive server.
-    pub(super) fn handle_timeout(&mut self, now: SessionTime) {
+    pub(super) fn handle_timeout(&mut self, now: ClientSessionElapsedTime) {
         if self.closing.as_ref().is_some_and(|closing| now >= closing.deadline()) {
             return self.finish(State::Closed, false);
         }
@@ -439,9 +439,9 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 }
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
-    fn submit(&mut self, request: QueuedRequest<T, W>) {
+    fn submit(&mut self, request: UnsentRequest<T, W>) {
         if self.is_ended() || self.closing.is_some() {
-            let cause = ErrorCause::from_final_state(if self.is_ended() { self.state } else { State::Closed });
+            let cause = ClientErrorCause::from_final_state(if self.is_ended() { self.state } else { State::Closed });
             return self.complete(request.responder, Err(cause));
         }
         if let Some(watch) = &request.watch {
@@ -511,7 +511,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         {
             let record = WatchesRequest { path: path.to_string(), kind: kind.code() };
             let special = Some(SessionControlRequestKind::RemoveWatch);
-            self.pending.enqueue(QueuedRequest::new(OpCode::RemoveWatches, false, special, &record));
+            self.pending.enqueue(UnsentRequest::new(OpCode::RemoveWatches, false, special, &record));
         }
     }
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::request::{CallResponder, SessionTime, WatchSink};
+use super::request::{CallResponder, ClientSessionElapsedTime, WatchSink};
 use super::warning_schedule::WarningSchedule;
 use super::{ClientSession, SessionOutput};
 use crate::client::net::four_letter::ServingState;
@@ -16,33 +16,33 @@ const PROBE_AFTER: Duration = Duration::from_secs(2);
 /// State of a period during which the session is not connected to any server.
 #[derive(Debug)]
 pub(super) struct OutageState {
-    began: SessionTime,
+    began: ClientSessionElapsedTime,
     warnings: WarningSchedule,
     /// When the next round of `srvr` probes starts.
-    probe_at: SessionTime,
+    probe_at: ClientSessionElapsedTime,
     /// Hosts left to probe. The probe of the last one is in progress.
     to_probe: Vec<HostPort>,
 }
 
 impl OutageState {
     /// Creates the state for an outage that started at `began`.
-    pub(super) fn since(began: SessionTime, timeout: Duration) -> Self {
+    pub(super) fn since(began: ClientSessionElapsedTime, timeout: Duration) -> Self {
         let probe_at = began + PROBE_AFTER.min(timeout / 2);
         OutageState { began, warnings: WarningSchedule::new(timeout), probe_at, to_probe: Vec::new() }
     }
 
-    pub(super) fn began(&self) -> SessionTime {
+    pub(super) fn began(&self) -> ClientSessionElapsedTime {
         self.began
     }
 
-    pub(super) fn next_timeout(&self) -> SessionTime {
+    pub(super) fn next_timeout(&self) -> ClientSessionElapsedTime {
         (self.began + self.warnings.next()).min(self.probe_at)
     }
 }
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Starts `srvr` probes and emits an outage warning, if either is due.
-    pub(super) fn check_outage(&mut self, now: SessionTime) {
+    pub(super) fn check_outage(&mut self, now: ClientSessionElapsedTime) {
         let Some(outage) = &mut self.outage else { return };
         let waited = now.saturating_sub(outage.began);
         if now >= outage.probe_at {
@@ -73,7 +73,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Ends the outage and clears the recorded host failures.
-    pub(super) fn end_outage(&mut self, now: SessionTime) {
+    pub(super) fn end_outage(&mut self, now: ClientSessionElapsedTime) {
         if let Some(outage) = self.outage.take().filter(|outage| outage.warnings.has_warned()) {
             self.outputs.push_back(SessionOutput::OutageEnded(now.saturating_sub(outage.began)));
         }
@@ -84,7 +84,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Ends the session after a server reported it as expired.
-    pub(super) fn expire(&mut self, now: SessionTime) {
+    pub(super) fn expire(&mut self, now: ClientSessionElapsedTime) {
         let left = self.valid_until.and_then(|until| until.checked_sub(now)).filter(|left| !left.is_zero());
         self.expired_early = left.is_some();
         let session = format!("0x{:x}", self.id);

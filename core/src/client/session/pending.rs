@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 
 use super::request::{
-    CallResponder, QueuedRequest, SessionControlRequestKind, SessionTime, WatchRequest, append_frame,
+    CallResponder, ClientSessionElapsedTime, SessionControlRequestKind, UnsentRequest, WatchRequest, append_frame,
 };
 
 /// Factor by which the queue must grow before `sweep` scans it again for cancelled requests.
@@ -18,7 +18,7 @@ const MIN_SWEEP_LEN: usize = 64;
 
 /// Queued and outstanding requests.
 pub(crate) struct ClientRequestQueue<T, W> {
-    queued: VecDeque<QueuedRequest<T, W>>,
+    queued: VecDeque<UnsentRequest<T, W>>,
     outstanding: VecDeque<OutstandingRequest<T, W>>,
     next_xid: i32,
     sweep_at: usize,
@@ -29,7 +29,7 @@ pub(crate) struct ClientRequestQueue<T, W> {
 pub(crate) struct OutstandingRequest<T, W> {
     pub(crate) xid: i32,
     /// When the request was handed to the socket, or slightly earlier.
-    pub(crate) sent_at: SessionTime,
+    pub(crate) sent_at: ClientSessionElapsedTime,
     pub(crate) write: bool,
     pub(crate) special: Option<SessionControlRequestKind>,
     pub(crate) responder: Option<T>,
@@ -47,7 +47,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
     }
 
     /// Appends a request to the queue.
-    pub(crate) fn enqueue(&mut self, request: QueuedRequest<T, W>) {
+    pub(crate) fn enqueue(&mut self, request: UnsentRequest<T, W>) {
         self.queued.push_back(request);
     }
 
@@ -68,7 +68,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
 
     /// Pops the next request whose caller has not dropped or cancelled it. The watches of skipped requests are added to
     /// `dropped`.
-    pub(crate) fn next(&mut self, dropped: &mut Vec<WatchRequest<W>>) -> Option<QueuedRequest<T, W>> {
+    pub(crate) fn next(&mut self, dropped: &mut Vec<WatchRequest<W>>) -> Option<UnsentRequest<T, W>> {
         loop {
             let request = self.queued.pop_front()?;
             if !request.is_abandoned() {
@@ -79,12 +79,12 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
     }
 
     /// Assigns an xid, appends the request to `out` and marks it as outstanding.
-    pub(crate) fn write(&mut self, request: QueuedRequest<T, W>, now: SessionTime, out: &mut BytesMut) {
+    pub(crate) fn write(&mut self, request: UnsentRequest<T, W>, now: ClientSessionElapsedTime, out: &mut BytesMut) {
         let xid = self.next_xid;
         // Wrap around to 1, because xids of 0 and below are reserved.
         self.next_xid = xid.checked_add(1).unwrap_or(1);
         append_frame(out, &request.frame, xid);
-        let QueuedRequest { write, special, responder, watch, frame: _ } = request;
+        let UnsentRequest { write, special, responder, watch, frame: _ } = request;
         if let Some(responder) = &responder {
             responder.sent(xid);
         }
@@ -107,7 +107,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
     }
 
     /// Takes all queued requests, oldest first.
-    pub(crate) fn drain_queued(&mut self) -> VecDeque<QueuedRequest<T, W>> {
+    pub(crate) fn drain_queued(&mut self) -> VecDeque<UnsentRequest<T, W>> {
         std::mem::take(&mut self.queued)
     }
 
@@ -151,9 +151,9 @@ mod tests {
         fn complete(self, _result: RawResult) {}
     }
 
-    fn request(special: Option<SessionControlRequestKind>) -> (QueuedRequest<FakeResponder, ()>, FakeResponder) {
+    fn request(special: Option<SessionControlRequestKind>) -> (UnsentRequest<FakeResponder, ()>, FakeResponder) {
         let flag = FakeResponder::default();
-        let mut request = QueuedRequest::new(OpCode::Sync, false, special, &EmptyRecord);
+        let mut request = UnsentRequest::new(OpCode::Sync, false, special, &EmptyRecord);
         request.responder = Some(flag.clone());
         (request, flag)
     }
@@ -161,7 +161,7 @@ mod tests {
     fn write_all(pending: &mut ClientRequestQueue<FakeResponder, ()>) -> Vec<i32> {
         let mut out = BytesMut::new();
         while let Some(request) = pending.next(&mut Vec::new()) {
-            pending.write(request, SessionTime::ZERO, &mut out);
+            pending.write(request, ClientSessionElapsedTime::ZERO, &mut out);
         }
         out.chunks(12).map(|frame| i32::from_be_bytes(frame[4..8].try_into().unwrap())).collect()
     }

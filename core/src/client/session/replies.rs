@@ -3,10 +3,12 @@
 use bytes::{Bytes, BytesMut};
 
 use super::pending::OutstandingRequest;
-use super::request::{CallResponder, RawResult, SessionControlRequestKind, SessionTime, WatchKind, WatchSink};
+use super::request::{
+    CallResponder, ClientSessionElapsedTime, RawResult, SessionControlRequestKind, WatchKind, WatchSink,
+};
 use super::watch_table::WatchRegistrationOutcome;
 use super::{ClientSession, ConnectionState};
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::event::EventKind;
 use crate::client::{ConnectFailure, State};
 use crate::wire::jute::{Decode, DecodeError, JuteReader};
@@ -19,7 +21,7 @@ const MAX_REPLY_BYTES: usize = 256 * 1024 * 1024;
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Processes all complete frames in `input` and leaves any partial frame there.
-    pub(in crate::client) fn on_data(&mut self, now: SessionTime, input: &mut BytesMut) {
+    pub(in crate::client) fn on_data(&mut self, now: ClientSessionElapsedTime, input: &mut BytesMut) {
         if let ConnectionState::Up { last_received, .. } = &mut self.connection_state {
             *last_received = now;
         }
@@ -44,14 +46,14 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         }
     }
 
-    fn drop_malformed_connection(&mut self, now: SessionTime, reason: &str) {
+    fn drop_malformed_connection(&mut self, now: ClientSessionElapsedTime, reason: &str) {
         if self.is_handshaking() {
             self.record_failure(ConnectFailure::InvalidResponse);
         }
         self.drop_connection(now, reason);
     }
 
-    fn on_frame(&mut self, now: SessionTime, frame: &Bytes) -> Result<(), DecodeError> {
+    fn on_frame(&mut self, now: ClientSessionElapsedTime, frame: &Bytes) -> Result<(), DecodeError> {
         let mut reader = JuteReader::new(frame);
         if let ConnectionState::Handshake { sent_at, .. } = self.connection_state {
             let response = ConnectResponse::decode(&mut reader)?;
@@ -83,7 +85,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         Ok(())
     }
 
-    fn on_reply(&mut self, now: SessionTime, request: OutstandingRequest<T, W>, err: i32, record: Bytes) {
+    fn on_reply(&mut self, now: ClientSessionElapsedTime, request: OutstandingRequest<T, W>, err: i32, record: Bytes) {
         let code = ErrorCode::from_i32(err);
         if let Some(watch) = request.watch {
             let outcome = match code {
@@ -106,11 +108,11 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         if self.closing.is_none() && reports_expiry(code, request.write, &record) {
             // End the session before failing the call, so that the next session exists when the caller retries.
             self.expire(now);
-            return self.complete(request.responder, Err(ErrorCause::SessionExpired));
+            return self.complete(request.responder, Err(ClientErrorCause::SessionExpired));
         }
         let result: RawResult = match code {
             ErrorCode::Ok => Ok(record),
-            code => Err(ErrorCause::Code { code, write: request.write }),
+            code => Err(ClientErrorCause::Code { code, write: request.write }),
         };
         self.complete(request.responder, result);
     }
@@ -129,7 +131,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Handles a `setWatches` reply. On an error, disconnects, because the watches would never fire on this server.
-    fn on_set_watches_reply(&mut self, now: SessionTime, header: &ReplyHeader) {
+    fn on_set_watches_reply(&mut self, now: ClientSessionElapsedTime, header: &ReplyHeader) {
         if header.err != 0 {
             let code = ErrorCode::from_i32(header.err);
             tracing::warn!(%code, "server failed to restore watches; reconnecting");
@@ -157,7 +159,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 
     /// Records a reply to a request sent at `sent_at`. Extends `valid_until` if the reply proves that the session is
     /// alive, and resets the reconnect backoff once all watches are restored.
-    fn acknowledge(&mut self, sent_at: Option<SessionTime>) {
+    fn acknowledge(&mut self, sent_at: Option<ClientSessionElapsedTime>) {
         if self.pending_control.rewatches.is_empty() {
             self.reset_backoff();
         }

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEvent;
 use crate::wire::jute::Encode;
 use crate::wire::proto::RequestHeader;
@@ -16,10 +16,10 @@ use crate::wire::{HostPort, OpCode, Zxid, frame};
 
 /// Time elapsed since the session task started the current session, including system sleep. This is the state machine's
 /// only notion of time.
-pub(crate) type SessionTime = Duration;
+pub(crate) type ClientSessionElapsedTime = Duration;
 
 /// The undecoded result of a call: the reply body, or the cause of failure.
-pub(crate) type RawResult = Result<Bytes, ErrorCause>;
+pub(crate) type RawResult = Result<Bytes, ClientErrorCause>;
 
 /// The destination of a call's result.
 pub(crate) trait CallResponder {
@@ -45,7 +45,7 @@ pub(crate) trait WatchSink: Clone {
 /// contain credentials.
 pub(crate) enum SessionCommand<T, W> {
     /// Send a request.
-    Submit(QueuedRequest<T, W>),
+    Submit(UnsentRequest<T, W>),
     /// The application dropped a watch.
     Unwatch(WatchId),
     /// Replace the list of hosts.
@@ -57,7 +57,7 @@ pub(crate) enum SessionCommand<T, W> {
 }
 
 /// An encoded request whose xid is not assigned yet.
-pub(crate) struct QueuedRequest<T, W> {
+pub(crate) struct UnsentRequest<T, W> {
     /// The whole frame. Bytes 4 to 8 hold the xid, which is filled in when the request is sent.
     pub(crate) frame: BytesMut,
     /// Whether the request changes the tree. If so, a lost reply leaves its outcome unknown.
@@ -115,7 +115,7 @@ pub(crate) enum WatchKind {
     PersistentRecursive,
 }
 
-impl<T, W> QueuedRequest<T, W> {
+impl<T, W> UnsentRequest<T, W> {
     /// Encodes a request with no responder and no watch.
     pub(crate) fn new(
         op: OpCode,
@@ -123,11 +123,11 @@ impl<T, W> QueuedRequest<T, W> {
         special: Option<SessionControlRequestKind>,
         record: &impl Encode,
     ) -> Self {
-        QueuedRequest { frame: encode_frame(0, op, record), write, special, responder: None, watch: None }
+        UnsentRequest { frame: encode_frame(0, op, record), write, special, responder: None, watch: None }
     }
 }
 
-impl<T: CallResponder, W> QueuedRequest<T, W> {
+impl<T: CallResponder, W> UnsentRequest<T, W> {
     /// Returns whether the caller has dropped or cancelled the call, so that it need not be sent.
     pub(crate) fn is_abandoned(&self) -> bool {
         self.responder.as_ref().is_some_and(CallResponder::is_abandoned)

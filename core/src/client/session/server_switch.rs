@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::request::{CallResponder, SessionTime, WatchSink};
+use super::request::{CallResponder, ClientSessionElapsedTime, WatchSink};
 use super::{ClientSession, ConnectionState, SessionOutput};
 use crate::wire::HostPort;
 
@@ -16,48 +16,52 @@ const MAX_PROBE_DELAY: Duration = Duration::from_mins(1);
 /// State of the search for a read-write server while connected to a read-only one.
 #[derive(Debug)]
 pub(super) struct ReadWriteServerSearch {
-    step: ServerProbeStep,
+    step: ReadWriteServerProbeState,
     delay: Duration,
     /// Number of hosts probed since the delay was last doubled.
     probed: usize,
 }
 
 #[derive(Debug)]
-enum ServerProbeStep {
+enum ReadWriteServerProbeState {
     /// The next probe starts at this time.
-    Due(SessionTime),
+    Due(ClientSessionElapsedTime),
     /// A probe of this host is in progress and times out at this time.
-    Probing(HostPort, SessionTime),
+    Probing(HostPort, ClientSessionElapsedTime),
 }
 
 impl ReadWriteServerSearch {
-    pub(super) fn begin(now: SessionTime) -> Self {
-        ReadWriteServerSearch { step: ServerProbeStep::Due(now + MIN_PROBE_DELAY), delay: MIN_PROBE_DELAY, probed: 0 }
+    pub(super) fn begin(now: ClientSessionElapsedTime) -> Self {
+        ReadWriteServerSearch {
+            step: ReadWriteServerProbeState::Due(now + MIN_PROBE_DELAY),
+            delay: MIN_PROBE_DELAY,
+            probed: 0,
+        }
     }
 
-    pub(super) fn next_timeout(&self) -> SessionTime {
+    pub(super) fn next_timeout(&self) -> ClientSessionElapsedTime {
         match self.step {
-            ServerProbeStep::Due(at) | ServerProbeStep::Probing(_, at) => at,
+            ReadWriteServerProbeState::Due(at) | ReadWriteServerProbeState::Probing(_, at) => at,
         }
     }
 
     /// Schedules the next probe after one that failed or found a read-only server.
-    fn schedule_next(&mut self, now: SessionTime, hosts: usize) {
+    fn schedule_next(&mut self, now: ClientSessionElapsedTime, hosts: usize) {
         self.probed += 1;
         if self.probed >= hosts {
             self.probed = 0;
             self.delay = (self.delay * 2).min(MAX_PROBE_DELAY);
         }
-        self.step = ServerProbeStep::Due(now + self.delay);
+        self.step = ReadWriteServerProbeState::Due(now + self.delay);
     }
 }
 
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Handles the result of the last [`SessionOutput::ProbeWritable`].
-    pub(in crate::client) fn on_writable_probe(&mut self, now: SessionTime, is_writable: bool) {
+    pub(in crate::client) fn on_writable_probe(&mut self, now: ClientSessionElapsedTime, is_writable: bool) {
         let hosts = self.hosts.len();
         let Some(search) = &mut self.read_write_search else { return };
-        let ServerProbeStep::Probing(host, _) = &search.step else { return };
+        let ReadWriteServerProbeState::Probing(host, _) = &search.step else { return };
         if is_writable {
             tracing::info!(session = format_args!("0x{:x}", self.id), %host, "switching to a read-write server");
             self.preferred = Some(host.clone());
@@ -69,30 +73,30 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Starts the next `isro` probe or times out the current one, if either is due.
-    pub(super) fn advance_search(&mut self, now: SessionTime) {
+    pub(super) fn advance_search(&mut self, now: ClientSessionElapsedTime) {
         let (hosts, probe_timeout) = (self.hosts.len(), self.handshake_timeout());
         let Some(search) = self.read_write_search.as_mut().filter(|search| now >= search.next_timeout()) else {
             return;
         };
         match search.step {
-            ServerProbeStep::Due(_) => {
+            ReadWriteServerProbeState::Due(_) => {
                 let host = self.hosts.advance();
-                search.step = ServerProbeStep::Probing(host.clone(), now + probe_timeout);
+                search.step = ReadWriteServerProbeState::Probing(host.clone(), now + probe_timeout);
                 self.outputs.push_back(SessionOutput::ProbeWritable(host));
             }
-            ServerProbeStep::Probing(..) => search.schedule_next(now, hosts),
+            ReadWriteServerProbeState::Probing(..) => search.schedule_next(now, hosts),
         }
     }
 
     /// Replaces the host list, and switches servers if rebalancing requires it.
-    pub(super) fn set_hosts(&mut self, now: SessionTime, hosts: Vec<HostPort>) {
+    pub(super) fn set_hosts(&mut self, now: ClientSessionElapsedTime, hosts: Vec<HostPort>) {
         if self.is_ended() || self.closing.is_some() {
             return;
         }
         // Neither a pending switch nor the probe in progress may lead to a host that has been removed.
         self.preferred = self.preferred.take().filter(|host| hosts.contains(host));
         if let Some(search) = &mut self.read_write_search
-            && matches!(&search.step, ServerProbeStep::Probing(host, _) if !hosts.contains(host))
+            && matches!(&search.step, ReadWriteServerProbeState::Probing(host, _) if !hosts.contains(host))
         {
             *search = ReadWriteServerSearch::begin(now);
         }
@@ -114,7 +118,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Stops sending requests and disconnects once all replies have arrived, or after a third of the session timeout.
-    fn begin_switch(&mut self, now: SessionTime) {
+    fn begin_switch(&mut self, now: ClientSessionElapsedTime) {
         if self.closing.is_none() {
             self.switch_deadline = Some(now + self.timeout / 3);
             self.switch_if_drained(now);
@@ -122,7 +126,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Completes a pending server switch if no request is outstanding or its deadline has passed.
-    pub(super) fn switch_if_drained(&mut self, now: SessionTime) {
+    pub(super) fn switch_if_drained(&mut self, now: ClientSessionElapsedTime) {
         if let Some(deadline) = self.switch_deadline
             && self.is_up()
             && (now >= deadline || self.pending.outstanding() == 0)

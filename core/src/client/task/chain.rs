@@ -12,7 +12,7 @@ use super::clock::SleepClock;
 use super::completion::CallCompletion;
 use super::shared::{SharedSessionState, UnstartedSession};
 use crate::client::State;
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::AwaitedResourceLabels;
 use crate::client::session::SessionConfig;
 use crate::client::session::request::SessionCommand;
@@ -73,7 +73,7 @@ impl ClientSessionChain {
     }
 
     /// Returns the newest session, or the reason why the client has ended.
-    pub(crate) fn usable(&self) -> Result<Arc<SharedSessionState>, ErrorCause> {
+    pub(crate) fn usable(&self) -> Result<Arc<SharedSessionState>, ClientErrorCause> {
         let head = self.read();
         if head.is_closed || head.session.state.get().is_session_over() {
             return Err(head.session.end_cause());
@@ -94,7 +94,7 @@ impl ClientSessionChain {
     }
 
     /// Replaces the hosts of the current session and of all later ones.
-    pub(crate) fn set_hosts(&self, hosts: Vec<HostPort>) -> Result<(), ErrorCause> {
+    pub(crate) fn set_hosts(&self, hosts: Vec<HostPort>) -> Result<(), ClientErrorCause> {
         let mut head = self.write();
         head.settings.hosts.clone_from(&hosts);
         head.session.commands.send(SessionCommand::SetHosts(hosts)).map_err(|_| head.session.end_cause())

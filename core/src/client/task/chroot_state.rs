@@ -7,7 +7,7 @@ use std::borrow::Cow;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::client::ClientUnavailableReason;
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::session::request::RawResult;
 use crate::wire::ErrorCode;
 
@@ -46,7 +46,9 @@ impl ChrootStatus {
     pub(crate) fn record_exists_result(&self, result: &RawResult) {
         match result {
             Ok(_) => self.is_missing.store(false, Ordering::Relaxed),
-            Err(ErrorCause::Code { code: ErrorCode::NoNode, .. }) => self.is_missing.store(true, Ordering::Relaxed),
+            Err(ClientErrorCause::Code { code: ErrorCode::NoNode, .. }) => {
+                self.is_missing.store(true, Ordering::Relaxed);
+            }
             Err(_) => {}
         }
     }
@@ -54,15 +56,15 @@ impl ChrootStatus {
 
 /// Replaces NONODE with `NoChroot` if the path is under a chroot that is known to be missing.
 pub(crate) fn refine_no_node<'a>(
-    cause: ErrorCause,
+    cause: ClientErrorCause,
     chroot: Option<&ChrootStatus>,
     server_path: impl FnOnce() -> Cow<'a, str>,
-) -> ErrorCause {
+) -> ClientErrorCause {
     match (&cause, chroot) {
-        (ErrorCause::Code { code: ErrorCode::NoNode, .. }, Some(chroot))
+        (ClientErrorCause::Code { code: ErrorCode::NoNode, .. }, Some(chroot))
             if chroot.is_missing() && chroot.contains(&server_path()) =>
         {
-            ErrorCause::NoChroot(Box::new(chroot.unavailable_reason()))
+            ClientErrorCause::NoChroot(Box::new(chroot.unavailable_reason()))
         }
         _ => cause,
     }

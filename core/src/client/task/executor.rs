@@ -21,22 +21,22 @@ use crate::client::Error;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The threads of each runtime that has clients.
-static RUNNING: Mutex<Vec<Weak<ClientThreads>>> = Mutex::new(Vec::new());
+static RUNNING: Mutex<Vec<Weak<ClientLibraryThreadPool>>> = Mutex::new(Vec::new());
 
 /// Spawns the tasks of a client.
 #[derive(Debug)]
-pub(crate) struct SessionExecutor {
+pub(crate) struct ClientTaskSpawner {
     /// The runtime of the session task.
     runtime: Handle,
     /// Keeps the dedicated threads alive, if the client uses them.
-    threads: Option<Arc<ClientThreads>>,
+    threads: Option<Arc<ClientLibraryThreadPool>>,
     /// The guards that postpone closing this client.
     close_delays: ClientCloseDelayCounter,
 }
 
 /// The threads that the clients of one runtime share.
 #[derive(Debug)]
-struct ClientThreads {
+struct ClientLibraryThreadPool {
     /// The runtime that created the clients.
     parent: Handle,
     session: RuntimeThread,
@@ -70,7 +70,7 @@ impl Drop for RuntimeThreadStopGuard {
     }
 }
 
-impl SessionExecutor {
+impl ClientTaskSpawner {
     /// Creates an executor on the current runtime or on that runtime's dedicated threads.
     ///
     /// # Errors
@@ -78,11 +78,11 @@ impl SessionExecutor {
     pub(crate) fn new(dedicated_thread: bool) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(Error::invalid)?;
         if !dedicated_thread {
-            return Ok(SessionExecutor { runtime, threads: None, close_delays: ClientCloseDelayCounter::default() });
+            return Ok(ClientTaskSpawner { runtime, threads: None, close_delays: ClientCloseDelayCounter::default() });
         }
-        let threads = ClientThreads::of(runtime)
+        let threads = ClientLibraryThreadPool::of(runtime)
             .map_err(|error| Error::invalid(format_args!("cannot spawn the session thread: {error}")))?;
-        Ok(SessionExecutor {
+        Ok(ClientTaskSpawner {
             runtime: threads.session.runtime.clone(),
             threads: Some(threads),
             close_delays: ClientCloseDelayCounter::default(),
@@ -111,7 +111,7 @@ impl SessionExecutor {
         self.spawn_on(&self.runtime, work);
     }
 
-    /// Like [`SessionExecutor::spawn`], but uses the background thread if the client has dedicated threads.
+    /// Like [`ClientTaskSpawner::spawn`], but uses the background thread if the client has dedicated threads.
     pub(crate) fn spawn_background(&self, work: impl Future<Output = ()> + Send + 'static) {
         let background = self.threads.as_ref().and_then(|threads| threads.background());
         self.spawn_on(background.unwrap_or(&self.runtime), work);
@@ -126,7 +126,7 @@ impl SessionExecutor {
     }
 }
 
-impl ClientThreads {
+impl ClientLibraryThreadPool {
     /// Returns the threads of `parent`, and spawns the session thread if it is not running.
     fn of(parent: Handle) -> io::Result<Arc<Self>> {
         let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
@@ -138,7 +138,7 @@ impl ClientThreads {
         }
         let close_delays = ClientCloseDelayCounter::default();
         let session = spawn_thread("menagerie-session", &parent, close_delays.clone())?;
-        let threads = Arc::new(ClientThreads { parent, session, background: OnceLock::new(), close_delays });
+        let threads = Arc::new(ClientLibraryThreadPool { parent, session, background: OnceLock::new(), close_delays });
         running.push(Arc::downgrade(&threads));
         Ok(threads)
     }

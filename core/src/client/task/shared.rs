@@ -10,7 +10,7 @@ use super::event_queue::WatchEventQueue;
 use super::extensions::ClientExtensionMap;
 use super::published::SessionTaskStatus;
 use crate::client::HostFailure;
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::session::request::SessionCommand;
 use crate::client::session::{SessionConfig, SessionStateMachineStatus};
 use crate::client::state::SessionStateSender;
@@ -73,7 +73,7 @@ impl SharedSessionState {
     }
 
     /// Returns the cause that calls fail with once this session has ended.
-    pub(crate) fn end_cause(&self) -> ErrorCause {
-        ErrorCause::from_final_state(self.state.get())
+    pub(crate) fn end_cause(&self) -> ClientErrorCause {
+        ClientErrorCause::from_final_state(self.state.get())
     }
 }

@@ -22,7 +22,7 @@ use crate::client::State;
 use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
-use crate::client::session::request::{CallResponder, SessionTime, WatchSink};
+use crate::client::session::request::{CallResponder, ClientSessionElapsedTime, WatchSink};
 use crate::client::session::{ClientSession, SessionOutput, SessionStateMachineStatus};
 use crate::wire::HostPort;
 
@@ -83,13 +83,13 @@ struct SessionDriver {
     out: BytesMut,
     input: BytesMut,
     /// The four-letter probe in progress, if any.
-    probe: Option<ProbeFuture>,
+    probe: Option<ServerProbeFuture>,
     /// Address of the connected server.
     server: Option<SocketAddr>,
     published: Option<(Option<SocketAddr>, SessionStateMachineStatus)>,
 }
 
-type ProbeFuture = Pin<Box<dyn Future<Output = ServerProbeResult> + Send>>;
+type ServerProbeFuture = Pin<Box<dyn Future<Output = ServerProbeResult> + Send>>;
 
 /// The result of an `isro` or `srvr` probe.
 enum ServerProbeResult {
@@ -106,7 +106,7 @@ enum ClientStreamState {
 type ConnectAttemptFuture = Pin<Box<dyn Future<Output = (HostPort, io::Result<OpenedStream>)> + Send>>;
 
 /// The outcome of one I/O step on the connection.
-enum IoEvent {
+enum SessionIoEvent {
     Connected(HostPort, OpenedStream),
     ConnectFailed(HostPort, io::Error),
     Wrote(usize),
@@ -126,7 +126,7 @@ impl SessionDriver {
             slept: Duration::ZERO,
             connector,
             delay: config.delay,
-            session: ClientSession::new(config, SessionTime::ZERO),
+            session: ClientSession::new(config, ClientSessionElapsedTime::ZERO),
             shared,
             commands,
             chain,
@@ -202,7 +202,7 @@ impl SessionDriver {
         }
     }
 
-    fn now(&self) -> SessionTime {
+    fn now(&self) -> ClientSessionElapsedTime {
         self.start.elapsed()
     }
 
@@ -311,24 +311,24 @@ impl SessionDriver {
         }
     }
 
-    fn on_io_event(&mut self, event: IoEvent) {
+    fn on_io_event(&mut self, event: SessionIoEvent) {
         let now = self.now();
         match event {
-            IoEvent::Connected(host, (stream, sasl_exchange)) => {
+            SessionIoEvent::Connected(host, (stream, sasl_exchange)) => {
                 self.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&host.host);
                 self.server = stream.peer();
                 // Replacing the state cancels the other attempts.
                 self.stream_state = ClientStreamState::Open(stream);
                 self.session.on_connected(now, host, sasl_exchange);
             }
-            IoEvent::ConnectFailed(host, error) => self.session.on_connect_failed(now, &host, &error),
-            IoEvent::Wrote(bytes) => {
+            SessionIoEvent::ConnectFailed(host, error) => self.session.on_connect_failed(now, &host, &error),
+            SessionIoEvent::Wrote(bytes) => {
                 let _written = self.out.split_to(bytes);
             }
-            IoEvent::Read(0) => {
+            SessionIoEvent::Read(0) => {
                 self.on_connection_lost(now, &io::Error::new(io::ErrorKind::UnexpectedEof, "closed by the server"));
             }
-            IoEvent::Read(_) => {
+            SessionIoEvent::Read(_) => {
                 self.session.on_data(now, &mut self.input);
                 // The timer is not polled while the stream stays readable, but pings must still be sent. This comes
                 // after `on_data`, which restarts the read timeout.
@@ -336,11 +336,11 @@ impl SessionDriver {
                     self.session.handle_timeout(now);
                 }
             }
-            IoEvent::Failed(error) => self.on_connection_lost(now, &error),
+            SessionIoEvent::Failed(error) => self.on_connection_lost(now, &error),
         }
     }
 
-    fn on_connection_lost(&mut self, now: SessionTime, error: &io::Error) {
+    fn on_connection_lost(&mut self, now: ClientSessionElapsedTime, error: &io::Error) {
         self.disconnect();
         self.session.on_disconnected(now, error);
     }
@@ -384,11 +384,11 @@ impl Drop for SessionDriver {
 impl ClientStreamState {
     /// Waits until a connection attempt completes, part of `out` is written, or bytes are read into `input`. Cancel
     /// safe.
-    async fn next_event(&mut self, out: &[u8], input: &mut BytesMut) -> IoEvent {
+    async fn next_event(&mut self, out: &[u8], input: &mut BytesMut) -> SessionIoEvent {
         match self {
             ClientStreamState::Down(attempts) => match next_completed(attempts).await {
-                (host, Ok(opened)) => IoEvent::Connected(host, opened),
-                (host, Err(error)) => IoEvent::ConnectFailed(host, error),
+                (host, Ok(opened)) => SessionIoEvent::Connected(host, opened),
+                (host, Err(error)) => SessionIoEvent::ConnectFailed(host, error),
             },
             ClientStreamState::Open(stream) => {
                 if input.capacity() - input.len() < MIN_READ_BUFFER_SPACE {
@@ -401,22 +401,22 @@ impl ClientStreamState {
                             // Treat a zero-length write as an error, or the task would spin.
                             let is_closed = matches!(wrote, Ok(0));
                             let wrote = if is_closed { Err(io::ErrorKind::WriteZero.into()) } else { wrote };
-                            return Poll::Ready(wrote.map(IoEvent::Wrote));
+                            return Poll::Ready(wrote.map(SessionIoEvent::Wrote));
                         }
                     } else if let Poll::Ready(Err(error)) = writer.as_mut().poll_flush(cx) {
                         // TLS and custom streams may buffer writes until they are flushed.
                         return Poll::Ready(Err(error));
                     }
-                    pin!(stream.read_buf(input)).poll(cx).map_ok(IoEvent::Read)
+                    pin!(stream.read_buf(input)).poll(cx).map_ok(SessionIoEvent::Read)
                 });
-                event.await.unwrap_or_else(IoEvent::Failed)
+                event.await.unwrap_or_else(SessionIoEvent::Failed)
             }
         }
     }
 }
 
 /// Waits for the probe in progress and clears it. Never completes if there is none.
-async fn next_probe_result(probe: &mut Option<ProbeFuture>) -> ServerProbeResult {
+async fn next_probe_result(probe: &mut Option<ServerProbeFuture>) -> ServerProbeResult {
     let Some(future) = probe else { return std::future::pending().await };
     let result = future.await;
     *probe = None;
@@ -435,6 +435,6 @@ mod tests {
         let full = Cursor::new(Box::<[u8]>::default());
         let mut stream_state = ClientStreamState::Open(ClientStream::Other(Box::new(full)));
         let event = stream_state.next_event(b"request", &mut BytesMut::new()).await;
-        assert!(matches!(event, IoEvent::Failed(error) if error.kind() == io::ErrorKind::WriteZero));
+        assert!(matches!(event, SessionIoEvent::Failed(error) if error.kind() == io::ErrorKind::WriteZero));
     }
 }

@@ -11,12 +11,12 @@ use std::collections::{BTreeMap, BTreeSet};
 use names::{ContenderKind, ContenderName, ContenderQueuePosition, is_guid, item_framework};
 
 pub use names::{KAZOO_SEMAPHORE_SUFFIX, LockMode, RecipeLibrary, is_kazoo_lease, kazoo_semaphore_path};
-pub use scan::{DetectedRecipe, RecipeEntry, RecipeScanner, ZnodeSource};
+pub use scan::{DetectedRecipe, DetectedRecipeZnode, RecipeScanZnodeSource, RecipeScanner};
 pub use schedule::is_schedule_status;
 
 /// The attributes of a child znode that recipe detection uses.
 #[derive(Debug, Clone, Copy)]
-pub struct ChildZnode<'a> {
+pub struct RecipeDetectionChild<'a> {
     pub name: &'a str,
     pub is_ephemeral: bool,
     pub data: &'a [u8],
@@ -135,7 +135,7 @@ fn is_item(name: &str) -> bool {
 }
 
 /// Detects a recipe from a znode's data and its children's owners and data. Used when the names are inconclusive.
-pub fn detect_by_contents(data: &[u8], children: &[ChildZnode<'_>]) -> Option<RecipeKind> {
+pub fn detect_by_contents(data: &[u8], children: &[RecipeDetectionChild<'_>]) -> Option<RecipeKind> {
     if children.is_empty() {
         return counter(data).map(RecipeKind::Counter);
     }
@@ -151,7 +151,7 @@ pub fn detect_by_contents(data: &[u8], children: &[ChildZnode<'_>]) -> Option<Re
 
 /// Returns whether the child holds a Curator `ServiceInstance`: JSON with a service name, an address, and an id equal
 /// to the znode's name.
-fn is_instance(child: &ChildZnode<'_>) -> bool {
+fn is_instance(child: &RecipeDetectionChild<'_>) -> bool {
     let Ok(instance) = serde_json::from_slice::<serde_json::Value>(child.data) else { return false };
     instance["name"].is_string() && instance["id"] == child.name && instance.get("address").is_some()
 }
@@ -170,7 +170,7 @@ fn counter(data: &[u8]) -> Option<i64> {
 
 /// The role of a znode within a recipe.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum RecipeRole {
+pub enum RecipeZnodeRole {
     Holds,
     Leads,
     Waits,
@@ -200,7 +200,7 @@ pub enum RecipeRole {
     Missed,
 }
 
-impl RecipeRole {
+impl RecipeZnodeRole {
     pub fn name(self) -> &'static str {
         match self {
             Self::Holds => "holds",
@@ -238,7 +238,7 @@ fn assign_roles<'a>(
     recipe: RecipeKind,
     names: impl IntoIterator<Item = &'a str>,
     created: &BTreeMap<String, i64>,
-) -> Vec<(RecipeRole, &'a str)> {
+) -> Vec<(RecipeZnodeRole, &'a str)> {
     let position = |name: &str, contender: ContenderName| match contender.position {
         ContenderQueuePosition::Unknown => created.get(name).copied().map(ContenderQueuePosition::CreationZxid),
         known => Some(known),
@@ -252,9 +252,9 @@ fn assign_roles<'a>(
     let roles = queue.into_iter().enumerate().map(|(position, (_, (kind, name)))| {
         only_readers &= kind == ContenderKind::Read;
         let role = match recipe {
-            RecipeKind::Latch(_) if position == 0 => RecipeRole::Leads,
-            _ if position == 0 || only_readers => RecipeRole::Holds,
-            _ => RecipeRole::Waits,
+            RecipeKind::Latch(_) if position == 0 => RecipeZnodeRole::Leads,
+            _ if position == 0 || only_readers => RecipeZnodeRole::Holds,
+            _ => RecipeZnodeRole::Waits,
         };
         (role, name)
     });
@@ -309,7 +309,7 @@ mod tests {
 
     #[test]
     fn detects_recipes_by_data_and_owners() {
-        let child = |name, is_ephemeral, data| ChildZnode { name, is_ephemeral, data };
+        let child = |name, is_ephemeral, data| RecipeDetectionChild { name, is_ephemeral, data };
         let instance = br#"{"name":"search","id":"i-1","address":"10.0.0.1","port":80,"serviceType":"DYNAMIC"}"#;
         assert_eq!(detect_by_contents(b"", &[child("i-1", true, instance)]), Some(RecipeKind::Service));
         assert_eq!(detect_by_contents(b"", &[child("i-2", true, instance)]), Some(RecipeKind::Group));
@@ -332,7 +332,12 @@ mod tests {
             names.iter().map(String::as_str),
             &BTreeMap::new(),
         );
-        let expected = [(RecipeRole::Holds, 3), (RecipeRole::Holds, 2), (RecipeRole::Waits, 1), (RecipeRole::Waits, 0)];
+        let expected = [
+            (RecipeZnodeRole::Holds, 3),
+            (RecipeZnodeRole::Holds, 2),
+            (RecipeZnodeRole::Waits, 1),
+            (RecipeZnodeRole::Waits, 0),
+        ];
         assert_eq!(roles, expected.map(|(role, at)| (role, names[at].as_str())));
         let writer = [named("__WRIT__", 1), named("__READ__", 2)];
         let roles = assign_roles(
@@ -340,7 +345,10 @@ mod tests {
             writer.iter().map(String::as_str),
             &BTreeMap::new(),
         );
-        assert_eq!(roles.iter().map(|(role, _)| *role).collect::<Vec<_>>(), [RecipeRole::Holds, RecipeRole::Waits]);
+        assert_eq!(
+            roles.iter().map(|(role, _)| *role).collect::<Vec<_>>(),
+            [RecipeZnodeRole::Holds, RecipeZnodeRole::Waits]
+        );
     }
 
     #[test]
@@ -349,6 +357,6 @@ mod tests {
         let created = names.iter().cloned().zip([7, 9]).collect();
         let roles =
             assign_roles(RecipeKind::Latch(RecipeLibrary::Curator), names.iter().rev().map(String::as_str), &created);
-        assert_eq!(roles, [(RecipeRole::Leads, names[0].as_str()), (RecipeRole::Waits, names[1].as_str())]);
+        assert_eq!(roles, [(RecipeZnodeRole::Leads, names[0].as_str()), (RecipeZnodeRole::Waits, names[1].as_str())]);
     }
 }

@@ -7,8 +7,8 @@ use bytes::Bytes;
 use super::schedule::StoredSchedule;
 use super::tasks::{self, MasterWorkerRecord};
 use super::{
-    ChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, RecipeRole, assign_roles, detect_by_contents,
-    detect_by_names, is_item, is_kazoo_lease, kazoo_semaphore_path, lacks_position,
+    KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChild, RecipeKind, RecipeLibrary, RecipeZnodeRole, assign_roles,
+    detect_by_contents, detect_by_names, is_item, is_kazoo_lease, kazoo_semaphore_path, lacks_position,
 };
 use crate::wire::{Stat, path};
 
@@ -17,7 +17,7 @@ const MENAGERIE_QUEUE: RecipeKind = RecipeKind::Queue(RecipeLibrary::Menagerie);
 
 /// A source of znodes for recipe detection.
 #[expect(async_fn_in_trait, reason = "the trait is internal, and no caller needs a `Send` bound")]
-pub trait ZnodeSource {
+pub trait RecipeScanZnodeSource {
     type Error;
 
     /// Returns the names of the children in any order, or an empty list if the znode does not exist.
@@ -28,8 +28,8 @@ pub trait ZnodeSource {
 }
 
 /// One znode of a recipe, such as a contender, a group member or a queue item, with its role.
-pub struct RecipeEntry {
-    pub role: RecipeRole,
+pub struct DetectedRecipeZnode {
+    pub role: RecipeZnodeRole,
     pub path: String,
     pub data: Bytes,
     pub stat: Stat,
@@ -44,12 +44,12 @@ pub struct RecipeEntry {
 pub struct DetectedRecipe {
     pub path: String,
     pub recipe: RecipeKind,
-    pub entries: Vec<RecipeEntry>,
+    pub entries: Vec<DetectedRecipeZnode>,
     /// Number of entries omitted because of `max_entries`.
     pub more: usize,
 }
 
-/// Detects recipes in a `ZnodeSource`.
+/// Detects recipes in a `RecipeScanZnodeSource`.
 pub struct RecipeScanner<'a, Z> {
     pub znodes: &'a Z,
     /// Maximum number of entries read per recipe.
@@ -58,7 +58,7 @@ pub struct RecipeScanner<'a, Z> {
     pub now_ms: i64,
 }
 
-impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
+impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
     /// Returns the recipe at `root`, or `None` if the znode does not exist or no recipe is recognised.
     pub async fn scan(&self, root: &str) -> Result<Option<DetectedRecipe>, Z::Error> {
         let Some((data, stat)) = self.znodes.read(&[root.to_owned()]).await?.pop().flatten() else { return Ok(None) };
@@ -91,9 +91,9 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
             }
         }
         let more = names.len().saturating_sub(self.max_entries);
-        let members = names.into_iter().map(|name| (RecipeRole::Member, path::join(root, &name)));
+        let members = names.into_iter().map(|name| (RecipeZnodeRole::Member, path::join(root, &name)));
         let entries = self.entries(members).await?;
-        let children: Vec<ChildZnode<'_>> = entries.iter().map(RecipeEntry::as_child).collect();
+        let children: Vec<RecipeDetectionChild<'_>> = entries.iter().map(DetectedRecipeZnode::as_child).collect();
         // If all children were deleted during the scan, the childless znode could be mistaken for a counter.
         let recipe =
             if stat.num_children == 0 || !children.is_empty() { detect_by_contents(&data, &children) } else { None };
@@ -108,16 +108,18 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         data: &[u8],
     ) -> Result<DetectedRecipe, Z::Error> {
         let below = |name: &str| path::join(root, name);
-        let roles: Vec<(RecipeRole, String)> = match recipe {
+        let roles: Vec<(RecipeZnodeRole, String)> = match recipe {
             RecipeKind::Semaphore => self.semaphore(root).await?,
             RecipeKind::LockingQueue => self.queue(&below("entries"), &below("taken")).await?,
             MENAGERIE_QUEUE => self.queue(&below("items"), &below("locks")).await?,
             // `<queue>-locks` is the default lock path of Menagerie's consumers.
             RecipeKind::Queue(_) => self.queue(root, &format!("{root}-locks")).await?,
             RecipeKind::MasterWorker => return self.master_worker(root, names).await,
-            RecipeKind::DoubleBarrier => {
-                names.iter().filter(|name| *name != "ready").map(|name| (RecipeRole::Member, below(name))).collect()
-            }
+            RecipeKind::DoubleBarrier => names
+                .iter()
+                .filter(|name| *name != "ready")
+                .map(|name| (RecipeZnodeRole::Member, below(name)))
+                .collect(),
             _ => self.contenders(recipe, root, names).await?,
         };
         let more = roles.len().saturating_sub(self.max_entries);
@@ -148,8 +150,9 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         // The holder of the lock is only the first in line for a lease.
         let waiting = self.contenders(recipe, &lock, &self.names(&lock).await?).await?;
         let more = (leases.len() + waiting.len()).saturating_sub(self.max_entries);
-        let held = leases.iter().map(|name| (RecipeRole::Holds, path::join(semaphore, name)));
-        let entries = self.entries(held.chain(waiting.into_iter().map(|(_, path)| (RecipeRole::Waits, path)))).await?;
+        let held = leases.iter().map(|name| (RecipeZnodeRole::Holds, path::join(semaphore, name)));
+        let entries =
+            self.entries(held.chain(waiting.into_iter().map(|(_, path)| (RecipeZnodeRole::Waits, path)))).await?;
         Ok(Some(DetectedRecipe { path: semaphore.to_owned(), recipe, entries, more }))
     }
 
@@ -163,7 +166,7 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         let mut entries = self.entries(runners).await?;
         let room = self.max_entries.saturating_sub(entries.len());
         let more = omitted + ticks.len().saturating_sub(room);
-        entries.extend(ticks.into_iter().take(room).map(|tick| RecipeEntry {
+        entries.extend(ticks.into_iter().take(room).map(|tick| DetectedRecipeZnode {
             role: tick.role,
             path: root.to_owned(),
             data: tick.scheduled,
@@ -175,12 +178,12 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
     }
 
     /// Lists a semaphore's leases, all provisionally marked as held, followed by its waiting contenders.
-    async fn semaphore(&self, root: &str) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
+    async fn semaphore(&self, root: &str) -> Result<Vec<(RecipeZnodeRole, String)>, Z::Error> {
         let (leases, locks) = (path::join(root, "leases"), path::join(root, "locks"));
         let held = self.contenders(RecipeKind::Semaphore, &leases, &self.names(&leases).await?).await?;
         let waiting = self.contenders(RecipeKind::Semaphore, &locks, &self.names(&locks).await?).await?;
-        let held = held.into_iter().map(|(_, path)| (RecipeRole::Holds, path));
-        Ok(held.chain(waiting.into_iter().map(|(_, path)| (RecipeRole::Waits, path))).collect())
+        let held = held.into_iter().map(|(_, path)| (RecipeZnodeRole::Holds, path));
+        Ok(held.chain(waiting.into_iter().map(|(_, path)| (RecipeZnodeRole::Waits, path))).collect())
     }
 
     /// Returns the role and path of each contender under `directory`, in queue order.
@@ -189,7 +192,7 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
         recipe: RecipeKind,
         directory: &str,
         names: &[String],
-    ) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
+    ) -> Result<Vec<(RecipeZnodeRole, String)>, Z::Error> {
         let unordered = names.iter().filter(|name| lacks_position(name));
         let paths: Vec<String> = unordered.clone().map(|name| path::join(directory, name)).collect();
         let read = unordered.zip(self.znodes.read(&paths).await?);
@@ -199,11 +202,12 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
     }
 
     /// Lists the items of a queue. A taken item is represented by its lock znode, whose owner identifies the consumer.
-    async fn queue(&self, items: &str, locks: &str) -> Result<Vec<(RecipeRole, String)>, Z::Error> {
+    async fn queue(&self, items: &str, locks: &str) -> Result<Vec<(RecipeZnodeRole, String)>, Z::Error> {
         let (taken, names) = (self.names(locks).await?, self.names(items).await?);
         let waiting = names.iter().filter(|name| is_item(name) && taken.binary_search(name).is_err());
-        let waiting = waiting.map(|name| (RecipeRole::Waits, path::join(items, name)));
-        let taken = taken.iter().filter(|name| is_item(name)).map(|name| (RecipeRole::Taken, path::join(locks, name)));
+        let waiting = waiting.map(|name| (RecipeZnodeRole::Waits, path::join(items, name)));
+        let taken =
+            taken.iter().filter(|name| is_item(name)).map(|name| (RecipeZnodeRole::Taken, path::join(locks, name)));
         Ok(taken.chain(waiting).collect())
     }
 
@@ -211,26 +215,26 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
     async fn master_worker(&self, root: &str, names: &[String]) -> Result<DetectedRecipe, Z::Error> {
         let mut roles = Vec::new();
         if names.iter().any(|name| name == "master") {
-            roles.push((RecipeRole::Leads, path::join(root, "master")));
+            roles.push((RecipeZnodeRole::Leads, path::join(root, "master")));
         }
         let [workers, assign, tasks, dead] = ["workers", "assign", "tasks", "dead"].map(|name| path::join(root, name));
         roles.extend(
-            self.names(&workers).await?.iter().map(|worker| (RecipeRole::Member, path::join(&workers, worker))),
+            self.names(&workers).await?.iter().map(|worker| (RecipeZnodeRole::Member, path::join(&workers, worker))),
         );
         let mut assigned = BTreeSet::new();
         for worker in self.names(&assign).await? {
             let assignment_path = path::join(&assign, &worker);
             for task in self.names(&assignment_path).await? {
-                roles.push((RecipeRole::Taken, path::join(&assignment_path, &task)));
+                roles.push((RecipeZnodeRole::Taken, path::join(&assignment_path, &task)));
                 assigned.insert(task);
             }
         }
         // Leave room for the tasks, however many dead letters there are.
         let mut letters = self.names(&dead).await?;
         let omitted = letters.split_off(letters.len().min(self.max_entries / 4)).len();
-        roles.extend(letters.iter().map(|task| (RecipeRole::DeadLetter, path::join(&dead, task))));
+        roles.extend(letters.iter().map(|task| (RecipeZnodeRole::DeadLetter, path::join(&dead, task))));
         let others = self.names(&tasks).await?.into_iter().filter(|task| !assigned.contains(task));
-        roles.extend(others.map(|task| (RecipeRole::Waits, path::join(&tasks, &task))));
+        roles.extend(others.map(|task| (RecipeZnodeRole::Waits, path::join(&tasks, &task))));
         let more = roles.len().saturating_sub(self.max_entries) + omitted;
         let mut entries = self.entries(roles).await?;
         self.describe_tasks(&tasks, &mut entries).await?;
@@ -239,11 +243,11 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
 
     /// Sets the role and the details of each worker and task from its znode data, and strips the leading `name=value`
     /// fields from a task's data. `directory` is the parent of the task znodes.
-    async fn describe_tasks(&self, directory: &str, entries: &mut [RecipeEntry]) -> Result<(), Z::Error> {
+    async fn describe_tasks(&self, directory: &str, entries: &mut [DetectedRecipeZnode]) -> Result<(), Z::Error> {
         // Some entries need a second znode: an assignment needs its task, and a finished task needs its `status` child.
-        let related_path = |entry: &RecipeEntry| match entry.role {
-            RecipeRole::Taken => Some(path::join(directory, path::name(&entry.path))),
-            RecipeRole::Waits if entry.stat.num_children > 0 => Some(path::join(&entry.path, "status")),
+        let related_path = |entry: &DetectedRecipeZnode| match entry.role {
+            RecipeZnodeRole::Taken => Some(path::join(directory, path::name(&entry.path))),
+            RecipeZnodeRole::Waits if entry.stat.num_children > 0 => Some(path::join(&entry.path, "status")),
             _ => None,
         };
         let paths: Vec<String> = entries.iter().filter_map(related_path).collect();
@@ -254,11 +258,11 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
                 (MasterWorkerRecord::parse(&entry.data), related.as_ref().map(MasterWorkerRecord::parse));
             let age_ms = self.now_ms.saturating_sub(entry.stat.mtime);
             ((entry.role, entry.details), entry.data) = match (entry.role, related) {
-                (RecipeRole::Taken, Some(task)) => ((entry.role, tasks::assigned(&task, &record)), task.rest),
-                (RecipeRole::Waits, Some(status)) => (tasks::finished(&status), record.rest),
-                (RecipeRole::Waits, None) => (tasks::waiting(&record, age_ms), record.rest),
-                (RecipeRole::DeadLetter, _) => ((entry.role, tasks::dead_letter(&record)), record.rest),
-                (RecipeRole::Member, _) => ((tasks::worker(&record), String::new()), entry.data.clone()),
+                (RecipeZnodeRole::Taken, Some(task)) => ((entry.role, tasks::assigned(&task, &record)), task.rest),
+                (RecipeZnodeRole::Waits, Some(status)) => (tasks::finished(&status), record.rest),
+                (RecipeZnodeRole::Waits, None) => (tasks::waiting(&record, age_ms), record.rest),
+                (RecipeZnodeRole::DeadLetter, _) => ((entry.role, tasks::dead_letter(&record)), record.rest),
+                (RecipeZnodeRole::Member, _) => ((tasks::worker(&record), String::new()), entry.data.clone()),
                 _ => continue,
             };
         }
@@ -275,22 +279,33 @@ impl<Z: ZnodeSource> RecipeScanner<'_, Z> {
     /// Reads up to `max_entries` znodes in one batch, and skips any that were deleted meanwhile.
     async fn entries(
         &self,
-        roles: impl IntoIterator<Item = (RecipeRole, String)>,
-    ) -> Result<Vec<RecipeEntry>, Z::Error> {
-        let (roles, paths): (Vec<RecipeRole>, Vec<String>) = roles.into_iter().take(self.max_entries).unzip();
+        roles: impl IntoIterator<Item = (RecipeZnodeRole, String)>,
+    ) -> Result<Vec<DetectedRecipeZnode>, Z::Error> {
+        let (roles, paths): (Vec<RecipeZnodeRole>, Vec<String>) = roles.into_iter().take(self.max_entries).unzip();
         let read = self.znodes.read(&paths).await?;
         let all = roles.into_iter().zip(paths).zip(read);
         Ok(all
             .filter_map(|((role, path), read)| {
-                read.map(|(data, stat)| RecipeEntry { role, path, data, stat, details: String::new(), count: 1 })
+                read.map(|(data, stat)| DetectedRecipeZnode {
+                    role,
+                    path,
+                    data,
+                    stat,
+                    details: String::new(),
+                    count: 1,
+                })
             })
             .collect())
     }
 }
 
-impl RecipeEntry {
-    fn as_child(&self) -> ChildZnode<'_> {
-        ChildZnode { name: path::name(&self.path), is_ephemeral: self.stat.ephemeral_owner != 0, data: &self.data }
+impl DetectedRecipeZnode {
+    fn as_child(&self) -> RecipeDetectionChild<'_> {
+        RecipeDetectionChild {
+            name: path::name(&self.path),
+            is_ephemeral: self.stat.ephemeral_owner != 0,
+            data: &self.data,
+        }
     }
 }
 
@@ -305,15 +320,15 @@ fn permits(data: &[u8]) -> Option<usize> {
 /// exist. A Menagerie contender creates its lease only once it has the permit. So leases beyond `permits` are waiting.
 /// If `permits` is unknown, the newest lease is waiting if the contender at the head of the queue created it after
 /// joining the queue.
-fn mark_waiting_leases(entries: &mut [RecipeEntry], permits: Option<usize>) {
-    let leases = entries.iter().take_while(|entry| entry.role == RecipeRole::Holds).count();
+fn mark_waiting_leases(entries: &mut [DetectedRecipeZnode], permits: Option<usize>) {
+    let leases = entries.iter().take_while(|entry| entry.role == RecipeZnodeRole::Holds).count();
     let (leases, waiting) = entries.split_at_mut(leases);
     if let Some(permits) = permits {
-        leases.iter_mut().skip(permits).for_each(|lease| lease.role = RecipeRole::Waits);
+        leases.iter_mut().skip(permits).for_each(|lease| lease.role = RecipeZnodeRole::Waits);
     } else if let (Some(newest), Some(head)) = (leases.last_mut(), waiting.first())
         && newest.stat.ephemeral_owner == head.stat.ephemeral_owner
         && newest.stat.czxid > head.stat.czxid
     {
-        newest.role = RecipeRole::Waits;
+        newest.role = RecipeZnodeRole::Waits;
     }
 }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use jiff::Timestamp;
 use serde::Deserialize;
 
-use super::RecipeRole;
+use super::RecipeZnodeRole;
 use crate::inspect::text::duration;
 
 /// How late the next tick may be before it is marked as overdue. This allows for the replacement of a crashed leader.
@@ -33,7 +33,7 @@ struct StoredScheduleTick {
 
 /// One displayed row of a schedule: its next tick (scheduled start time), or one record from its history of runs.
 pub(super) struct ScheduleTickSummary {
-    pub(super) role: RecipeRole,
+    pub(super) role: RecipeZnodeRole,
     /// The time of the tick, as text.
     pub(super) scheduled: Bytes,
     /// When the record was made, in milliseconds since the Unix epoch.
@@ -57,7 +57,11 @@ impl StoredSchedule {
     pub(super) fn into_ticks(self, now_ms: i64) -> Vec<ScheduleTickSummary> {
         let zone = self.time_zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
         let ahead_ms = unix_ms(&self.next).map(|next_ms| next_ms.saturating_sub(now_ms));
-        let role = if ahead_ms.is_some_and(|ms| ms < -MAX_DELAY_MS) { RecipeRole::Overdue } else { RecipeRole::Next };
+        let role = if ahead_ms.is_some_and(|ms| ms < -MAX_DELAY_MS) {
+            RecipeZnodeRole::Overdue
+        } else {
+            RecipeZnodeRole::Next
+        };
         let due = match ahead_ms {
             Some(ahead_ms) if ahead_ms < 0 => format!(", overdue by {}", duration(ahead_ms.saturating_neg())),
             Some(ahead_ms) => format!(", due in {}", duration(ahead_ms)),
@@ -72,19 +76,19 @@ impl StoredSchedule {
 impl StoredScheduleTick {
     fn into_summary(self) -> ScheduleTickSummary {
         let role = match self.outcome.as_str() {
-            "running" => RecipeRole::Running,
-            "succeeded" => RecipeRole::Done,
-            "replaced" => RecipeRole::Cancelled,
-            "interrupted" => RecipeRole::Interrupted,
-            "missed" => RecipeRole::Missed,
-            _ => RecipeRole::Failed,
+            "running" => RecipeZnodeRole::Running,
+            "succeeded" => RecipeZnodeRole::Done,
+            "replaced" => RecipeZnodeRole::Cancelled,
+            "interrupted" => RecipeZnodeRole::Interrupted,
+            "missed" => RecipeZnodeRole::Missed,
+            _ => RecipeZnodeRole::Failed,
         };
         let recorded_ms = unix_ms(&self.recorded);
         let took = recorded_ms.zip(self.ended.as_deref().and_then(unix_ms));
         let took = took.map(|(began, ended)| format!(", took {}", duration(ended - began))).unwrap_or_default();
         let subject = match (role, self.ticks) {
-            (RecipeRole::Missed, 1) => "1 tick".to_owned(),
-            (RecipeRole::Missed, ticks) => format!("{ticks} ticks"),
+            (RecipeZnodeRole::Missed, 1) => "1 tick".to_owned(),
+            (RecipeZnodeRole::Missed, ticks) => format!("{ticks} ticks"),
             _ => format!("on {}{took}", self.runner),
         };
         let details = if self.message.is_empty() { subject } else { format!("{subject}: {}", self.message) };

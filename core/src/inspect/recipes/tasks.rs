@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::RecipeRole;
+use super::RecipeZnodeRole;
 use crate::inspect::text::duration;
 
 /// The leading `name=value` words of a record, and the data that follows them.
@@ -55,17 +55,17 @@ impl MasterWorkerRecord {
 }
 
 /// Returns the role of a worker.
-pub(super) fn worker(record: &MasterWorkerRecord) -> RecipeRole {
-    if record.text("draining") == Some("true") { RecipeRole::Draining } else { RecipeRole::Member }
+pub(super) fn worker(record: &MasterWorkerRecord) -> RecipeZnodeRole {
+    if record.text("draining") == Some("true") { RecipeZnodeRole::Draining } else { RecipeZnodeRole::Member }
 }
 
 /// Returns the role and the details of an unassigned task whose znode was last written `age_ms` ago.
-pub(super) fn waiting(task: &MasterWorkerRecord, age_ms: i64) -> (RecipeRole, String) {
+pub(super) fn waiting(task: &MasterWorkerRecord, age_ms: i64) -> (RecipeZnodeRole, String) {
     let remaining_ms = task.number("delay_ms").saturating_sub(age_ms.max(0));
     let role = match (task.attempts(), remaining_ms) {
-        (1.., _) => RecipeRole::Retrying,
-        (_, 1..) => RecipeRole::Delayed,
-        _ => RecipeRole::Waits,
+        (1.., _) => RecipeZnodeRole::Retrying,
+        (_, 1..) => RecipeZnodeRole::Delayed,
+        _ => RecipeZnodeRole::Waits,
     };
     let start = (remaining_ms > 0).then(|| format!("starts in {}", duration(remaining_ms.saturating_add(999))));
     (role, join(start.into_iter().chain(task.history())))
@@ -78,16 +78,16 @@ pub(super) fn assigned(task: &MasterWorkerRecord, assignment: &MasterWorkerRecor
 }
 
 /// Returns the role and the details of a finished task, given the data of its `status` znode.
-pub(super) fn finished(status: &MasterWorkerRecord) -> (RecipeRole, String) {
+pub(super) fn finished(status: &MasterWorkerRecord) -> (RecipeZnodeRole, String) {
     let text = String::from_utf8_lossy(&status.rest);
     let mut words = text.splitn(3, ' ');
     let role = match words.next() {
-        Some("failed") => RecipeRole::Failed,
-        Some("cancelled") => RecipeRole::Cancelled,
-        _ => RecipeRole::Done,
+        Some("failed") => RecipeZnodeRole::Failed,
+        Some("cancelled") => RecipeZnodeRole::Cancelled,
+        _ => RecipeZnodeRole::Done,
     };
     let (worker, attempts) = (words.next().map(|worker| format!("on {worker}")), status.number("attempts"));
-    let error = words.next().filter(|_| role == RecipeRole::Failed).map(|error| format!("error: {error}"));
+    let error = words.next().filter(|_| role == RecipeZnodeRole::Failed).map(|error| format!("error: {error}"));
     (role, join([worker, (attempts > 1).then(|| format!("{attempts} attempts")), error].into_iter().flatten()))
 }
 

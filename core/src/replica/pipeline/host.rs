@@ -4,8 +4,8 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::pending::PipelinedRequest;
-use crate::replica::read::ReadContext;
+use super::pending::UnansweredClientRequest;
+use crate::replica::read::ReadRequestCaller;
 use crate::state::tree::DataTree;
 use crate::wire::{ErrorCode, Id, OpCode, Zxid};
 
@@ -59,7 +59,7 @@ pub trait PipelineHost {
     type Tag;
 
     /// Returns the connection, session and identities that reads are served for.
-    fn caller(&self) -> ReadContext<'_>;
+    fn caller(&self) -> ReadRequestCaller<'_>;
 
     /// Returns the client's current identities. A queued request keeps the ones that it arrived with.
     fn ids(&self) -> &Arc<[Id]>;
@@ -121,7 +121,7 @@ pub trait PipelineHost {
     fn on_event(&mut self, _frame: &[u8]) {}
 
     /// Called after the replica's reply to `request` is added to the output.
-    fn on_reply(&mut self, _request: PipelinedRequest<Self::Tag>, _frame: &[u8]) {}
+    fn on_reply(&mut self, _request: UnansweredClientRequest<Self::Tag>, _frame: &[u8]) {}
 
     /// Called after the last [`PipelineHost::on_reply`] of a batch.
     fn on_replies_end(&mut self, _session_ended: bool) {}

@@ -1,7 +1,7 @@
 //! Request ordering for one client connection, without I/O.
 //!
-//! [`RequestPipeline`] takes request frames from the client and [`ReplicaToConnectionMessage`]s from the replica. It produces bytes
-//! for the client and [`ReplicaRequest`]s for the replica, and guarantees that:
+//! [`RequestPipeline`] takes request frames from the client and [`ReplicaToConnectionMessage`]s from the replica. It
+//! produces bytes for the client and [`ReplicaRequest`]s for the replica, and guarantees that:
 //!
 //! - replies leave in request order, except for authentication, which ZooKeeper also answers immediately;
 //! - a read sees every earlier write of its connection, and no later one;
@@ -32,9 +32,9 @@ use std::sync::{Arc, RwLockReadGuard};
 use bytes::{Buf, Bytes, BytesMut};
 
 pub use host::{InjectedPipelineBug, PipelineHost, ReplicaToConnectionMessage, WriteAdmission};
-pub use pending::PipelinedRequest;
+pub use pending::UnansweredClientRequest;
 
-use super::read::{self, ReadOutcome, ReadRequest};
+use super::read::{self, CostLimitedReadOutcome, ReadRequest};
 use super::reply::put_reply;
 use super::request::{ReplicaRequest, RequestRoute, route};
 use super::shared::SharedReplicaState;
@@ -175,7 +175,7 @@ impl<T> RequestPipeline<T> {
         };
         let tag = host.tag(op.filter(|_| route == RequestRoute::Replica), &mut body);
         let (ids, bytes) = (Arc::clone(host.ids()), frame_bytes + host.ids_bytes());
-        self.pending.push(PipelinedRequest { xid, op, tag, ids, bytes, body, state });
+        self.pending.push(UnansweredClientRequest { xid, op, tag, ids, bytes, body, state });
         if self.dispatch_ready(host, view) || self.expensive_read.is_some() {
             self.serve_pending(host, view);
         }
@@ -224,8 +224,8 @@ impl<T> RequestPipeline<T> {
         }
     }
 
-    /// Replaces [`Self::complete`] under [`InjectedPipelineBug::ReadSeesLaterWrite`], which withholds reads from the replica.
-    /// Serves these reads in reply order, from a tree that already contains the write behind them.
+    /// Replaces [`Self::complete`] under [`InjectedPipelineBug::ReadSeesLaterWrite`], which withholds reads from the
+    /// replica. Serves these reads in reply order, from a tree that already contains the write behind them.
     fn complete_with_withheld_reads(
         &mut self,
         host: &mut impl PipelineHost<Tag = T>,
@@ -233,7 +233,7 @@ impl<T> RequestPipeline<T> {
         frames: &[u8],
     ) {
         for frame in frame::split(frames) {
-            while let Some(PipelinedRequest { xid, op: Some(op), body, .. }) =
+            while let Some(UnansweredClientRequest { xid, op: Some(op), body, .. }) =
                 self.pending.pop_if(|request| request.state.is_dispatched_read())
             {
                 self.serve_read(host, view, ReadRequest { xid, op, body: &body }, usize::MAX, None);
@@ -321,7 +321,7 @@ impl<T> RequestPipeline<T> {
             if host.planted_bug() == Some(InjectedPipelineBug::ReadSeesLaterWrite) && state.is_dispatched_read() {
                 continue;
             }
-            let read::ReadContext { conn, session, .. } = host.caller();
+            let read::ReadRequestCaller { conn, session, .. } = host.caller();
             let (xid, body) = (request.xid, std::mem::take(&mut request.body));
             self.dispatched.push(ReplicaRequest { conn, session, ids: Arc::clone(&request.ids), xid, op, body });
         }
@@ -336,7 +336,7 @@ impl<T> RequestPipeline<T> {
         view: &mut LazyTreeGuard<'_>,
         request: ReadRequest<'_>,
         max_cost: usize,
-        queued: Option<&PipelinedRequest<T>>,
+        queued: Option<&UnansweredClientRequest<T>>,
     ) -> bool {
         let (shared, start) = (view.shared, self.output.len());
         let (tree, ReadRequest { xid, op, body }) = (view.tree(), request);
@@ -345,13 +345,13 @@ impl<T> RequestPipeline<T> {
             // A `memberReport` is needed most during an overload, so it does not wait for admission like other
             // expensive reads. Its cost ends the iteration.
             put_member_report(host, tree, ids, xid, body, &mut self.output);
-            ReadOutcome::Served { cost: MAX_ITERATION_COST }
+            CostLimitedReadOutcome::Served { cost: MAX_ITERATION_COST }
         } else {
-            let caller = read::ReadContext { ids, ..host.caller() };
+            let caller = read::ReadRequestCaller { ids, ..host.caller() };
             read::serve_within(shared, tree, caller, request, max_cost, &mut self.output)
         };
         match outcome {
-            ReadOutcome::Served { cost } => {
+            CostLimitedReadOutcome::Served { cost } => {
                 self.iteration_cost += cost;
                 if self.expensive_read.take().is_some() {
                     self.iteration_cost = MAX_ITERATION_COST;
@@ -359,11 +359,11 @@ impl<T> RequestPipeline<T> {
                 }
                 host.on_read(xid, op, body, tree.last_zxid(), self.output.get(start..).unwrap_or_default(), tag);
             }
-            ReadOutcome::TooExpensive { estimated_cost } => {
+            CostLimitedReadOutcome::TooExpensive { estimated_cost } => {
                 self.expensive_read = Some(estimated_cost);
                 return false;
             }
-            ReadOutcome::Close => self.is_closing = true,
+            CostLimitedReadOutcome::Close => self.is_closing = true,
         }
         true
     }

@@ -21,7 +21,7 @@ const LARGE_REQUEST_BYTES: usize = 12 << 10;
 
 /// A request that has been received and not yet answered.
 #[derive(Debug)]
-pub struct PipelinedRequest<T> {
+pub struct UnansweredClientRequest<T> {
     /// The client's request id.
     pub xid: i32,
     /// The opcode, or `None` if the protocol does not define it.
@@ -37,7 +37,7 @@ pub struct PipelinedRequest<T> {
     pub(super) state: RequestState,
 }
 
-impl<T> PipelinedRequest<T> {
+impl<T> UnansweredClientRequest<T> {
     /// Returns this request's contribution to the server-wide outstanding count. Pings are only heartbeats and count 0.
     fn weight(&self) -> usize {
         usize::from(self.op != Some(OpCode::Ping))
@@ -82,7 +82,7 @@ impl RequestState {
 /// One connection's unanswered requests, oldest first. The dispatched requests always form a prefix of the queue.
 #[derive(Debug)]
 pub(super) struct PipelineQueue<T> {
-    entries: VecDeque<PipelinedRequest<T>>,
+    entries: VecDeque<UnansweredClientRequest<T>>,
     bytes: usize,
     /// Length of the dispatched prefix.
     dispatched: usize,
@@ -109,18 +109,18 @@ impl<T> PipelineQueue<T> {
     }
 
     /// Appends a request that has not been dispatched.
-    pub(super) fn push(&mut self, request: PipelinedRequest<T>) {
+    pub(super) fn push(&mut self, request: UnansweredClientRequest<T>) {
         self.count(&request);
         self.entries.push_back(request);
     }
 
     /// Puts back the request that [`Self::pop_if`] has just returned, which must not have been dispatched.
-    pub(super) fn push_front(&mut self, request: PipelinedRequest<T>) {
+    pub(super) fn push_front(&mut self, request: UnansweredClientRequest<T>) {
         self.count(&request);
         self.entries.push_front(request);
     }
 
-    fn count(&mut self, request: &PipelinedRequest<T>) {
+    fn count(&mut self, request: &UnansweredClientRequest<T>) {
         debug_assert!(!request.state.is_dispatched());
         self.bytes += request.bytes;
         self.queued_writes += usize::from(request.state == RequestState::QueuedWrite);
@@ -131,8 +131,8 @@ impl<T> PipelineQueue<T> {
     /// Removes the oldest request if it matches `predicate`.
     pub(super) fn pop_if(
         &mut self,
-        predicate: impl FnOnce(&PipelinedRequest<T>) -> bool,
-    ) -> Option<PipelinedRequest<T>> {
+        predicate: impl FnOnce(&UnansweredClientRequest<T>) -> bool,
+    ) -> Option<UnansweredClientRequest<T>> {
         let request = self.entries.pop_front_if(|request| predicate(request))?;
         self.bytes -= request.bytes;
         self.large_requests -= usize::from(request.bytes > LARGE_REQUEST_BYTES);
@@ -151,12 +151,12 @@ impl<T> PipelineQueue<T> {
     }
 
     /// Returns the oldest request that has not been dispatched, or `None` if no write is waiting to be dispatched.
-    pub(super) fn next_to_dispatch(&mut self) -> Option<&mut PipelinedRequest<T>> {
+    pub(super) fn next_to_dispatch(&mut self) -> Option<&mut UnansweredClientRequest<T>> {
         if self.queued_writes == 0 { None } else { self.entries.get_mut(self.dispatched) }
     }
 
     /// Changes the state of the request that [`Self::next_to_dispatch`] returned, and returns that request.
-    pub(super) fn set_next_state(&mut self, state: RequestState) -> Option<&mut PipelinedRequest<T>> {
+    pub(super) fn set_next_state(&mut self, state: RequestState) -> Option<&mut UnansweredClientRequest<T>> {
         let request = self.entries.get_mut(self.dispatched)?;
         self.queued_writes -= usize::from(request.state == RequestState::QueuedWrite);
         self.dispatched += usize::from(state.is_dispatched());
@@ -176,7 +176,7 @@ impl<T> PipelineQueue<T> {
     }
 
     /// Returns the dispatched requests, oldest first.
-    pub(super) fn in_flight(&self) -> impl Iterator<Item = &PipelinedRequest<T>> {
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = &UnansweredClientRequest<T>> {
         self.entries.iter().take(self.dispatched)
     }
 
@@ -208,7 +208,7 @@ impl<T> PipelineQueue<T> {
 
 impl<T> Drop for PipelineQueue<T> {
     fn drop(&mut self) {
-        self.outstanding.fetch_sub(self.entries.iter().map(PipelinedRequest::weight).sum(), Ordering::Relaxed);
+        self.outstanding.fetch_sub(self.entries.iter().map(UnansweredClientRequest::weight).sum(), Ordering::Relaxed);
     }
 }
 
@@ -218,8 +218,8 @@ mod tests {
     use super::RequestState::{DispatchedRead, DispatchedWrite, QueuedRead, QueuedWrite};
     use super::*;
 
-    fn request(xid: i32, bytes: usize, state: RequestState) -> PipelinedRequest<()> {
-        PipelinedRequest {
+    fn request(xid: i32, bytes: usize, state: RequestState) -> UnansweredClientRequest<()> {
+        UnansweredClientRequest {
             xid,
             op: Some(OpCode::SetData),
             tag: (),
@@ -261,7 +261,7 @@ mod tests {
         let mut pending = PipelineQueue::new(Arc::clone(&outstanding));
         pending.push(request(1, 0, QueuedWrite));
         for _ in 0..2 {
-            pending.push(PipelinedRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
+            pending.push(UnansweredClientRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
         }
         assert_eq!((pending.len(), outstanding.load(Ordering::Relaxed)), (3, 1));
         pending.pop_if(|_| true).unwrap();

@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::*;
-use crate::replica::{ClientEventSink, ConnId};
+use crate::replica::{ConnId, ReplyAndWatchEventSink};
 use crate::state::auth::AuthConfig;
 use crate::wire::jute::Encode;
 use crate::wire::proto::{PathRequest, ReplyHeader};
@@ -21,8 +21,8 @@ struct TestPipelineHost {
 impl PipelineHost for TestPipelineHost {
     type Tag = ();
 
-    fn caller(&self) -> read::ReadContext<'_> {
-        read::ReadContext { conn: 1, session: 1, ids: &self.ids, auth: &self.auth }
+    fn caller(&self) -> read::ReadRequestCaller<'_> {
+        read::ReadRequestCaller { conn: 1, session: 1, ids: &self.ids, auth: &self.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {
@@ -46,7 +46,7 @@ impl PipelineHost for TestPipelineHost {
 
 struct NullSink;
 
-impl ClientEventSink for NullSink {
+impl ReplyAndWatchEventSink for NullSink {
     fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}

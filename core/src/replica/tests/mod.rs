@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 use bytes::{Bytes, BytesMut};
 
 use super::leader::ZnodeReaper;
-use super::read::{self, ReadContext};
+use super::read::{self, ReadRequestCaller};
 use super::*;
 use crate::state::tree::DataTree;
 use crate::state::watch::OneShotWatchKind;
@@ -33,7 +33,7 @@ use crate::wire::proto::{
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
 use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
 
-/// A `ClientEventSink` that records events and replies in order.
+/// A `ReplyAndWatchEventSink` that records events and replies in order.
 #[derive(Default, Clone)]
 struct RecordingSink(Arc<Mutex<Vec<RecordedEvent>>>, Arc<Mutex<Vec<RecordedReply>>>);
 
@@ -47,7 +47,7 @@ struct RecordedReply {
 /// A recorded watch event: the recipients and the frame.
 type RecordedEvent = (BTreeSet<ConnId>, Bytes);
 
-impl ClientEventSink for RecordingSink {
+impl ReplyAndWatchEventSink for RecordingSink {
     fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         self.0.lock().unwrap().push((connections.clone(), frame));
     }
@@ -167,7 +167,7 @@ impl TestReplica {
     fn read(&self, session: i64, op: OpCode, body: &impl Encode) -> (ReplyHeader, Bytes) {
         let mut out = BytesMut::new();
         let auth = AuthConfig::default();
-        let caller = ReadContext { conn: CONN, session, ids: &[], auth: &auth };
+        let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
         read::serve(&self.shared, &self.shared.tree(), caller, 1, op, &body.to_bytes(), &mut out);
         split(&out.freeze())
     }

@@ -189,11 +189,11 @@ fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
         (OpCode::SetWatches2, SetWatches2 { exist: vec!["/missing".into(); 100], ..SetWatches2::default() }.to_bytes()),
     ];
     let auth = AuthConfig::default();
-    let caller = ReadContext { conn: CONN, session, ids: &[], auth: &auth };
+    let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
     for (op, body) in &reads {
         let (request, mut out) = (read::ReadRequest { xid: 1, op: *op, body }, BytesMut::new());
         let outcome = read::serve_within(&member.shared, &member.shared.tree(), caller, request, 10_000, &mut out);
-        assert!(matches!(outcome, read::ReadOutcome::TooExpensive { .. }), "{op:?}: {outcome:?}");
+        assert!(matches!(outcome, read::CostLimitedReadOutcome::TooExpensive { .. }), "{op:?}: {outcome:?}");
         assert!(out.is_empty() && member.shared.watches().is_empty(), "{op:?} had an effect");
     }
 }

@@ -15,7 +15,7 @@ use super::provider::{provider, versions};
 use super::settings::{CertificateStore, ClientAuth, TlsConfig};
 use super::store;
 use super::trust::TrustStore;
-use super::verifier::PeerVerifier;
+use super::verifier::TlsCertificateVerifier;
 
 const NO_KEY: &str = "keyStore.location is missing: a server needs a file with its private key and certificate";
 const NO_TRUST: &str =
@@ -32,7 +32,7 @@ pub(super) fn server(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
     } else {
         trust(config)?
     };
-    let verifier = Arc::new(PeerVerifier::new(trust, config.client_auth, false));
+    let verifier = Arc::new(TlsCertificateVerifier::new(trust, config.client_auth, false));
     let builder = ServerConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(config))
         .map_err(setting_error)?;
@@ -46,7 +46,7 @@ pub(super) fn server(config: &TlsConfig) -> Result<ServerConfig, TlsError> {
 pub(super) fn client(config: &TlsConfig) -> Result<ClientConfig, TlsError> {
     let provider = provider(config)?;
     let own = located(config.key_store.as_ref()).map(|store| identity(store, &provider)).transpose()?;
-    let verifier = Arc::new(PeerVerifier::new(trust(config)?, ClientAuth::None, config.verify_server_names));
+    let verifier = Arc::new(TlsCertificateVerifier::new(trust(config)?, ClientAuth::None, config.verify_server_names));
     let builder = ClientConfig::builder_with_provider(provider)
         .with_protocol_versions(&versions(config))
         .map_err(setting_error)?;

@@ -13,7 +13,7 @@ use super::trust::TrustStore;
 
 /// Verifies the peer's certificate, on either side of a handshake.
 #[derive(Debug)]
-pub(super) struct PeerVerifier {
+pub(super) struct TlsCertificateVerifier {
     trust: TrustStore,
     hints: Vec<DistinguishedName>,
     client_auth: ClientAuth,
@@ -21,13 +21,13 @@ pub(super) struct PeerVerifier {
     verify_hostname: bool,
 }
 
-impl PeerVerifier {
+impl TlsCertificateVerifier {
     pub(super) fn new(trust: TrustStore, client_auth: ClientAuth, verify_hostname: bool) -> Self {
-        PeerVerifier { hints: trust.hints(), trust, client_auth, verify_hostname }
+        TlsCertificateVerifier { hints: trust.hints(), trust, client_auth, verify_hostname }
     }
 }
 
-impl ServerCertVerifier for PeerVerifier {
+impl ServerCertVerifier for TlsCertificateVerifier {
     fn verify_server_cert(
         &self,
         end_entity: &CertificateDer<'_>,
@@ -70,7 +70,7 @@ impl ServerCertVerifier for PeerVerifier {
     }
 }
 
-impl ClientCertVerifier for PeerVerifier {
+impl ClientCertVerifier for TlsCertificateVerifier {
     fn offer_client_auth(&self) -> bool {
         self.client_auth != ClientAuth::None
     }

@@ -32,14 +32,14 @@ pub(crate) struct ConnectionSlots {
     /// One permit per open socket. An evicted connection holds its permit until it has closed.
     free: Arc<Semaphore>,
     max_kept: usize,
-    table: Mutex<ConnectionSlotTable>,
+    table: Mutex<ConnectionEvictionTable>,
 }
 
 /// The evictable connections of one source by id, and thus oldest first, each with its address and eviction signal.
 type SourceConnections = BTreeMap<u64, (IpAddr, CancellationToken)>;
 
 #[derive(Debug, Default)]
-struct ConnectionSlotTable {
+struct ConnectionEvictionTable {
     next_id: u64,
     /// Ids of the connections that are no longer evictable.
     kept: BTreeSet<u64>,
@@ -104,12 +104,12 @@ impl ConnectionSlots {
         true
     }
 
-    fn lock(&self) -> MutexGuard<'_, ConnectionSlotTable> {
+    fn lock(&self) -> MutexGuard<'_, ConnectionEvictionTable> {
         self.table.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl ConnectionSlotTable {
+impl ConnectionEvictionTable {
     fn take_oldest(&mut self, address: Option<IpAddr>) -> Option<(IpAddr, CancellationToken)> {
         let source = address.or_else(|| self.ranking.first().map(|(_, _, source)| *source))?;
         self.update(source, |connections| {

@@ -11,10 +11,10 @@ use tokio::sync::Semaphore;
 
 use super::connection_stats::ConnectionStats;
 use super::outbox::ConnectionOutbox;
-use super::socket::ClientSocket;
-use super::throttle::{ExpensiveReadGate, MemoryBudget};
+use super::socket::AcceptedClientSocket;
+use super::throttle::{ClientBufferBudget, ExpensiveReadGate};
 use crate::replica::session_identity::is_identity_record;
-use crate::replica::{ClientEventSink, ConnId};
+use crate::replica::{ConnId, ReplyAndWatchEventSink};
 use crate::server::telemetry::audit::{self, AuditLog, AuditRecord};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::failed_logins::FailedLogins;
@@ -39,7 +39,7 @@ const MAX_TOTAL_RECEIVED_BYTES: usize = 64 << 20;
 
 /// A message for a connection's task.
 #[derive(Debug)]
-pub(crate) enum OutgoingMessage {
+pub(crate) enum ConnectionOutboxMessage {
     /// An encoded watch event.
     Event(Bytes),
     /// Replies to the oldest requests that the connection forwarded to the replica.
@@ -85,8 +85,8 @@ pub(crate) struct ConnectionHandle {
     ids: Mutex<Option<Arc<[Id]>>>,
     queued: AtomicUsize,
     queued_bytes: AtomicUsize,
-    total_queued: Arc<MemoryBudget>,
-    outbox: ConnectionOutbox<OutgoingMessage>,
+    total_queued: Arc<ClientBufferBudget>,
+    outbox: ConnectionOutbox<ConnectionOutboxMessage>,
     /// Whether a message was dropped because the queue was full. Nothing may be sent after the gap, or the client would
     /// wrongly assume that it is up to date.
     pub(crate) has_gap: AtomicBool,
@@ -96,14 +96,16 @@ pub(crate) struct ConnectionHandle {
     is_active: AtomicBool,
 }
 
-impl OutgoingMessage {
+impl ConnectionOutboxMessage {
     /// Returns the estimated memory use of this message while queued, in bytes.
     fn cost(&self) -> usize {
         FRAME_OVERHEAD
             + match self {
-                OutgoingMessage::Event(frame) | OutgoingMessage::Reply { frames: frame, .. } => frame.len(),
-                OutgoingMessage::SharedReply(parts) => size_of::<[Bytes; 2]>() + parts[0].len(),
-                OutgoingMessage::Connected(_) => 0,
+                ConnectionOutboxMessage::Event(frame) | ConnectionOutboxMessage::Reply { frames: frame, .. } => {
+                    frame.len()
+                }
+                ConnectionOutboxMessage::SharedReply(parts) => size_of::<[Bytes; 2]>() + parts[0].len(),
+                ConnectionOutboxMessage::Connected(_) => 0,
             }
     }
 }
@@ -144,14 +146,14 @@ impl ConnectionHandle {
     }
 
     /// Records whether `socket` uses TLS.
-    pub(crate) fn with_socket(mut self, socket: &ClientSocket) -> Self {
-        self.is_tls = !matches!(socket, ClientSocket::Plain(_));
+    pub(crate) fn with_socket(mut self, socket: &AcceptedClientSocket) -> Self {
+        self.is_tls = !matches!(socket, AcceptedClientSocket::Plain(_));
         self
     }
 
     /// Queues a message without waking the connection's task. If that would exceed the queue limit, drops this and all
     /// later messages, and closes the connection.
-    pub(crate) fn queue(&self, outgoing: OutgoingMessage) {
+    pub(crate) fn queue(&self, outgoing: ConnectionOutboxMessage) {
         if self.has_gap.load(Ordering::Relaxed) {
             return;
         }
@@ -199,12 +201,12 @@ impl ConnectionHandle {
     }
 
     /// Removes the oldest queued message. Only the connection's task may call this.
-    pub(crate) fn try_recv(&self) -> Option<OutgoingMessage> {
+    pub(crate) fn try_recv(&self) -> Option<ConnectionOutboxMessage> {
         self.outbox.pop().inspect(|outgoing| self.release_queued(outgoing.cost()))
     }
 
     /// Waits for the next queued message and removes it. Only the connection's task may call this. Cancel safe.
-    pub(crate) async fn recv(&self) -> OutgoingMessage {
+    pub(crate) async fn recv(&self) -> ConnectionOutboxMessage {
         let outgoing = self.outbox.next().await;
         self.release_queued(outgoing.cost());
         outgoing
@@ -223,9 +225,9 @@ impl ConnectionHandle {
     /// Returns the number of replies in the outgoing queue. Takes time proportional to the length of the queue.
     pub(crate) fn queued_replies(&self) -> usize {
         self.outbox.sum(|outgoing| match outgoing {
-            OutgoingMessage::Reply { frames, .. } => frame::split(frames).count(),
-            OutgoingMessage::SharedReply(_) => 1,
-            OutgoingMessage::Event(_) | OutgoingMessage::Connected(_) => 0,
+            ConnectionOutboxMessage::Reply { frames, .. } => frame::split(frames).count(),
+            ConnectionOutboxMessage::SharedReply(_) => 1,
+            ConnectionOutboxMessage::Event(_) | ConnectionOutboxMessage::Connected(_) => 0,
         })
     }
 
@@ -283,9 +285,9 @@ pub(crate) struct ConnectionRegistry {
     /// Connections with client activity since the last call to `take_touched_sessions`.
     active: Mutex<Vec<Arc<ConnectionHandle>>>,
     /// Total bytes of pending and partially received requests.
-    pub(crate) received: Arc<MemoryBudget>,
+    pub(crate) received: Arc<ClientBufferBudget>,
     /// Total bytes of queued replies and watch events.
-    queued: Arc<MemoryBudget>,
+    queued: Arc<ClientBufferBudget>,
     pub(crate) read_gate: ExpensiveReadGate,
     /// Limits four-letter words with large responses to one at a time.
     pub(crate) large_response_permit: Semaphore,
@@ -300,8 +302,8 @@ impl Default for ConnectionRegistry {
             is_closed: AtomicBool::new(false),
             pending_wakeups: Mutex::default(),
             active: Mutex::default(),
-            received: MemoryBudget::new(MAX_TOTAL_RECEIVED_BYTES),
-            queued: MemoryBudget::new(MAX_TOTAL_QUEUED_BYTES),
+            received: ClientBufferBudget::new(MAX_TOTAL_RECEIVED_BYTES),
+            queued: ClientBufferBudget::new(MAX_TOTAL_QUEUED_BYTES),
             read_gate: ExpensiveReadGate::default(),
             large_response_permit: Semaphore::new(1),
             failed_logins: FailedLogins::default(),
@@ -338,14 +340,14 @@ impl ConnectionRegistry {
     }
 
     /// Queues a message for `conn`. Returns `false` if the connection no longer exists.
-    pub(crate) fn queue(&self, conn: ConnId, outgoing: OutgoingMessage) -> bool {
+    pub(crate) fn queue(&self, conn: ConnId, outgoing: ConnectionOutboxMessage) -> bool {
         let connections = self.lock();
         let Some(handle) = connections.get(conn) else { return false };
         self.queue_on(handle, outgoing);
         true
     }
 
-    fn queue_on(&self, handle: &Arc<ConnectionHandle>, outgoing: OutgoingMessage) {
+    fn queue_on(&self, handle: &Arc<ConnectionHandle>, outgoing: ConnectionOutboxMessage) {
         handle.queue(outgoing);
         if !handle.needs_wakeup.swap(true, Ordering::Relaxed) {
             self.pending_wakeups().push(Arc::clone(handle));
@@ -433,7 +435,7 @@ impl ConnectionRegistry {
 /// ZooKeeper's audit operation name for deleting an ephemeral znode at the end of its session.
 const END_OF_SESSION: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
 
-/// The `ClientEventSink` that routes the replica's replies and watch events to the registered connections.
+/// The `ReplyAndWatchEventSink` that routes the replica's replies and watch events to the registered connections.
 #[derive(Debug)]
 pub(crate) struct ConnectionEventSink {
     audit: AuditLog,
@@ -454,7 +456,7 @@ impl ConnectionEventSink {
     }
 }
 
-impl ClientEventSink for ConnectionEventSink {
+impl ReplyAndWatchEventSink for ConnectionEventSink {
     fn deliver(&self, kind: WatchEventType, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes) {
         self.metrics.watchers_notified.add(kind, connections.len());
         let world_readable = auth::permits(&self.auth, acl, &[], Perms::READ);
@@ -462,7 +464,7 @@ impl ClientEventSink for ConnectionEventSink {
         for handle in connections.iter().filter_map(|conn| registry.get(*conn)) {
             if world_readable || auth::permits(&self.auth, acl, &handle.ids(), Perms::READ) {
                 self.metrics.watch_bytes.add(frame.len().saturating_sub(4) as u64);
-                self.registry.queue_on(handle, OutgoingMessage::Event(frame.clone()));
+                self.registry.queue_on(handle, ConnectionOutboxMessage::Event(frame.clone()));
             }
         }
     }
@@ -479,13 +481,13 @@ impl ClientEventSink for ConnectionEventSink {
     }
 
     fn reply_shared(&self, conn: ConnId, header: Bytes, body: Bytes) {
-        if !self.registry.queue(conn, OutgoingMessage::SharedReply(Box::new([header, body]))) {
+        if !self.registry.queue(conn, ConnectionOutboxMessage::SharedReply(Box::new([header, body]))) {
             self.metrics.stale_replies.add(1);
         }
     }
 
     fn reply(&self, conn: ConnId, frames: Bytes, close: bool) {
-        if !self.registry.queue(conn, OutgoingMessage::Reply { frames, close }) {
+        if !self.registry.queue(conn, ConnectionOutboxMessage::Reply { frames, close }) {
             self.metrics.stale_replies.add(1);
         }
     }

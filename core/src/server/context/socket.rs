@@ -4,7 +4,7 @@
     allow(
         irrefutable_let_patterns,
         clippy::unnecessary_wraps,
-        reason = "`ClientSocket` has a single variant without TLS"
+        reason = "`AcceptedClientSocket` has a single variant without TLS"
     )
 )]
 
@@ -18,19 +18,19 @@ use tokio::net::TcpStream;
 #[cfg(feature = "tls")]
 use crate::security::tls::TlsSocket;
 
-pub(crate) enum ClientSocket {
+pub(crate) enum AcceptedClientSocket {
     Plain(TcpStream),
     #[cfg(feature = "tls")]
     Tls(Box<TlsSocket>),
 }
 
-impl ClientSocket {
+impl AcceptedClientSocket {
     /// Returns the underlying TCP stream, whose readiness also applies to this socket.
     pub(crate) fn tcp(&self) -> &TcpStream {
         match self {
-            ClientSocket::Plain(stream) => stream,
+            AcceptedClientSocket::Plain(stream) => stream,
             #[cfg(feature = "tls")]
-            ClientSocket::Tls(socket) => socket.tcp(),
+            AcceptedClientSocket::Tls(socket) => socket.tcp(),
         }
     }
 
@@ -48,9 +48,9 @@ impl ClientSocket {
     /// Reads without blocking, like [`TcpStream::try_read_buf`].
     pub(crate) fn try_read_buf(&mut self, input: &mut BytesMut) -> io::Result<usize> {
         match self {
-            ClientSocket::Plain(stream) => read_plain(stream, input),
+            AcceptedClientSocket::Plain(stream) => read_plain(stream, input),
             #[cfg(feature = "tls")]
-            ClientSocket::Tls(socket) => socket.try_read_buf(input),
+            AcceptedClientSocket::Tls(socket) => socket.try_read_buf(input),
         }
     }
 
@@ -58,9 +58,9 @@ impl ClientSocket {
     /// [flushed](Self::try_flush).
     pub(crate) fn try_write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         match self {
-            ClientSocket::Plain(stream) => stream.try_write(bytes),
+            AcceptedClientSocket::Plain(stream) => stream.try_write(bytes),
             #[cfg(feature = "tls")]
-            ClientSocket::Tls(socket) => socket.try_write(bytes),
+            AcceptedClientSocket::Tls(socket) => socket.try_write(bytes),
         }
     }
 
@@ -68,33 +68,33 @@ impl ClientSocket {
     /// record.
     pub(crate) fn try_write_frames(&mut self, frames: &[u8]) -> io::Result<usize> {
         match self {
-            ClientSocket::Plain(stream) => stream.try_write(frames),
+            AcceptedClientSocket::Plain(stream) => stream.try_write(frames),
             #[cfg(feature = "tls")]
-            ClientSocket::Tls(socket) => socket.try_write_frames(frames),
+            AcceptedClientSocket::Tls(socket) => socket.try_write_frames(frames),
         }
     }
 
     /// Returns whether written bytes are still buffered in the TLS layer.
     pub(crate) fn has_unsent(&self) -> bool {
         match self {
-            ClientSocket::Plain(_) => false,
+            AcceptedClientSocket::Plain(_) => false,
             #[cfg(feature = "tls")]
-            ClientSocket::Tls(socket) => socket.has_unsent(),
+            AcceptedClientSocket::Tls(socket) => socket.has_unsent(),
         }
     }
 
     /// Flushes buffered bytes. Returns `WouldBlock` if some remain.
     pub(crate) fn try_flush(&mut self) -> io::Result<()> {
         match self {
-            ClientSocket::Plain(_) => Ok(()),
+            AcceptedClientSocket::Plain(_) => Ok(()),
             #[cfg(feature = "tls")]
-            ClientSocket::Tls(socket) => socket.try_flush(),
+            AcceptedClientSocket::Tls(socket) => socket.try_flush(),
         }
     }
 
     /// Waits for data and appends it to `input`. Returns 0 at EOF.
     pub(crate) async fn read_buf(&mut self, input: &mut BytesMut) -> io::Result<usize> {
-        if let ClientSocket::Plain(stream) = self {
+        if let AcceptedClientSocket::Plain(stream) = self {
             return stream.read_buf(input).await;
         }
         loop {
@@ -108,7 +108,7 @@ impl ClientSocket {
 
     /// Writes and flushes all of `bytes`.
     pub(crate) async fn write_all(&mut self, mut bytes: &[u8]) -> io::Result<()> {
-        if let ClientSocket::Plain(stream) = self {
+        if let AcceptedClientSocket::Plain(stream) = self {
             return stream.write_all(bytes).await;
         }
         while !bytes.is_empty() || self.has_unsent() {
@@ -125,9 +125,9 @@ impl ClientSocket {
     /// Shuts down the write side, ignoring errors.
     pub(crate) async fn shutdown(&mut self) {
         let _ = match self {
-            ClientSocket::Plain(stream) => stream.shutdown().await,
+            AcceptedClientSocket::Plain(stream) => stream.shutdown().await,
             #[cfg(feature = "tls")]
-            ClientSocket::Tls(socket) => socket.close_notify().shutdown().await,
+            AcceptedClientSocket::Tls(socket) => socket.close_notify().shutdown().await,
         };
     }
 }

@@ -39,7 +39,7 @@ const MAX_FAILURES_WHILE_LAGGING: u32 = 3;
 
 /// Decides on the disk thread when to free space. The work runs on the snapshot thread.
 pub(crate) struct SpaceReclaimer {
-    job: Arc<ReclaimJob>,
+    job: Arc<DiskSpaceReclaimJob>,
     next_check: Instant,
     last_attempt: Instant,
     /// The estimated snapshot size in bytes, and when the estimate expires.
@@ -48,7 +48,7 @@ pub(crate) struct SpaceReclaimer {
     has_warned: bool,
 }
 
-struct ReclaimJob {
+struct DiskSpaceReclaimJob {
     gauge: FreeDiskSpaceProbe,
     shared: Arc<SharedReplicaState>,
     metrics: Arc<ServerMetrics>,
@@ -71,7 +71,7 @@ impl SpaceReclaimer {
         shared: &Arc<SharedReplicaState>,
         metrics: &Arc<ServerMetrics>,
     ) -> Self {
-        let job = ReclaimJob {
+        let job = DiskSpaceReclaimJob {
             gauge: space.gauge.clone(),
             shared: Arc::clone(shared),
             metrics: Arc::clone(metrics),
@@ -134,7 +134,7 @@ impl SpaceReclaimer {
     }
 }
 
-impl ReclaimJob {
+impl DiskSpaceReclaimJob {
     /// Purges old files. If that is not enough and a snapshot fits, takes one and purges again. All logs up to
     /// `log_end` are closed.
     fn run(&self, snapshotter: &Snapshotter, events: &LoopEventSender, log_end: Zxid) {

@@ -10,7 +10,7 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
 use crate::storage::{
-    self, DirLock, DurableStore, LocalHistoryIntegrity, RecoverOptions, StartedStorage, StorageStartOptions,
+    self, DirLock, DurableStore, LocalHistoryIntegrity, StartedStorage, StorageRecoveryOptions, StorageStartOptions,
     StoreOptions, TxnLogOptions,
 };
 use crate::zab::{self, Epochs, LogEntry, RecentLog};
@@ -112,8 +112,8 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
 }
 
 /// Returns the storage recovery options for `config`.
-pub(crate) fn recover_options(config: &ServerConfig) -> RecoverOptions {
-    RecoverOptions {
+pub(crate) fn recover_options(config: &ServerConfig) -> StorageRecoveryOptions {
+    StorageRecoveryOptions {
         trust_empty: config.snapshot_trust_empty,
         max_entry_bytes: config.max_entry_bytes(),
         seed: fastrand::u64(..),

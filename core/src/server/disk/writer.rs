@@ -18,7 +18,9 @@ use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotLineage};
-use crate::storage::{DirLock, DiscardRetention, DurableStore, Error, RollOrSnapshotDecision, SnapshotTrigger};
+use crate::storage::{
+    DirLock, DiscardedHistoryRetention, DurableStore, Error, RollOrSnapshotDecision, SnapshotTrigger,
+};
 
 /// Maximum size of a group that the log task writes, in bytes. For a larger one the hand-off to the disk thread is
 /// cheap in comparison, and lets the next group be prepared meanwhile.
@@ -265,7 +267,11 @@ impl DiskWorker {
                 DiskOperation::Truncate { .. } | DiskOperation::Install(_, SnapshotLineage::Descendant)
             );
         let may_purge = is_superseded && self.snapshotter.retained_snapshots().is_some();
-        self.store.set_retention(if may_purge { DiscardRetention::Latest } else { DiscardRetention::Permanent });
+        self.store.set_retention(if may_purge {
+            DiscardedHistoryRetention::Latest
+        } else {
+            DiscardedHistoryRetention::Permanent
+        });
         match operation {
             DiskOperation::CurrentEpoch(_) => self.commits.has_history = true,
             DiskOperation::HistoryLost { .. } => self.commits.has_history = false,

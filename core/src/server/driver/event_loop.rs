@@ -8,13 +8,13 @@ use std::time::Instant;
 
 use tokio::sync::{oneshot, watch};
 
-use super::event_queues::EventQueues;
+use super::event_queues::EventLoopInputQueues;
 use super::group_commit::{GroupCommit, UncommittedProposalCounts};
-use super::held_proposals::HeldProposals;
+use super::held_proposals::GroupCommitProposalBuffer;
 use super::peers::ZabNetworkOutputExecutor;
 use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
 use crate::server::context::damage::DataLossReporter;
-use crate::server::context::registry::{ConnectionRegistry, OutgoingMessage};
+use crate::server::context::registry::{ConnectionOutboxMessage, ConnectionRegistry};
 use crate::server::disk::queue::{DiskTask, DiskTaskSender, LogBatch};
 use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::mailbox::{LoopEvent, LoopStopped};
@@ -46,7 +46,7 @@ pub(crate) struct EventLoop {
     pub(crate) tasks: Vec<DiskTask>,
     /// `None` if proposals are never delayed.
     pub(crate) group_commit: Option<GroupCommit>,
-    pub(crate) held: HeldProposals,
+    pub(crate) held: GroupCommitProposalBuffer,
     /// The number of proposals that this member has made in the current iteration.
     pub(crate) new_proposals: usize,
     /// The monotonic time at which the held proposals are released, in milliseconds. `u64::MAX` if there are none.
@@ -68,7 +68,7 @@ const MAX_CLOSES_PER_ITERATION: usize = 1_000;
 
 impl EventLoop {
     /// Runs one iteration and flushes its outputs.
-    pub(crate) fn run_iteration(&mut self, queues: &mut EventQueues) -> Result<(), LoopStopped> {
+    pub(crate) fn run_iteration(&mut self, queues: &mut EventLoopInputQueues) -> Result<(), LoopStopped> {
         let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
         self.metrics.in_iteration.begin(began_ms);
         self.process_events(queues)?;
@@ -101,7 +101,7 @@ impl EventLoop {
     }
 
     /// Processes a bounded amount of work: priority events first, then timers, then client events.
-    fn process_events(&mut self, queues: &mut EventQueues) -> Result<(), LoopStopped> {
+    fn process_events(&mut self, queues: &mut EventLoopInputQueues) -> Result<(), LoopStopped> {
         let mut taken = 0;
         while taken < MAX_PRIORITY_EVENTS
             && !self.replica.is_overloaded()
@@ -243,7 +243,7 @@ impl EventLoop {
                     self.read_only.store(enabled, Ordering::Relaxed);
                 }
                 ReplicaOutput::Connected { conn, response } => {
-                    if !self.registry.queue(conn, OutgoingMessage::Connected(response)) {
+                    if !self.registry.queue(conn, ConnectionOutboxMessage::Connected(response)) {
                         self.metrics.stale_replies.add(1);
                     }
                 }

@@ -7,12 +7,12 @@ use crate::server::mailbox::LoopEvent;
 
 /// The priority queue and the client queue of the event loop.
 #[derive(Default)]
-pub(crate) struct EventQueues {
+pub(crate) struct EventLoopInputQueues {
     priority: VecDeque<LoopEvent>,
     clients: VecDeque<LoopEvent>,
 }
 
-impl EventQueues {
+impl EventLoopInputQueues {
     pub(crate) fn is_empty(&self) -> bool {
         self.priority.is_empty() && self.clients.is_empty()
     }
@@ -49,7 +49,7 @@ mod tests {
 
     #[test]
     fn priority_and_client_events_are_queued_separately_in_order() {
-        let mut queues = EventQueues::default();
+        let mut queues = EventLoopInputQueues::default();
         for event in
             [LoopEvent::Disconnected(1), LoopEvent::Persisted(7), LoopEvent::Disconnected(2), LoopEvent::Persisted(8)]
         {

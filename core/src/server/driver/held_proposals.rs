@@ -9,15 +9,16 @@ use crate::zab::ZabOutput;
 
 /// The number of held proposals, and their packets. The event loop keeps their log entries.
 #[derive(Default)]
-pub(crate) struct HeldProposals {
+pub(crate) struct GroupCommitProposalBuffer {
     /// The zxid of the oldest held proposal.
     first: Option<Zxid>,
     count: usize,
     packets: Vec<ZabOutput>,
 }
 
-impl HeldProposals {
-    /// Starts holding the proposal `zxid`. Call this before its packets are passed to [`HeldProposals::route`].
+impl GroupCommitProposalBuffer {
+    /// Starts holding the proposal `zxid`. Call this before its packets are passed to
+    /// [`GroupCommitProposalBuffer::route`].
     pub(super) fn add(&mut self, zxid: Zxid) {
         self.first.get_or_insert(zxid);
         self.count += 1;
@@ -73,8 +74,8 @@ mod tests {
         ZabOutput::Send { link: 1, packet: ZabPacket::Commit { zxid: Zxid::new(1, counter) } }
     }
 
-    fn holding_five_and_six() -> HeldProposals {
-        let mut held = HeldProposals::default();
+    fn holding_five_and_six() -> GroupCommitProposalBuffer {
+        let mut held = GroupCommitProposalBuffer::default();
         for counter in [5, 6] {
             held.add(Zxid::new(1, counter));
             assert_eq!(held.route(proposal(counter)).count(), 0);

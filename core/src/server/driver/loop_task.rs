@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::event_loop::EventLoop;
-use super::event_queues::EventQueues;
+use super::event_queues::EventLoopInputQueues;
 use crate::server::mailbox::LoopEventReceiver;
 
 /// Maximum number of events moved from the channel to the event queues per iteration.
@@ -18,7 +18,7 @@ const MAX_SLEEP_MS: u64 = 60_000;
 /// Runs the event loop until `LoopEvent::Stop` arrives or an iteration fails, for example because the disk thread has
 /// exited.
 pub(crate) async fn run(mut event_loop: EventLoop, inbox: LoopEventReceiver) {
-    let mut queues = EventQueues::default();
+    let mut queues = EventLoopInputQueues::default();
     let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
     let mut timer_ms = 0;
     loop {

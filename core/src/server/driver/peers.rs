@@ -17,7 +17,7 @@ use crate::server::disk::queue::DiskOperation;
 use crate::server::mailbox::{LoopEvent, LoopEventSender, LoopStopped};
 use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineage};
-use crate::storage::{self, ReceivedSnapshot, RecoverOptions, snapshot};
+use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
 use crate::wire::{HostPort, Zxid};
@@ -97,7 +97,7 @@ impl ZabNetworkOutputExecutor {
             }
             zab::ZabOutput::SendSnapshot { link, zxid } => {
                 tracing::info!(link, %zxid, "learner too far behind; sending snapshot");
-                self.quorum.send_snapshot(link, zxid, Box::new(LiveSnapshot::new(shared)));
+                self.quorum.send_snapshot(link, zxid, Box::new(LearnerSyncSnapshot::new(shared)));
             }
             zab::ZabOutput::Flush { link } => self.quorum.notify_when_flushed(link),
             zab::ZabOutput::SetReading { link, on } => self.quorum.set_read_enabled(link, on),
@@ -201,23 +201,27 @@ impl ZabNetworkOutputExecutor {
 
 /// A fuzzy snapshot to stream to a learner. The tree keeps changing during the traversal, and the transactions sent
 /// afterwards make the learner's copy consistent.
-struct LiveSnapshot {
+struct LearnerSyncSnapshot {
     shared: Arc<SharedReplicaState>,
     cursor: SnapshotCursor,
     sessions: BTreeMap<i64, i32>,
 }
 
-impl LiveSnapshot {
+impl LearnerSyncSnapshot {
     fn new(shared: &Arc<SharedReplicaState>) -> Self {
         // Sessions only change under the tree lock, so holding it gives a consistent view of both.
         let tree = shared.tree();
-        LiveSnapshot { cursor: SnapshotCursor::new(&tree), sessions: shared.sessions(), shared: Arc::clone(shared) }
+        LearnerSyncSnapshot {
+            cursor: SnapshotCursor::new(&tree),
+            sessions: shared.sessions(),
+            shared: Arc::clone(shared),
+        }
     }
 }
 
-impl SnapshotSource for LiveSnapshot {
+impl SnapshotSource for LearnerSyncSnapshot {
     fn write_to(self: Box<Self>, mut out: &mut dyn IoWrite) -> io::Result<()> {
-        let LiveSnapshot { shared, cursor, sessions } = *self;
+        let LearnerSyncSnapshot { shared, cursor, sessions } = *self;
         let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&shared.tree());
         snapshot::write_stream(&mut out, cursor, &sessions, with_tree).map_err(io::Error::other)
     }
@@ -226,7 +230,7 @@ impl SnapshotSource for LiveSnapshot {
 /// Snapshots received from a leader, keyed by link. Only open links have an entry.
 pub(crate) struct ReceivedSnapshots {
     snapshot_dir: PathBuf,
-    options: RecoverOptions,
+    options: StorageRecoveryOptions,
     events: LoopEventSender,
     shared: OnceLock<Arc<SharedReplicaState>>,
     waiting: Mutex<BTreeMap<LinkId, Option<ReceivedSnapshotWithLineage>>>,
@@ -236,7 +240,7 @@ pub(crate) struct ReceivedSnapshots {
 type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotLineage);
 
 impl ReceivedSnapshots {
-    pub(crate) fn new(snapshot_dir: PathBuf, options: RecoverOptions, events: LoopEventSender) -> Self {
+    pub(crate) fn new(snapshot_dir: PathBuf, options: StorageRecoveryOptions, events: LoopEventSender) -> Self {
         ReceivedSnapshots { snapshot_dir, options, events, shared: OnceLock::new(), waiting: Mutex::default() }
     }
 
@@ -324,7 +328,7 @@ mod tests {
         let image = image(&DataTree::new());
         let directory = tempfile::tempdir().unwrap();
         let (events, _taken) = crate::server::mailbox::open();
-        let store = ReceivedSnapshots::new(directory.path().to_owned(), RecoverOptions::default(), events);
+        let store = ReceivedSnapshots::new(directory.path().to_owned(), StorageRecoveryOptions::default(), events);
 
         store.open(LINK);
         store.receive(LINK, Zxid::new(1, 5), &mut &image[..]).unwrap();

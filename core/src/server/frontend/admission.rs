@@ -25,13 +25,13 @@ pub(crate) struct ConnectionLimiter {
 #[derive(Debug, Default)]
 struct ConnectionCounts {
     all: u32,
-    by_address: BTreeMap<IpAddr, AddressCounts>,
+    by_address: BTreeMap<IpAddr, PerIpConnectionCounts>,
     /// Index of the current session-counting period. Each period lasts `max_session_timeout_ms`.
     period: u64,
 }
 
 #[derive(Debug, Default)]
-struct AddressCounts {
+struct PerIpConnectionCounts {
     connections: u32,
     /// Connections whose client has disconnected but whose requests are still being processed.
     draining: u32,
@@ -116,7 +116,7 @@ impl ConnectionCounts {
     }
 }
 
-impl AddressCounts {
+impl PerIpConnectionCounts {
     fn is_idle(&self) -> bool {
         self.connections == 0 && self.sessions == [0, 0]
     }

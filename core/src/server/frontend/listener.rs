@@ -25,9 +25,9 @@ use crate::server::ServerContext;
 use crate::server::capacity::descriptors::DescriptorBudget;
 use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::context::client_tls::{AcceptedConnection, TlsMode};
-use crate::server::context::connection_stats::{CompletedRequest, OP_SESSION};
-use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
-use crate::server::context::socket::ClientSocket;
+use crate::server::context::connection_stats::{CompletedRequestStats, OP_SESSION};
+use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
+use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::ConnectKind;
 use crate::server::mailbox::LoopEvent;
 use crate::server::monitor::four_letter::{self, SET_TRACE_MASK};
@@ -100,7 +100,7 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPorts) {
 }
 
 fn plain(stream: TcpStream) -> AcceptedConnection {
-    AcceptedConnection { socket: ClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
+    AcceptedConnection { socket: AcceptedClientSocket::Plain(stream), input: BytesMut::new(), ids: Vec::new() }
 }
 
 /// Performs the TLS handshake, if the client starts one, and then serves the connection.
@@ -255,7 +255,7 @@ struct SessionHandshake<'a> {
     handle: &'a Arc<ConnectionHandle>,
     permit: &'a ConnectionPermit,
     slot: &'a ConnectionSlot,
-    stream: &'a mut ClientSocket,
+    stream: &'a mut AcceptedClientSocket,
     input: BytesMut,
     /// A request to resume a session that has only had a provisional response, because the client must log in first.
     deferred: Option<ConnectRequest>,
@@ -355,7 +355,7 @@ impl SessionHandshake<'_> {
             message = self.handle.recv() => message,
             () = handle.closed() => return Err(ClosedBy::Server),
         };
-        let OutgoingMessage::Connected(response) = message else { return Err(ClosedBy::Server) };
+        let ConnectionOutboxMessage::Connected(response) = message else { return Err(ClosedBy::Server) };
         Ok(response)
     }
 
@@ -363,10 +363,10 @@ impl SessionHandshake<'_> {
     /// new connection, and processing the stale connect request would steal the session back.
     fn has_hung_up(&mut self) -> bool {
         let read = match self.stream {
-            ClientSocket::Plain(stream) => SockRef::from(&*stream).peek(&mut [MaybeUninit::uninit()]),
+            AcceptedClientSocket::Plain(stream) => SockRef::from(&*stream).peek(&mut [MaybeUninit::uninit()]),
             // With TLS, a `close_notify` record precedes EOF and must be read, so peeking is not enough.
             #[cfg(feature = "tls")]
-            ClientSocket::Tls(socket) => socket.try_read_buf(&mut self.input),
+            AcceptedClientSocket::Tls(socket) => socket.try_read_buf(&mut self.input),
         };
         read.map_or_else(|error| error.kind() != ErrorKind::WouldBlock, |read| read == 0)
     }
@@ -425,7 +425,7 @@ impl SessionHandshake<'_> {
         {
             let mut stats = handle.stats();
             stats.sent += 1;
-            stats.record_reply(CompletedRequest { op: OP_SESSION, xid: 0, zxid, since_ms, now_ms });
+            stats.record_reply(CompletedRequestStats { op: OP_SESSION, xid: 0, zxid, since_ms, now_ms });
         }
         self.stream.write_all(&frame::encode(response)).await.map_err(|_| ClosedBy::Client)?;
         if response.timeout_ms > 0 { Ok(response.session_id) } else { Err(ClosedBy::Server) }

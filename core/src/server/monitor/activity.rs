@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio_util::sync::CancellationToken;
 
-use super::locks::LockMonitor;
+use super::locks::ContendedLockSampler;
 use super::namespaces;
 use crate::inspect::activity::{
     ClientDetails, LatencySplit, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, SlowRequest,
@@ -16,7 +16,7 @@ use crate::inspect::activity::{
 use crate::replica::MonotonicAndWallTime;
 use crate::server::telemetry::heavy_hitters::{ActivityWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded};
 use crate::server::telemetry::metrics::{
-    ActivitySampleClient, ActivitySamplingClass, SlowSample, TrackedOperation, nth_sample,
+    ActivitySamplingClass, OpCodeMetricGroup, SampledClientIdentity, SlowSample, nth_sample,
 };
 use crate::server::{ServerContext, ServerId};
 
@@ -52,7 +52,7 @@ struct ActivityAggregator {
     windows: ActivityWindows,
     slow_requests: VecDeque<SlowRequest>,
     history: VecDeque<LoadHistoryPoint>,
-    locks: LockMonitor,
+    locks: ContendedLockSampler,
     /// The client details of the sessions that write hot paths, from the last search of the connections. The next
     /// search may run at the monotonic time `next_search_ms`.
     writers: BTreeMap<i64, ClientDetails>,
@@ -115,7 +115,7 @@ impl ActivityAggregator {
         for handle in context.registry.all() {
             let session = handle.session.load(Ordering::Relaxed);
             if let Some(details) = self.writers.get_mut(&session) {
-                *details = ActivitySampleClient { session, remote: handle.remote, ids: handle.ids() }.details();
+                *details = SampledClientIdentity { session, remote: handle.remote, ids: handle.ids() }.details();
             }
         }
     }
@@ -136,7 +136,7 @@ impl ActivityCounterValues {
     fn take(context: &ServerContext, at_ms: u64) -> Self {
         let (metrics, tracker) = (&context.metrics, &context.metrics.activity);
         let reads = if tracker.is_enabled() {
-            let reads = TrackedOperation::ALL.iter().filter(|op| op.class() == Some(ActivitySamplingClass::Read));
+            let reads = OpCodeMetricGroup::ALL.iter().filter(|op| op.class() == Some(ActivitySamplingClass::Read));
             reads.map(|op| tracker.count(*op)).sum()
         } else {
             metrics.read_latency.read().count
@@ -147,7 +147,7 @@ impl ActivityCounterValues {
             counts: [
                 reads,
                 metrics.update_latency.read().count,
-                tracker.count(TrackedOperation::WatchEvent),
+                tracker.count(OpCodeMetricGroup::WatchEvent),
                 metrics.bytes_received.get(),
                 metrics.response_bytes.get() + metrics.watch_bytes.get(),
                 tracker.slow_requests.get(),
@@ -221,7 +221,7 @@ fn log_slow_request(context: &ServerContext, now: MonotonicAndWallTime, slow: Sl
     let SlowSample { request, zxid, received_ms, replied_ms } = slow;
     let total_ms = replied_ms - received_ms;
     let split = match (request.op, request.op.class()) {
-        (TrackedOperation::Sync, _) => None,
+        (OpCodeMetricGroup::Sync, _) => None,
         (_, Some(ActivitySamplingClass::Write)) => {
             context.metrics.activity.timeline.split(zxid, received_ms, replied_ms, !context.config.is_distributed())
         }

@@ -10,7 +10,7 @@ use std::sync::atomic::Ordering;
 use crate::inspect::activity::{ClientDetails, ContendedLock, STUCK_LOCK_MS};
 use crate::inspect::recipes::{LockMode, kazoo_semaphore_path};
 use crate::server::ServerContext;
-use crate::server::telemetry::metrics::ActivitySampleClient;
+use crate::server::telemetry::metrics::SampledClientIdentity;
 use crate::state::tree::{DataTree, NodeKind, NodeRef};
 use crate::wire::{Zxid, path};
 
@@ -25,7 +25,7 @@ const MAX_PATH_BYTES: usize = 1024;
 const ADDRESS_CACHE_MS: u64 = 10_000;
 
 #[derive(Default)]
-pub(super) struct LockMonitor {
+pub(super) struct ContendedLockSampler {
     /// The holder of each contended lock: the creation zxid of its znode, and the monotonic time in milliseconds at
     /// which it was first seen. The key is the lock's key in [`DataTree::wait_queues`].
     holders: BTreeMap<u32, (Zxid, u64)>,
@@ -45,7 +45,7 @@ struct LockQueueFront {
     holders: usize,
 }
 
-impl LockMonitor {
+impl ContendedLockSampler {
     /// Samples the holders, and returns the stuck locks. A lock is stuck if one holder has blocked its waiters for at
     /// least `STUCK_LOCK_MS`. Call this once per second.
     pub(super) fn update(&mut self, context: &ServerContext, now_ms: u64) -> Vec<ContendedLock> {
@@ -61,7 +61,7 @@ impl LockMonitor {
             for handle in context.registry.all() {
                 let session = handle.session.load(Ordering::Relaxed);
                 if let Some(details) = self.clients.get_mut(&session) {
-                    *details = ActivitySampleClient { session, remote: handle.remote, ids: handle.ids() }.details();
+                    *details = SampledClientIdentity { session, remote: handle.remote, ids: handle.ids() }.details();
                 }
             }
         }
@@ -156,7 +156,7 @@ mod tests {
     }
 
     /// Takes a sample, and returns the path, session, time held and waiters of each stuck lock.
-    fn stuck(monitor: &mut LockMonitor, tree: &DataTree, now_ms: u64) -> Vec<(String, i64, u64, u64)> {
+    fn stuck(monitor: &mut ContendedLockSampler, tree: &DataTree, now_ms: u64) -> Vec<(String, i64, u64, u64)> {
         monitor.sample(tree, now_ms);
         let locks = monitor.stuck_locks(tree, now_ms).into_iter();
         locks.map(|(session, lock)| (lock.path, session, lock.held_ms, lock.waiters)).collect()
@@ -165,7 +165,7 @@ mod tests {
     #[test]
     fn time_counts_from_the_last_change_of_holder() {
         let queue = |first: i64| tree(&[("/a".to_owned(), (first..=4).rev().map(|n| ("lock-", n)).collect())]);
-        let mut monitor = LockMonitor::default();
+        let mut monitor = ContendedLockSampler::default();
         for (first, now_ms) in [(1, 0), (2, 4000), (2, 8000)] {
             assert!(stuck(&mut monitor, &queue(first), now_ms).is_empty());
         }
@@ -182,7 +182,8 @@ mod tests {
             ("/readers", vec![("__READ__", 1), ("__READ__", 2)]),
             ("/writer", vec![("__READ__", 1), ("__READ__", 2), ("__WRIT__", 3)]),
         ];
-        let (tree, mut monitor) = (tree(&parents.map(|(path, it)| (path.to_owned(), it))), LockMonitor::default());
+        let (tree, mut monitor) =
+            (tree(&parents.map(|(path, it)| (path.to_owned(), it))), ContendedLockSampler::default());
         monitor.sample(&tree, 0);
         assert_eq!(stuck(&mut monitor, &tree, 6000), [("/writer".to_owned(), 1, 6000, 1)]);
     }
@@ -191,7 +192,7 @@ mod tests {
     fn samples_are_bounded_and_together_cover_all_queues() {
         let queue = |n: usize, marker| (format!("/{n}"), vec![(marker, 1), (marker, 2)]);
         let parents = (0..SAMPLE_BUDGET).map(|n| queue(n, "latch-")).chain([queue(9999, "lock-")]);
-        let (tree, mut monitor) = (tree(&parents.collect::<Vec<_>>()), LockMonitor::default());
+        let (tree, mut monitor) = (tree(&parents.collect::<Vec<_>>()), ContendedLockSampler::default());
         monitor.sample(&tree, 0);
         monitor.sample(&tree, 1000);
         assert_eq!(stuck(&mut monitor, &tree, 7000), [("/9999".to_owned(), 1, 6000, 1)]);

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::registry::ConnectionHandle;
 use super::mailbox::LoopEvent;
-use super::telemetry::metrics::{Histogram, ServerMetrics, SummaryValues, TrackedOperation};
+use super::telemetry::metrics::{Histogram, OpCodeMetricGroup, ServerMetrics, SummaryValues};
 use super::{ServerContext, VERSION};
 use crate::replica::TreeIntegrityStatus;
 use crate::zab::{LearnerStats, ZabRole};
@@ -284,7 +284,7 @@ pub(super) fn own_counters(context: &ServerContext) -> [(&'static str, u64); 10]
         ("data_size_limit_refusals", context.shared.counters().data_limit_refusals()),
         ("low_space_purges", context.metrics.low_space_purges.get()),
         ("slow_requests", context.metrics.activity.slow_requests.get()),
-        ("watch_events", context.metrics.activity.count(TrackedOperation::WatchEvent)),
+        ("watch_events", context.metrics.activity.count(OpCodeMetricGroup::WatchEvent)),
         ("held_proposals", context.metrics.held_proposals.get()),
         ("tree_outvoted", context.shared.counters().outvoted()),
         ("scrub_passes", scrub.passes.get()),

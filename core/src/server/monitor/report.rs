@@ -3,7 +3,8 @@
 use std::sync::atomic::Ordering;
 
 use crate::inspect::activity::{
-    ClientDetails, ClientVisibility, DiskStatus, LearnerLag, MemberAddress, MemberReport, PathActivity, TrafficRankings,
+    ClientDetails, DiskStatus, LearnerLag, MemberAddress, MemberReport, PathActivity, ReportRedactionPolicy,
+    TrafficRankings,
 };
 use crate::server::context::stored_membership;
 use crate::server::{ServerContext, ZabRole};
@@ -60,7 +61,7 @@ pub(crate) fn build(context: &ServerContext, tree: &DataTree, ids: &[Id], with_h
         slow_requests: published.slow_requests.clone(),
         locks: published.locks.clone(),
         history: if with_history { published.history.clone() } else { Vec::new() },
-        visibility: ClientVisibility { addresses: true, sessions: true, identities: true },
+        visibility: ReportRedactionPolicy { addresses: true, sessions: true, identities: true },
     };
     restrict(&mut report, context, tree, ids);
     report
@@ -92,7 +93,7 @@ struct DiagnosticsViewerPermissions<'a> {
     ids: &'a [Id],
     is_super: bool,
     may_list_connections: bool,
-    visibility: ClientVisibility,
+    visibility: ReportRedactionPolicy,
 }
 
 impl<'a> DiagnosticsViewerPermissions<'a> {
@@ -105,7 +106,7 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
         let has_super_user = context.auth.super_digest.is_some()
             || config.tls.super_user.is_some()
             || config.sasl.as_ref().is_some_and(|sasl| !sasl.super_users.is_empty());
-        let visibility = ClientVisibility {
+        let visibility = ReportRedactionPolicy {
             addresses: may_list_connections || is_root_admin,
             // With ZooKeeper's passwords, a session id is enough to resume the session.
             sessions: may_list_connections || (is_root_admin && tree.session_passwords().is_protecting()),

@@ -17,15 +17,15 @@ use crate::security::tls::certificate_belongs_to_host;
 use crate::zab::ServerId;
 
 /// The address and the certificate of the peer of an accepted connection.
-pub(super) struct AcceptedPeerIdentity {
+pub(super) struct InboundPeerIdentity {
     address: Option<IpAddr>,
     #[cfg(feature = "tls")]
     certificate: Option<CertificateDer<'static>>,
 }
 
-impl AcceptedPeerIdentity {
+impl InboundPeerIdentity {
     pub(super) fn of(stream: &PeerStream) -> Self {
-        AcceptedPeerIdentity {
+        InboundPeerIdentity {
             address: security::tcp(stream).peer_addr().ok().map(|address| address.ip().to_canonical()),
             #[cfg(feature = "tls")]
             certificate: security::certificate(stream).cloned(),

@@ -17,7 +17,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
-use super::authorization::AcceptedPeerIdentity;
+use super::authorization::InboundPeerIdentity;
 use super::security::{PeerStream, describe_error};
 use super::{QuorumTransportState, dial, election_connection, reports};
 use crate::server::capacity::slots::ConnectionSlot;
@@ -43,7 +43,7 @@ const MAX_NON_MEMBERS: usize = 32;
 const WILDCARD_OBSERVER_ID: ServerId = ServerId::MAX;
 
 /// An event for the task that owns the peer table.
-enum ElectionCommand {
+enum ElectionPortEvent {
     Notify {
         to: ServerId,
         frame: Bytes,
@@ -84,7 +84,7 @@ enum ElectionCommand {
 #[derive(Clone)]
 pub(super) struct ElectionPortHandle {
     shared: Arc<QuorumTransportState>,
-    commands: mpsc::UnboundedSender<ElectionCommand>,
+    commands: mpsc::UnboundedSender<ElectionPortEvent>,
 }
 
 impl ElectionPortHandle {
@@ -107,15 +107,15 @@ impl ElectionPortHandle {
 
     pub(super) fn notify(&self, to: ServerId, notification: &VoteNotification) {
         let frame = reports::encode_notification(notification);
-        self.command(ElectionCommand::Notify { to, frame });
+        self.command(ElectionPortEvent::Notify { to, frame });
     }
 
     pub(super) fn members_changed(&self) {
-        self.command(ElectionCommand::MembersChanged);
+        self.command(ElectionPortEvent::MembersChanged);
     }
 
     pub(super) fn close_unlisted(&self) {
-        self.command(ElectionCommand::CloseUnlisted);
+        self.command(ElectionPortEvent::CloseUnlisted);
     }
 
     /// Handles an incoming connection: reads the greeting, then authenticates and authorizes the peer.
@@ -155,18 +155,18 @@ impl ElectionPortHandle {
                 let peer = greeting.server_id;
                 return tracing::warn!(peer, %remote, %error, "authentication failed; closing election connection");
             }
-            let credentials = AcceptedPeerIdentity::of(&stream);
+            let credentials = InboundPeerIdentity::of(&stream);
             if let Err(error) = credentials.authorize(&elections.shared, greeting.server_id).await {
                 return tracing::warn!(%error, "peer may not join; closing election connection");
             }
             if is_report {
                 return reports::accepted(&elections.shared, greeting.server_id, stream, input).await;
             }
-            elections.command(ElectionCommand::GreetingReceived { greeting, input, stream });
+            elections.command(ElectionPortEvent::GreetingReceived { greeting, input, stream });
         });
     }
 
-    fn command(&self, command: ElectionCommand) {
+    fn command(&self, command: ElectionPortEvent) {
         // Sending fails only after shutdown, when the command no longer matters.
         let _ = self.commands.send(command);
     }
@@ -175,7 +175,7 @@ impl ElectionPortHandle {
 /// The state of all election peers, owned by a single task.
 struct ElectionPeerTable {
     shared: Arc<QuorumTransportState>,
-    commands: mpsc::UnboundedSender<ElectionCommand>,
+    commands: mpsc::UnboundedSender<ElectionPortEvent>,
     peers: BTreeMap<ServerId, ElectionPeer>,
     /// Counter for connection ids, so that the close of an old connection is not attributed to its replacement.
     last_connection_id: u64,
@@ -225,26 +225,28 @@ impl Default for ElectionPeer {
 }
 
 impl ElectionPeerTable {
-    fn handle(&mut self, command: ElectionCommand) {
+    fn handle(&mut self, command: ElectionPortEvent) {
         match command {
-            ElectionCommand::Notify { to, frame } => {
+            ElectionPortEvent::Notify { to, frame } => {
                 let state = self.peers.entry(to).or_default();
                 state.latest_notification.send_replace(frame);
                 if state.retry.is_none() {
                     self.dial(to);
                 }
             }
-            ElectionCommand::GreetingReceived { greeting, input, stream } => self.on_greeting(greeting, input, stream),
-            ElectionCommand::Dialled { peer, stream, input } => {
+            ElectionPortEvent::GreetingReceived { greeting, input, stream } => {
+                self.on_greeting(greeting, input, stream);
+            }
+            ElectionPortEvent::Dialled { peer, stream, input } => {
                 self.clear_dialling(peer);
                 self.open(peer, stream, input);
             }
-            ElectionCommand::DialBackRequested { peer } => {
+            ElectionPortEvent::DialBackRequested { peer } => {
                 self.clear_dialling(peer);
                 self.count_refusal(peer);
                 self.retry(peer, DIAL_BACK_TIMEOUT);
             }
-            ElectionCommand::DialFailed { peer, error } => {
+            ElectionPortEvent::DialFailed { peer, error } => {
                 self.clear_dialling(peer);
                 if self.peers.get(&peer).is_some_and(|state| state.connection.is_some()) {
                     return;
@@ -261,13 +263,13 @@ impl ElectionPeerTable {
                     self.peers.remove(&peer);
                 }
             }
-            ElectionCommand::Closed { peer, connection } => self.on_closed(peer, connection),
-            ElectionCommand::Retry { peer } => self.dial(peer),
-            ElectionCommand::MembersChanged => {
+            ElectionPortEvent::Closed { peer, connection } => self.on_closed(peer, connection),
+            ElectionPortEvent::Retry { peer } => self.dial(peer),
+            ElectionPortEvent::MembersChanged => {
                 let ElectionPeerTable { shared, peers, .. } = self;
                 peers.retain(|peer, state| shared.addresses.is_member(*peer) || state.connection.is_some());
             }
-            ElectionCommand::CloseUnlisted => {
+            ElectionPortEvent::CloseUnlisted => {
                 let unlisted: Vec<ServerId> =
                     self.peers.keys().copied().filter(|peer| !self.shared.may_join(*peer)).collect();
                 for peer in unlisted {
@@ -335,7 +337,7 @@ impl ElectionPeerTable {
             if let Err(error) = ended {
                 tracing::info!(peer, error = %describe_error(&error), "election connection closed");
             }
-            let _ = commands.send(ElectionCommand::Closed { peer, connection });
+            let _ = commands.send(ElectionPortEvent::Closed { peer, connection });
         });
     }
 
@@ -378,19 +380,19 @@ impl ElectionPeerTable {
         let (shared, commands) = (Arc::clone(&self.shared), self.commands.clone());
         self.shared.spawn(async move {
             let command = match greet(&shared, listed, advertised).await {
-                Ok((stream, input)) if peer < own => ElectionCommand::Dialled { peer, stream, input },
+                Ok((stream, input)) if peer < own => ElectionPortEvent::Dialled { peer, stream, input },
                 // The peer either closes the connection and connects back, or keeps it and sends its notification.
                 Ok((mut stream, mut input)) => {
                     if input.is_empty() {
                         drop(tokio::time::timeout(DIAL_BACK_TIMEOUT, stream.read_buf(&mut input)).await);
                     }
                     if input.is_empty() {
-                        ElectionCommand::DialBackRequested { peer }
+                        ElectionPortEvent::DialBackRequested { peer }
                     } else {
-                        ElectionCommand::Dialled { peer, stream, input }
+                        ElectionPortEvent::Dialled { peer, stream, input }
                     }
                 }
-                Err(error) => ElectionCommand::DialFailed { peer, error },
+                Err(error) => ElectionPortEvent::DialFailed { peer, error },
             };
             let _ = commands.send(command);
         });
@@ -441,7 +443,7 @@ impl ElectionPeerTable {
         let commands = self.commands.clone();
         self.shared.spawn(async move {
             tokio::select! {
-                () = tokio::time::sleep(delay) => drop(commands.send(ElectionCommand::Retry { peer })),
+                () = tokio::time::sleep(delay) => drop(commands.send(ElectionPortEvent::Retry { peer })),
                 () = dropped.cancelled() => {}
             }
         });

@@ -15,7 +15,7 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 use tokio_util::sync::CancellationToken;
 
-use super::authorization::AcceptedPeerIdentity;
+use super::authorization::InboundPeerIdentity;
 use super::input::PeerInputSender;
 use super::pipe::{self, PipeReader};
 use super::queue::{LinkSendItem, LinkSendQueue};
@@ -68,7 +68,7 @@ struct PacketBatch {
 
 /// Which side opened a link.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LinkDirection {
+enum QuorumLinkInitiator {
     /// Opened by a learner, or by a peer that claims to be one.
     Accepted,
     /// Opened by this member, to its leader.
@@ -84,8 +84,8 @@ pub(super) async fn run(
     input: BytesMut,
     slot: Option<ConnectionSlot>,
 ) -> io::Result<()> {
-    let direction = if slot.is_some() { LinkDirection::Accepted } else { LinkDirection::Dialled };
-    let unidentified = slot.map(|slot| (AcceptedPeerIdentity::of(&stream), slot));
+    let direction = if slot.is_some() { QuorumLinkInitiator::Accepted } else { QuorumLinkInitiator::Dialled };
+    let unidentified = slot.map(|slot| (InboundPeerIdentity::of(&stream), slot));
     let (read, write) = security::split(stream);
     let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
     let reader = LinkReader {
@@ -107,7 +107,7 @@ async fn write_all(
     shared: &QuorumTransportState,
     link: &QuorumLink,
     mut write: PeerWriter,
-    direction: LinkDirection,
+    direction: QuorumLinkInitiator,
 ) -> io::Result<()> {
     while let Some(item) = link.queue.next().await {
         match item {
@@ -128,12 +128,12 @@ async fn write_packets(
     link: LinkId,
     packets: &[u8],
     write: &mut PeerWriter,
-    direction: LinkDirection,
+    direction: QuorumLinkInitiator,
 ) -> io::Result<()> {
     let mut last_report = Instant::now();
     for chunk in packets.chunks(WRITE_CHUNK_BYTES) {
         write.write_all(chunk).await?;
-        if direction == LinkDirection::Accepted && last_report.elapsed() >= LIVENESS_INTERVAL {
+        if direction == QuorumLinkInitiator::Accepted && last_report.elapsed() >= LIVENESS_INTERVAL {
             last_report = Instant::now();
             (shared.inputs)(ZabInput::LinkActivity { link }.into());
         }
@@ -183,17 +183,17 @@ struct LinkReader<'a> {
     sender: PeerInputSender,
     last_liveness_report: Instant,
     /// The credentials and the slot of an accepted peer that has not identified itself yet.
-    unidentified: Option<(AcceptedPeerIdentity, ConnectionSlot)>,
+    unidentified: Option<(InboundPeerIdentity, ConnectionSlot)>,
 }
 
 impl LinkReader<'_> {
-    async fn run(mut self, direction: LinkDirection) -> io::Result<()> {
+    async fn run(mut self, direction: QuorumLinkInitiator) -> io::Result<()> {
         // The connecting side identifies itself immediately. The Zab state machine enforces all later timeouts.
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
         let mut batch = first.map_err(|_| io::Error::other("no packet received within initLimit"))??;
         while let Some(PacketBatch { packets, length, snapshot }) = batch {
             if snapshot.is_some()
-                && direction == LinkDirection::Accepted
+                && direction == QuorumLinkInitiator::Accepted
                 && !self.link.has_requested_history.load(Ordering::Acquire)
             {
                 return Err(io::Error::other("a learner sent a snapshot"));

@@ -40,14 +40,14 @@ enum PeerPortKind {
     Quorum,
 }
 
-type ListenAddress = (PeerPortKind, String, u16);
+type PeerListenAddress = (PeerPortKind, String, u16);
 
 /// This member's open election and quorum listeners.
 pub(super) struct PeerListeners {
     shared: Arc<QuorumTransportState>,
     elections: ElectionPortHandle,
     links: Arc<QuorumLinks>,
-    open: Mutex<BTreeMap<ListenAddress, DropGuard>>,
+    open: Mutex<BTreeMap<PeerListenAddress, DropGuard>>,
     /// Slots for the connections whose peer has not authenticated and identified itself yet.
     election_slots: Arc<ConnectionSlots>,
     quorum_slots: Arc<ConnectionSlots>,
@@ -87,7 +87,7 @@ impl PeerListeners {
     }
 
     /// Tries once to bind each missing port. Returns the last error, if any.
-    async fn open_missing(&self, open: &mut BTreeMap<ListenAddress, DropGuard>) -> Option<ServerError> {
+    async fn open_missing(&self, open: &mut BTreeMap<PeerListenAddress, DropGuard>) -> Option<ServerError> {
         let wanted = self.wanted();
         open.retain(|address, _| wanted.contains(address));
         let mut failed = None;
@@ -108,7 +108,7 @@ impl PeerListeners {
         failed
     }
 
-    fn bind_failed(&self, (port, host, number): &ListenAddress, source: io::Error) -> ServerError {
+    fn bind_failed(&self, (port, host, number): &PeerListenAddress, source: io::Error) -> ServerError {
         let port = match port {
             PeerPortKind::Election => "election port",
             PeerPortKind::Quorum => "quorum port",
@@ -117,7 +117,7 @@ impl PeerListeners {
         ServerError::BindQuorum { server_id: self.shared.settings.server_id, port, address, source }
     }
 
-    fn wanted(&self) -> Vec<ListenAddress> {
+    fn wanted(&self) -> Vec<PeerListenAddress> {
         let QuorumTransportState { settings, addresses, .. } = &*self.shared;
         let listen_address = |port, HostPort { host, port: number }| {
             (port, if settings.listen_on_all { WILDCARD_HOST.to_owned() } else { host }, number)

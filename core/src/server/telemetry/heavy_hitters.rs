@@ -10,9 +10,11 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
-use super::metrics::{ActivitySampleBuffer, ActivitySamplingClass, ClientMessageSample, TrackedOperation, TrackedPath};
+use super::metrics::{
+    ActivitySampleBuffer, ActivitySamplingClass, OpCodeMetricGroup, SampledClientMessage, TrackedPath,
+};
 use crate::inspect::activity::{
-    ClientActivity, ClientDetails, IdentityActivity, PathActivity, TrafficRankings, TrafficRates,
+    ClientDetails, IdentityActivity, PathActivity, SessionTrafficReport, TrafficRankings, TrafficRates,
 };
 use crate::wire::path;
 
@@ -77,17 +79,17 @@ pub(crate) fn push_bounded<T>(items: &mut VecDeque<T>, item: T, limit: usize) {
 struct ActivitySketch {
     duration_ms: u64,
     total: TrafficCounts,
-    clients: BTreeMap<i64, SketchEntry>,
-    identities: BTreeMap<String, SketchEntry>,
-    paths: BTreeMap<Arc<str>, SketchEntry>,
+    clients: BTreeMap<i64, HeavyHitterEntry>,
+    identities: BTreeMap<String, HeavyHitterEntry>,
+    paths: BTreeMap<Arc<str>, HeavyHitterEntry>,
 }
 
 /// The traffic of one client, identity or path. `ops`, `paths` and `writers` list candidates with their weights.
 /// Pruning reduces each list to one element: the main operation, path or writer.
 #[derive(Debug, Default)]
-struct SketchEntry {
+struct HeavyHitterEntry {
     measures: TrafficCounts,
-    ops: Vec<(TrackedOperation, u64)>,
+    ops: Vec<(OpCodeMetricGroup, u64)>,
     /// For a client or an identity, the paths of its messages.
     paths: Vec<(Arc<str>, u64)>,
     /// For a path, the sessions that wrote it.
@@ -115,10 +117,10 @@ impl ActivitySketch {
         sketch
     }
 
-    fn add_message(&mut self, sample: &ClientMessageSample) {
-        let ClientMessageSample { ref client, op, ref path, bytes, weight } = *sample;
+    fn add_message(&mut self, sample: &SampledClientMessage) {
+        let SampledClientMessage { ref client, op, ref path, bytes, weight } = *sample;
         let (is_write, is_event) =
-            (op.class() == Some(ActivitySamplingClass::Write), op == TrackedOperation::WatchEvent);
+            (op.class() == Some(ActivitySamplingClass::Write), op == OpCodeMetricGroup::WatchEvent);
         let measures =
             [u64::from(!is_event), u64::from(is_write), bytes, u64::from(is_event)].map(|each| each * weight);
         add(&mut self.total, measures);
@@ -136,7 +138,7 @@ impl ActivitySketch {
         entry.client.get_or_insert_with(|| Arc::new(client.details()));
     }
 
-    fn path_entry(&mut self, tracked: &TrackedPath) -> (Arc<str>, &mut SketchEntry) {
+    fn path_entry(&mut self, tracked: &TrackedPath) -> (Arc<str>, &mut HeavyHitterEntry) {
         let path: Arc<str> = Arc::from(&*tracked.path);
         let entry = self.paths.entry(Arc::clone(&path)).or_default();
         entry.is_subtree |= tracked.is_shortened;
@@ -172,7 +174,7 @@ impl ActivitySketch {
             parts /= 2;
         }
         let entries = self.clients.values_mut().chain(self.identities.values_mut()).chain(self.paths.values_mut());
-        entries.for_each(SketchEntry::pick_winners);
+        entries.for_each(HeavyHitterEntry::pick_winners);
         self
     }
 
@@ -201,7 +203,7 @@ impl ActivitySketch {
                 measures.map(|count| per_second(count, duration_ms));
             TrafficRates { requests_per_s, writes_per_s, bytes_per_s, watch_events_per_s }
         };
-        let clients = ranked(clients).map(|(_, entry)| ClientActivity {
+        let clients = ranked(clients).map(|(_, entry)| SessionTrafficReport {
             client: entry.client.as_deref().cloned().unwrap_or_default(),
             rates: rates(entry.measures),
             op: entry.op(),
@@ -231,8 +233,8 @@ impl ActivitySketch {
     }
 }
 
-impl SketchEntry {
-    fn merge(&mut self, later: &SketchEntry) {
+impl HeavyHitterEntry {
+    fn merge(&mut self, later: &HeavyHitterEntry) {
         add(&mut self.measures, later.measures);
         self.ops.extend_from_slice(&later.ops);
         self.paths.extend_from_slice(&later.paths);
@@ -267,14 +269,14 @@ fn add(sum: &mut TrafficCounts, more: TrafficCounts) {
     }
 }
 
-fn merge_entries<K: Ord + Clone>(entries: &mut BTreeMap<K, SketchEntry>, later: &BTreeMap<K, SketchEntry>) {
+fn merge_entries<K: Ord + Clone>(entries: &mut BTreeMap<K, HeavyHitterEntry>, later: &BTreeMap<K, HeavyHitterEntry>) {
     for (key, entry) in later {
         entries.entry(key.clone()).or_default().merge(entry);
     }
 }
 
 /// Keeps the `limit` heaviest entries of each measure.
-fn keep_heaviest<K: Ord + Clone>(entries: &mut BTreeMap<K, SketchEntry>, limit: usize) {
+fn keep_heaviest<K: Ord + Clone>(entries: &mut BTreeMap<K, HeavyHitterEntry>, limit: usize) {
     if entries.len() <= limit {
         return;
     }
@@ -288,9 +290,9 @@ fn keep_heaviest<K: Ord + Clone>(entries: &mut BTreeMap<K, SketchEntry>, limit: 
 }
 
 /// Returns the entries that have traffic, by descending requests plus watch events.
-fn ranked<K>(entries: BTreeMap<K, SketchEntry>) -> impl Iterator<Item = (K, SketchEntry)> {
+fn ranked<K>(entries: BTreeMap<K, HeavyHitterEntry>) -> impl Iterator<Item = (K, HeavyHitterEntry)> {
     let mut entries: Vec<_> = entries.into_iter().filter(|(_, entry)| entry.measures != [0; MEASURES]).collect();
-    entries.sort_by_key(|(_, SketchEntry { measures: [requests, _, _, events], .. })| Reverse(requests + events));
+    entries.sort_by_key(|(_, HeavyHitterEntry { measures: [requests, _, _, events], .. })| Reverse(requests + events));
     entries.into_iter()
 }
 
@@ -325,7 +327,7 @@ mod tests {
 
     use super::*;
     use crate::server::telemetry::metrics::{
-        ActivitySampleClient, ActivityTracker, ConnectionActivityCounts, TrackedClientMessage,
+        ActivityTracker, ConnectionActivityCounts, RequestOrWatchEventSample, SampledClientIdentity,
     };
     use crate::wire::jute::Encode;
     use crate::wire::proto::PathRecord;
@@ -346,11 +348,17 @@ mod tests {
             }
         }
 
-        fn send(&mut self, session: i64, op: TrackedOperation, path: String, bytes: usize) {
+        fn send(&mut self, session: i64, op: OpCodeMetricGroup, path: String, bytes: usize) {
             let record = PathRecord { path }.to_bytes();
-            let message =
-                TrackedClientMessage { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
-            self.batch.record(&self.tracker, &message, || ActivitySampleClient {
+            let message = RequestOrWatchEventSample {
+                op,
+                record: &record,
+                bytes,
+                zxid: Zxid::ZERO,
+                received_ms: 0,
+                replied_ms: 0,
+            };
+            self.batch.record(&self.tracker, &message, || SampledClientIdentity {
                 session,
                 remote: SocketAddr::from(([10, 0, 0, 1], 1)),
                 ids: [Id::new("sasl", format!("user{session}"))].into(),
@@ -368,9 +376,9 @@ mod tests {
 
         /// Estimates the heap memory of the windows, in bytes.
         fn memory(&self) -> usize {
-            let entry = |entry: &SketchEntry| {
+            let entry = |entry: &HeavyHitterEntry| {
                 let candidates = entry.ops.capacity() + entry.writers.capacity() + entry.paths.capacity();
-                size_of::<SketchEntry>()
+                size_of::<HeavyHitterEntry>()
                     + 24 * candidates
                     + entry.paths.iter().map(|(path, _)| path.len()).sum::<usize>()
             };
@@ -396,9 +404,9 @@ mod tests {
             for _ in 0..seconds {
                 for request in 0..per_second {
                     distinct += 1;
-                    fixture.send(distinct + 1, TrackedOperation::GetData, format!("/many/{distinct}/leaf"), 100);
+                    fixture.send(distinct + 1, OpCodeMetricGroup::GetData, format!("/many/{distinct}/leaf"), 100);
                     if request % 3 == 0 {
-                        fixture.send(1, TrackedOperation::Exists, "/one/hot".to_owned(), 100);
+                        fixture.send(1, OpCodeMetricGroup::Exists, "/one/hot".to_owned(), 100);
                     }
                 }
                 fixture.end_second();
@@ -412,7 +420,7 @@ mod tests {
         assert!(later < filled + filled / 4 && later < 2 << 20, "{filled} bytes, then {later}");
         for hitters in fixture.report() {
             assert_eq!(hot_paths(&hitters), [("/many", true), ("/one/hot", false)]);
-            let ClientActivity { client, op, path, .. } = &hitters.clients[0];
+            let SessionTrafficReport { client, op, path, .. } = &hitters.clients[0];
             assert_eq!(
                 (client.session.as_deref(), op.as_str(), path.as_deref()),
                 (Some("0x1"), "exists", Some("/one/hot"))
@@ -425,11 +433,11 @@ mod tests {
     fn each_measure_keeps_its_own_heaviest_entries_and_paths_add_up() {
         let mut fixture = Fixture::new();
         for session in 10..210 {
-            fixture.send(session, TrackedOperation::GetData, format!("/a/{session}"), 100);
-            fixture.send(session, TrackedOperation::GetData, format!("/a/{session}"), 100);
+            fixture.send(session, OpCodeMetricGroup::GetData, format!("/a/{session}"), 100);
+            fixture.send(session, OpCodeMetricGroup::GetData, format!("/a/{session}"), 100);
         }
-        fixture.send(1, TrackedOperation::GetData, "/a/large".to_owned(), 500_000);
-        fixture.send(2, TrackedOperation::SetData, "/a/written".to_owned(), 100);
+        fixture.send(1, OpCodeMetricGroup::GetData, "/a/large".to_owned(), 500_000);
+        fixture.send(2, OpCodeMetricGroup::SetData, "/a/written".to_owned(), 100);
         fixture.end_second();
         let [short, _] = fixture.report();
         let paths: Vec<_> =
@@ -446,7 +454,7 @@ mod tests {
     #[test]
     fn writer_that_causes_the_watch_events_outweighs_a_more_frequent_one() {
         let mut fixture = Fixture::new();
-        (0..20).for_each(|_| fixture.send(1, TrackedOperation::SetAcl, "/config".to_owned(), 100));
+        (0..20).for_each(|_| fixture.send(1, OpCodeMetricGroup::SetAcl, "/config".to_owned(), 100));
         fixture.tracker.record_trigger(99, "/config", 300);
         fixture.end_second();
         let [short, _] = fixture.report();
@@ -456,7 +464,7 @@ mod tests {
     #[test]
     fn traffic_leaves_the_short_window_and_then_the_long_one() {
         let mut fixture = Fixture::new();
-        fixture.send(1, TrackedOperation::GetData, "/once".to_owned(), 100);
+        fixture.send(1, OpCodeMetricGroup::GetData, "/once".to_owned(), 100);
         let mut listed_after = |seconds: usize| {
             (0..seconds).for_each(|_| fixture.end_second());
             fixture.report().map(|hitters| (hitters.window_ms / 1000, hitters.paths.len()))

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use super::DataTree;
 use super::arena::ROOT;
-use super::effect::{LocatedNode, NewNode};
+use super::effect::{NewNode, NodeHandleWithPath};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
 
 /// The reason why a snapshot's nodes do not form a valid tree.
@@ -77,7 +77,7 @@ impl TreeLoader {
         }
         self.has_root = true;
         if let Some(handle) = self.tree.arena.find(path) {
-            self.replace(LocatedNode { handle, path }, data, &acl, stat);
+            self.replace(NodeHandleWithPath { handle, path }, data, &acl, stat);
             return Ok(());
         }
         let parent = path::split(path).filter(|(_, name)| !name.is_empty());
@@ -116,7 +116,7 @@ impl TreeLoader {
 
     fn replace(
         &mut self,
-        LocatedNode { handle: slot, path }: LocatedNode<'_, u32>,
+        NodeHandleWithPath { handle: slot, path }: NodeHandleWithPath<'_, u32>,
         data: Option<&[u8]>,
         acl: &[Acl],
         stat: StatPersisted,
@@ -129,7 +129,7 @@ impl TreeLoader {
             tree.wait_queues.remove(path, node, slot);
         }
         tree.set_acl(slot, acl);
-        tree.set_data(LocatedNode { handle: slot, path }, data, |old| *old = stat);
+        tree.set_data(NodeHandleWithPath { handle: slot, path }, data, |old| *old = stat);
         if slot != ROOT
             && let Some(node) = tree.arena.get(slot)
         {

@@ -47,7 +47,7 @@ pub fn take_packet(input: &mut BytesMut, limit: usize) -> Result<Option<QuorumPa
 /// Returns a lower bound on the number of bytes needed to complete the first packet in `input`, based on its payload
 /// length.
 pub fn missing_packet_bytes(input: &[u8], limit: usize) -> usize {
-    let mut scan = PacketScanner { input, position: 0, limit };
+    let mut scan = QuorumPacketLengthScanner { input, position: 0, limit };
     let known = scan.skip(12).and_then(|()| scan.skip_sized());
     if known.is_ok() { scan.position.saturating_sub(input.len()) } else { 0 }
 }
@@ -55,7 +55,7 @@ pub fn missing_packet_bytes(input: &[u8], limit: usize) -> usize {
 /// Returns the length of the first packet, or `None` if it is incomplete. Reads only the length fields, so repeated
 /// calls on a partially received packet are cheap.
 fn length(input: &[u8], limit: usize) -> Result<Option<usize>, PacketError> {
-    let mut scan = PacketScanner { input, position: 0, limit };
+    let mut scan = QuorumPacketLengthScanner { input, position: 0, limit };
     scan.skip(12)?;
     scan.skip_sized()?;
     let strings = 2 * scan.length()?.unwrap_or(0).max(0).unsigned_abs() as usize;
@@ -71,13 +71,13 @@ fn length(input: &[u8], limit: usize) -> Result<Option<usize>, PacketError> {
 
 /// A cursor over the length fields of a packet. `position` may be past the end of `input`, but passing `limit` is an
 /// error.
-struct PacketScanner<'a> {
+struct QuorumPacketLengthScanner<'a> {
     input: &'a [u8],
     position: usize,
     limit: usize,
 }
 
-impl PacketScanner<'_> {
+impl QuorumPacketLengthScanner<'_> {
     fn skip(&mut self, bytes: usize) -> Result<(), PacketError> {
         self.position += bytes;
         if self.position > self.limit { Err(PacketError::TooLong { limit: self.limit }) } else { Ok(()) }

@@ -69,7 +69,7 @@ pub(in crate::zab) enum ElectionWinnerProgress {
 
 /// An exception to the order in which members take turns.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq)]
-enum ElectionFallbackPriority {
+enum FallbackCandidatePriority {
     #[default]
     Normal,
     /// This member loses to every plain vote, until a round has passed without a claim.
@@ -80,7 +80,7 @@ enum ElectionFallbackPriority {
 
 /// One member's record of failed elections. It is reset when the member has an established leader.
 #[derive(Debug, Default)]
-pub(super) struct ElectionFallback {
+pub(super) struct FailedElectionTracker {
     /// The initial time that a quorum has to connect to the winner of an ordinary election, in milliseconds.
     plain_timeout_ms: u64,
     /// `initLimit`, the upper bound of all timeouts, in milliseconds.
@@ -97,22 +97,22 @@ pub(super) struct ElectionFallback {
     turn_since_ms: Option<u64>,
     /// The last round in which this member was the best candidate and did not become leader.
     failed_round: i64,
-    priority: ElectionFallbackPriority,
+    priority: FallbackCandidatePriority,
     /// The number of turns kept after an interrupted sync, since this member's last failure.
     sync_retries: u32,
     /// Whether the best vote of the previous round was a fallback vote.
     was_fallback_round: bool,
 }
 
-impl ElectionFallback {
+impl FailedElectionTracker {
     pub(super) fn new(config: &ZabConfig) -> Self {
         let (max_timeout_ms, finalize_ms) = (config.init_ms(), config.finalize_ms);
         let plain_timeout_ms = config.tick_ms.max(MIN_PLAIN_TIMEOUT_FACTOR * finalize_ms).max(FALLBACK_TIMEOUT_DIVISOR);
-        ElectionFallback { plain_timeout_ms, max_timeout_ms, finalize_ms, ..ElectionFallback::default() }
+        FailedElectionTracker { plain_timeout_ms, max_timeout_ms, finalize_ms, ..FailedElectionTracker::default() }
     }
 
     pub(super) fn reset(&mut self) {
-        (self.failed_turns, self.failed_round, self.priority) = (0, 0, ElectionFallbackPriority::Normal);
+        (self.failed_turns, self.failed_round, self.priority) = (0, 0, FallbackCandidatePriority::Normal);
         (self.stall, self.turn_since_ms, self.sync_retries) = (None, None, 0);
     }
 
@@ -198,8 +198,8 @@ impl ElectionFallback {
     }
 
     fn stop_yielding_after(&mut self, vote: &ElectionVote) {
-        if self.priority == ElectionFallbackPriority::Yielding && !vote.is_claim() {
-            self.priority = ElectionFallbackPriority::Normal;
+        if self.priority == FallbackCandidatePriority::Yielding && !vote.is_claim() {
+            self.priority = FallbackCandidatePriority::Normal;
         }
     }
 
@@ -207,12 +207,12 @@ impl ElectionFallback {
     pub(super) fn on_own_failure(&mut self, vote: &ElectionVote) {
         (self.failed_round, self.sync_retries) = (vote.round, 0);
         self.priority =
-            if vote.is_claim() { ElectionFallbackPriority::Yielding } else { ElectionFallbackPriority::Normal };
+            if vote.is_claim() { FallbackCandidatePriority::Yielding } else { FallbackCandidatePriority::Normal };
     }
 
     /// Makes this member lose the next round to any other candidate.
     pub(super) fn yield_turn(&mut self) {
-        self.priority = ElectionFallbackPriority::Yielding;
+        self.priority = FallbackCandidatePriority::Yielding;
     }
 
     /// Makes this member outrank all other claims in the next round, if the `progress` that it made as the winner with
@@ -226,7 +226,7 @@ impl ElectionFallback {
             }
             ElectionWinnerProgress::EpochAccepted => return false,
         }
-        (self.priority, self.turn_since_ms) = (ElectionFallbackPriority::Resuming, None);
+        (self.priority, self.turn_since_ms) = (FallbackCandidatePriority::Resuming, None);
         true
     }
 
@@ -235,15 +235,15 @@ impl ElectionFallback {
     pub(super) fn rank(&self, now_ms: u64) -> i64 {
         let failed_round = self.failed_round.clamp(0, TOP_RANK - 1);
         let steps = match (self.priority, self.ongoing_stall(now_ms)) {
-            (ElectionFallbackPriority::Resuming, _) => TOP_RANK + 1,
+            (FallbackCandidatePriority::Resuming, _) => TOP_RANK + 1,
             // If all members yield, the round goes to the member whose turn is next anyway.
-            (ElectionFallbackPriority::Yielding, _) => -1 - failed_round,
-            (ElectionFallbackPriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => {
+            (FallbackCandidatePriority::Yielding, _) => -1 - failed_round,
+            (FallbackCandidatePriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => {
                 TOP_RANK - failed_round
             }
             // A member that sees no quorum cannot win, so it must not take a round from the members that yield.
-            (ElectionFallbackPriority::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
-            (ElectionFallbackPriority::Normal, _) => 0,
+            (FallbackCandidatePriority::Normal, None) if self.was_fallback_round => -1 - TOP_RANK,
+            (FallbackCandidatePriority::Normal, _) => 0,
         };
         steps * RANK_STEP
     }
@@ -269,11 +269,11 @@ mod tests {
         ElectionVote { leader: 1, zxid: Zxid::ZERO, round, peer_epoch: rank + 1 }
     }
 
-    fn with_defaults() -> ElectionFallback {
-        ElectionFallback::new(&ZabConfig::new(1, EnsembleConfig::default()))
+    fn with_defaults() -> FailedElectionTracker {
+        FailedElectionTracker::new(&ZabConfig::new(1, EnsembleConfig::default()))
     }
 
-    fn stalled() -> ElectionFallback {
+    fn stalled() -> FailedElectionTracker {
         let mut fallback = with_defaults();
         fallback.on_quorum_looking(0, &vote(1, 0));
         fallback.abandon_round(STALLED_MS, &vote(1, 0), false);

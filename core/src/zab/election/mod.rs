@@ -12,9 +12,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use fallback::ElectionFallback;
+use fallback::FailedElectionTracker;
 pub(super) use fallback::{ElectionWinnerProgress, epoch_in_vote};
-use monitor::{ElectionMonitor, StalledElectionReport};
+use monitor::{StalledElectionReport, VoterAvailabilityTracker};
 
 pub use monitor::MissingVotes;
 
@@ -125,8 +125,8 @@ pub(super) struct FastLeaderElection {
     /// The time at which `vote` reached a quorum.
     quorum_since_ms: Option<u64>,
     joined: Option<ElectionVote>,
-    monitor: ElectionMonitor,
-    fallback: ElectionFallback,
+    monitor: VoterAvailabilityTracker,
+    fallback: FailedElectionTracker,
     began_ms: u64,
     leader_status: ElectedLeaderConfirmation,
     /// A winner that this server could not reach, and the time until which it is not joined again.
@@ -164,8 +164,8 @@ impl FastLeaderElection {
             send_at_ms: 0,
             quorum_since_ms: None,
             joined: None,
-            monitor: ElectionMonitor::default(),
-            fallback: ElectionFallback::new(config),
+            monitor: VoterAvailabilityTracker::default(),
+            fallback: FailedElectionTracker::new(config),
             began_ms: 0,
             leader_status: ElectedLeaderConfirmation::Unknown,
             avoided: None,

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandlerStage, ReadIndexRequest};
+use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandlerStage, ReadIndexRequest};
 use crate::wire::Zxid;
 use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, ZabPacket};
 use crate::zab::core::PeerCore;
@@ -48,7 +48,7 @@ impl Leader {
         now_ms: u64,
         link: LinkId,
         packet: ZabPacket,
-    ) -> Result<(), DisconnectReason> {
+    ) -> Result<(), LearnerDisconnectReason> {
         match packet {
             ZabPacket::Ack { zxid } => self.on_ack(core, now_ms, link, zxid),
             ZabPacket::Ping { touches, .. } => {
@@ -88,7 +88,13 @@ impl Leader {
 
     /// Handles an ACK from a synced learner. Only proposals of the current epoch count; ZooKeeper followers also
     /// acknowledge each older transaction they received in a DIFF.
-    fn on_ack(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId, zxid: Zxid) -> Result<(), DisconnectReason> {
+    fn on_ack(
+        &mut self,
+        core: &mut PeerCore,
+        now_ms: u64,
+        link: LinkId,
+        zxid: Zxid,
+    ) -> Result<(), LearnerDisconnectReason> {
         if zxid.counter() == 0 {
             if let Some(learner) = self.learners.get_mut(&link) {
                 learner.pings.is_counted = learner.stage == LearnerHandlerStage::Active;

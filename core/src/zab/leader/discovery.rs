@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandler, LearnerHandlerStage};
+use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::PeerCore;
@@ -21,7 +21,7 @@ impl Leader {
         zxid: Zxid,
         info: &LearnerInfo,
         observer: bool,
-    ) -> Result<Result<(), DisconnectReason>, RoleExitReason> {
+    ) -> Result<Result<(), LearnerDisconnectReason>, RoleExitReason> {
         let zxid = if zxid == NO_ACCEPTED_EPOCH { Zxid::ZERO } else { zxid };
         let accepted = zxid.epoch();
         if zxid.0 < 0 || !core.epochs.is_plausible(accepted) {
@@ -130,7 +130,7 @@ impl Leader {
         link: LinkId,
         last: Zxid,
         current_epoch: Option<i32>,
-    ) -> Result<(), DisconnectReason> {
+    ) -> Result<(), LearnerDisconnectReason> {
         let Some(learner) = self.learners.get_mut(&link) else { return Ok(()) };
         if let (LeaderPhase::AwaitingEpochAcks { accepted_by }, Some(current)) = (&mut self.phase, current_epoch) {
             // The leader's history must include every transaction held by any member of the quorum.

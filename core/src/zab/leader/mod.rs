@@ -144,7 +144,7 @@ enum LeaderPhase {
 }
 
 /// The reason for disconnecting a learner. Other learners are unaffected.
-type DisconnectReason = &'static str;
+type LearnerDisconnectReason = &'static str;
 
 #[derive(Debug)]
 pub(super) struct Leader {
@@ -397,7 +397,7 @@ impl Leader {
         }
     }
 
-    fn disconnect_learner(&mut self, core: &mut PeerCore, link: LinkId, reason: DisconnectReason) {
+    fn disconnect_learner(&mut self, core: &mut PeerCore, link: LinkId, reason: LearnerDisconnectReason) {
         if let Some(learner) = self.remove_learner(link) {
             tracing::warn!(learner = learner.id, link, reason, "disconnecting learner");
             core.emit(ZabOutput::Disconnect { link });

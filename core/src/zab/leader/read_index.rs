@@ -25,7 +25,7 @@ pub(in crate::zab) enum ReadIndexRequest {
 }
 
 #[derive(Debug)]
-struct PendingRead {
+struct PendingReadIndexRequest {
     number: u64,
     /// The end of the log when the request arrived.
     last_proposed: Zxid,
@@ -36,7 +36,7 @@ struct PendingRead {
 #[derive(Debug, Default)]
 pub(super) struct ReadIndexQueue {
     last_number: u64,
-    unconfirmed: VecDeque<PendingRead>,
+    unconfirmed: VecDeque<PendingReadIndexRequest>,
     /// The newest request that each follower has confirmed.
     confirmed: BTreeMap<ServerId, u64>,
     /// For each confirmed local `sync`, the commit that it waits for.
@@ -89,7 +89,8 @@ impl Leader {
     pub(in crate::zab) fn request_read(&mut self, core: &mut PeerCore, request: ReadIndexRequest) {
         if self.is_established() {
             self.reads.last_number += 1;
-            let read = PendingRead { number: self.reads.last_number, last_proposed: core.log.last(), request };
+            let read =
+                PendingReadIndexRequest { number: self.reads.last_number, last_proposed: core.log.last(), request };
             self.reads.unconfirmed.push_back(read);
             self.advance_reads(core);
         }
@@ -147,7 +148,7 @@ impl Leader {
         }
     }
 
-    fn answer_read(&mut self, core: &mut PeerCore, read: &PendingRead) {
+    fn answer_read(&mut self, core: &mut PeerCore, read: &PendingReadIndexRequest) {
         match read.request {
             ReadIndexRequest::Sync(Some(link)) => self.defer_reply(core, link, read.last_proposed, ZabPacket::Sync),
             ReadIndexRequest::Sync(None) => {

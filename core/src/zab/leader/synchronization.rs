@@ -1,7 +1,7 @@
 //! The leader's synchronization phase: syncs learners to its history, and becomes established once a quorum has that
 //! history.
 
-use super::{DisconnectReason, Leader, LeaderPhase, LearnerHandler, LearnerHandlerStage};
+use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use crate::zab::broadcast::ProposalTracker;
@@ -10,7 +10,7 @@ use crate::zab::sync_plan::{SyncPlan, plan};
 use crate::zab::{LinkId, ServerId, ZabOutput, ZabRole};
 
 /// The reason for disconnecting an observer when the concurrent sync limit is reached.
-pub(super) const TOO_MANY_SYNCS: DisconnectReason = "too many concurrent learner syncs";
+pub(super) const TOO_MANY_SYNCS: LearnerDisconnectReason = "too many concurrent learner syncs";
 
 impl Leader {
     /// Enters the synchronization phase once the leader's `currentEpoch` is durable. The leader counts itself as synced
@@ -112,7 +112,7 @@ impl Leader {
         now_ms: u64,
         link: LinkId,
         zxid: Zxid,
-    ) -> Result<(), DisconnectReason> {
+    ) -> Result<(), LearnerDisconnectReason> {
         let Some(handler) = self.learners.get_mut(&link) else { return Ok(()) };
         if zxid.counter() != 0 && zxid <= handler.feed.sent {
             // ZooKeeper followers also acknowledge the transactions of the history, sometimes before NEWLEADER. Ignore

@@ -13,7 +13,7 @@ pub(super) struct NamedLoad {
 /// Parser for a single load, which has the syntax of `menagerie bench`.
 #[derive(Parser)]
 #[command(name = "menagerie bench", no_binary_name = true, args_override_self = true)]
-struct LoadParser {
+struct BenchWorkloadArgs {
     #[command(flatten)]
     options: BenchOptions,
 
@@ -78,9 +78,9 @@ fn accepts_option(load: &[&str], option: &[&str]) -> bool {
 }
 
 fn parse_load(load: &[&str], common: &[&str]) -> Result<NamedLoad, BenchError> {
-    let parsed_load = LoadParser::try_parse_from([common, load].concat());
+    let parsed_load = BenchWorkloadArgs::try_parse_from([common, load].concat());
     let usage_error = |error| BenchError::Usage(format!("in the load `{}`: {}", load.join(" "), error_text(&error)));
-    let LoadParser { options, kill_leader } = parsed_load.map_err(usage_error)?;
+    let BenchWorkloadArgs { options, kill_leader } = parsed_load.map_err(usage_error)?;
     options.check()?;
     if kill_leader && options.workload == Some(BenchWorkload::Watch) {
         return Err(BenchError::Usage("--kill-leader applies to the other workloads, not to `watch`".to_owned()));

@@ -17,14 +17,14 @@ use std::time::Duration;
 use menagerie::bench::{BenchError, BenchOptions, InterruptCounter, exit_code, measure};
 
 use loads::NamedLoad;
-use server::SpawnedServer;
+use server::BenchServerProcesses;
 use table::{ComparisonTable, LoadMeasurement, SIDES};
-use target::CompareTarget;
+use target::BenchComparisonServer;
 
 /// The arguments of `harness compare`.
 #[derive(Debug, Clone, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
-pub struct CompareOptions {
+pub struct BenchCompareOptions {
     /// First server: a command that runs it in the foreground, containing {port} and {data} or else {config}; or the
     /// address of a running server
     #[arg(long, value_name = "CMD|HOSTS")]
@@ -76,13 +76,13 @@ To compare running servers, pass their addresses: --a 127.0.0.1:2181 --b 127.0.0
 Exit codes: the same as for `menagerie bench`.";
 
 /// Runs the rounds, prints the table and returns the process exit code.
-pub fn run(options: &CompareOptions) -> u8 {
+pub fn run(options: &BenchCompareOptions) -> u8 {
     let runtime = tokio::runtime::Runtime::new().map_err(BenchError::from);
     let outcome = runtime.and_then(|runtime| runtime.block_on(compare_and_print(options)));
     outcome.unwrap_or_else(|failure| failure.report())
 }
 
-async fn compare_and_print(options: &CompareOptions) -> Result<u8, BenchError> {
+async fn compare_and_print(options: &BenchCompareOptions) -> Result<u8, BenchError> {
     let mut interrupt = InterruptCounter::listen();
     let table = compare(options, &mut interrupt).await?;
     println!("{}", if options.json { table.json().to_string() } else { table.text() });
@@ -95,10 +95,14 @@ async fn compare_and_print(options: &CompareOptions) -> Result<u8, BenchError> {
 
 /// Runs the rounds and returns the results. After an interrupt, returns the results completed so far, or
 /// `BenchError::Interrupted` if there are none.
-async fn compare(options: &CompareOptions, interrupt: &mut InterruptCounter) -> Result<ComparisonTable, BenchError> {
+async fn compare(
+    options: &BenchCompareOptions,
+    interrupt: &mut InterruptCounter,
+) -> Result<ComparisonTable, BenchError> {
     let loads = loads::parse(&options.loads)?;
     let target_args: Vec<&String> = [&options.a, &options.b].into_iter().chain(&options.c).collect();
-    let parse = |(text, side): (&&String, &str)| CompareTarget::parse(text, &format!("--{side}"), options.members);
+    let parse =
+        |(text, side): (&&String, &str)| BenchComparisonServer::parse(text, &format!("--{side}"), options.members);
     let targets = target_args.iter().zip(SIDES).map(parse).collect::<Result<Vec<_>, _>>()?;
     let directory = options.dir.clone().unwrap_or_else(std::env::temp_dir);
     let mut table = ComparisonTable::new(&target_args, &loads);
@@ -131,25 +135,25 @@ async fn compare(options: &CompareOptions, interrupt: &mut InterruptCounter) -> 
 
 /// Runs one load against one server.
 async fn run_load(
-    target: &CompareTarget,
+    target: &BenchComparisonServer,
     members: u16,
     load: &NamedLoad,
     directory: &Path,
     interrupt: &mut InterruptCounter,
 ) -> Result<LoadMeasurement, BenchError> {
     let command = match target {
-        CompareTarget::Running(hosts) if load.kill_leader => {
+        BenchComparisonServer::Running(hosts) if load.kill_leader => {
             let message =
                 format!("--kill-leader: {hosts} is already running; only members that `compare` starts can be killed");
             return Err(BenchError::Usage(message));
         }
-        CompareTarget::Running(hosts) => {
+        BenchComparisonServer::Running(hosts) => {
             let options = BenchOptions { connect: hosts.clone(), ..load.options.clone() };
             return measure(&options, interrupt).await.map(LoadMeasurement::from);
         }
-        CompareTarget::Command(command) => command,
+        BenchComparisonServer::Command(command) => command,
     };
-    let mut server = interrupt.run_until_interrupted(SpawnedServer::start(command, members, directory)).await?;
+    let mut server = interrupt.run_until_interrupted(BenchServerProcesses::start(command, members, directory)).await?;
     let options = BenchOptions {
         connect: server.hosts(),
         server_pid: server.pids(),
@@ -171,7 +175,7 @@ async fn run_load(
 
 /// Runs the load and kills the leader halfway through the measurement.
 async fn measure_failover(
-    server: &mut SpawnedServer,
+    server: &mut BenchServerProcesses,
     options: &BenchOptions,
     interrupt: &mut InterruptCounter,
 ) -> Result<LoadMeasurement, BenchError> {

@@ -39,13 +39,13 @@ const ATTEMPT_INTERVAL: Duration = Duration::from_millis(100);
 const LOG_TAIL_LINES: usize = 5;
 
 /// A standalone server or an ensemble, started for one load. Dropping it kills all members and removes their data.
-pub(super) struct SpawnedServer {
+pub(super) struct BenchServerProcesses {
     members: Vec<SpawnedMember>,
     /// Declared after `members`, so that the directory is removed only after they have been killed.
     _directory: TempDir,
 }
 
-impl SpawnedServer {
+impl BenchServerProcesses {
     /// Starts the members in empty directories under `parent` and waits until each accepts a session. Dropping the
     /// future kills them.
     pub(super) async fn start(

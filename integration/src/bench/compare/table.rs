@@ -28,18 +28,18 @@ impl From<BenchReport> for LoadMeasurement {
 /// The results of a comparison, by load and metric.
 pub(super) struct ComparisonTable {
     targets: Vec<String>,
-    loads: Vec<LoadResults>,
+    loads: Vec<BenchComparisonTableSection>,
     /// Number of failed requests per server, summed over all rounds.
     errors: Vec<u64>,
 }
 
-struct LoadResults {
+struct BenchComparisonTableSection {
     load: String,
-    rows: Vec<MetricRow>,
+    rows: Vec<BenchMetricComparisonRow>,
 }
 
 /// One metric of one load, with the values of servers a and b for each round.
-struct MetricRow {
+struct BenchMetricComparisonRow {
     name: &'static str,
     pairs: Vec<[f64; 2]>,
     /// The values of the optional third server (c), one for each round in which it reported this metric.
@@ -49,7 +49,10 @@ struct MetricRow {
 impl ComparisonTable {
     /// Creates a table for the given servers and loads, without any results.
     pub(super) fn new(targets: &[&String], loads: &[NamedLoad]) -> Self {
-        let loads = loads.iter().map(|load| LoadResults { load: load.name.clone(), rows: Vec::new() }).collect();
+        let loads = loads
+            .iter()
+            .map(|load| BenchComparisonTableSection { load: load.name.clone(), rows: Vec::new() })
+            .collect();
         Self { targets: targets.iter().copied().cloned().collect(), loads, errors: vec![0; targets.len()] }
     }
 
@@ -69,7 +72,11 @@ impl ComparisonTable {
                     row.pairs.push([a, b]);
                     row.third.extend(find(&c));
                 }
-                None => rows.push(MetricRow { name, pairs: vec![[a, b]], third: find(&c).into_iter().collect() }),
+                None => rows.push(BenchMetricComparisonRow {
+                    name,
+                    pairs: vec![[a, b]],
+                    third: find(&c).into_iter().collect(),
+                }),
             }
         }
     }
@@ -89,7 +96,7 @@ impl ComparisonTable {
             let _ = writeln!(out, "{side}  {target}");
         }
         let _ = writeln!(out, "\n{:<34}{:>13}{:>13}{:>8}   min – max", "medians", "a", "b", "b/a");
-        for LoadResults { load, rows } in self.loads.iter().filter(|load| !load.rows.is_empty()) {
+        for BenchComparisonTableSection { load, rows } in self.loads.iter().filter(|load| !load.rows.is_empty()) {
             let _ = writeln!(out, "{load}");
             for row in rows {
                 let [a, b] = row.medians().map(format_value);
@@ -108,7 +115,7 @@ impl ComparisonTable {
 
     /// Formats the table as JSON, with the values of every round as well as the summary.
     pub(super) fn json(&self) -> Value {
-        let row = |row: &MetricRow| {
+        let row = |row: &BenchMetricComparisonRow| {
             let side = |side: usize| row.pairs.iter().map(|pair| pair[side]).collect::<Vec<_>>();
             let ([median_a, median_b], [min, ratio, max]) = (row.medians(), row.ratios());
             json!({
@@ -129,7 +136,7 @@ impl ComparisonTable {
     }
 }
 
-impl MetricRow {
+impl BenchMetricComparisonRow {
     fn medians(&self) -> [f64; 2] {
         [0, 1].map(|side| median(self.pairs.iter().map(|pair| pair[side]).collect()))
     }
@@ -168,7 +175,7 @@ mod tests {
     #[test]
     fn ratios_are_computed_per_round() {
         // In the second round the machine was busy, which slowed both servers.
-        let row = MetricRow {
+        let row = BenchMetricComparisonRow {
             name: "ops_per_second",
             pairs: vec![[100.0, 200.0], [10.0, 20.0], [90.0, 270.0]],
             third: Vec::new(),

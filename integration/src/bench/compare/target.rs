@@ -6,7 +6,7 @@ use menagerie::bench::BenchError;
 
 /// A server to compare.
 #[derive(Debug)]
-pub(super) enum CompareTarget {
+pub(super) enum BenchComparisonServer {
     /// The connect string of a server or ensemble that is already running.
     Running(String),
     Command(ServerCommandTemplate),
@@ -16,7 +16,7 @@ pub(super) enum CompareTarget {
 #[derive(Debug)]
 pub(super) struct ServerCommandTemplate(String);
 
-impl CompareTarget {
+impl BenchComparisonServer {
     /// Parses `text` as a command if it contains placeholders, and otherwise as an address, which must not contain
     /// spaces. An ensemble needs `{config}`, because only a configuration file can list the members.
     pub(super) fn parse(text: &str, option: &str, members: u16) -> Result<Self, BenchError> {
@@ -54,16 +54,19 @@ mod tests {
     fn distinguishes_commands_from_addresses() {
         for (command, members) in [("server {port} {data}", 1), ("server {config}", 1), ("server {config}", 3)] {
             assert!(
-                matches!(CompareTarget::parse(command, "--a", members), Ok(CompareTarget::Command(_))),
+                matches!(BenchComparisonServer::parse(command, "--a", members), Ok(BenchComparisonServer::Command(_))),
                 "{command}"
             );
         }
-        assert!(matches!(CompareTarget::parse("h:2181,h:2182/app", "--a", 3), Ok(CompareTarget::Running(_))));
+        assert!(matches!(
+            BenchComparisonServer::parse("h:2181,h:2182/app", "--a", 3),
+            Ok(BenchComparisonServer::Running(_))
+        ));
         for neither in ["menagerie server", "server {port}", "server {data}", "server {config} {data}"] {
-            let error = CompareTarget::parse(neither, "--b", 1).unwrap_err().to_string();
+            let error = BenchComparisonServer::parse(neither, "--b", 1).unwrap_err().to_string();
             assert!(error.starts_with("--b: a command must contain {port} and {data}"), "{error}");
         }
-        let error = CompareTarget::parse("server {port} {data}", "--b", 3).unwrap_err().to_string();
+        let error = BenchComparisonServer::parse("server {port} {data}", "--b", 3).unwrap_err().to_string();
         assert!(error.contains("for 3 members must contain {config}"), "{error}");
     }
 }

@@ -44,7 +44,7 @@ pub enum FairnessScenario {
 
 /// The options of the fairness benchmark.
 #[derive(Clone, Debug, clap::Args)]
-pub struct FairnessOptions {
+pub struct FairnessBenchOptions {
     /// The scenarios to run; all by default
     #[arg(value_name = "SCENARIO")]
     scenarios: Vec<FairnessScenario>,
@@ -84,7 +84,7 @@ fn figure(name: impl Into<String>, value: f64, target: Option<f64>) -> FairnessM
 
 /// Runs each scenario on `servers` in alternating rounds, and prints the medians and ranges. Returns true if the
 /// medians of the first server meet all targets.
-pub fn run(options: &FairnessOptions, servers: &[(&str, ServerSoftware)]) -> TestResult<bool> {
+pub fn run(options: &FairnessBenchOptions, servers: &[(&str, ServerSoftware)]) -> TestResult<bool> {
     setrlimit(
         Resource::Nofile,
         Rlimit { current: getrlimit(Resource::Nofile).maximum, ..getrlimit(Resource::Nofile) },
@@ -152,7 +152,11 @@ struct FairnessFixture {
 }
 
 impl FairnessFixture {
-    fn start(software: &ServerSoftware, scenario: FairnessScenario, options: &FairnessOptions) -> TestResult<Self> {
+    fn start(
+        software: &ServerSoftware,
+        scenario: FairnessScenario,
+        options: &FairnessBenchOptions,
+    ) -> TestResult<Self> {
         let builder = ProcessEnsembleBuilder::three(software)?.default_ticks();
         let mut ensemble = builder.set("maxSessionTimeout", &SESSION_TIMEOUT_MS.to_string()).start()?;
         let is_distant = scenario == FairnessScenario::Distant;
@@ -167,7 +171,7 @@ impl FairnessFixture {
         Ok((self.ensemble.member(leader).spec().client, self.ensemble.member(follower).spec().client))
     }
 
-    fn greedy_round(&mut self, options: &FairnessOptions) -> TestResult<Vec<FairnessMeasurement>> {
+    fn greedy_round(&mut self, options: &FairnessBenchOptions) -> TestResult<Vec<FairnessMeasurement>> {
         let (leader, follower) = self.ports()?;
         let greedy_port = if options.greedy_on_follower { follower } else { leader };
         let duration = Duration::from_millis(options.measure_ms);
@@ -199,7 +203,7 @@ impl FairnessFixture {
         Ok(figures)
     }
 
-    fn herd_round(&mut self, options: &FairnessOptions) -> TestResult<Vec<FairnessMeasurement>> {
+    fn herd_round(&mut self, options: &FairnessBenchOptions) -> TestResult<Vec<FairnessMeasurement>> {
         let (ports, epoch) = (self.ports()?, self.ensemble.latest_epoch());
         let herd = ReaderHerd::connect(ports.0, options.readers)?;
         let leader = self.ensemble.wait_for_leader()?;

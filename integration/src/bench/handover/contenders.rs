@@ -4,7 +4,7 @@
 //! - `go` makes the first contender release the lock; every other contender releases it as soon as it has acquired it.
 //!   The reply is `times`, followed by the nanoseconds between consecutive acquisitions.
 //!
-//! A [`Contender`] adapts one client library. `CuratorCrowd.java` implements the same protocol with Curator.
+//! A [`LockBenchClient`] adapts one client library. `CuratorCrowd.java` implements the same protocol with Curator.
 
 use std::io::{self, BufRead};
 use std::sync::Arc;
@@ -22,7 +22,7 @@ pub const SESSION_TIMEOUT: Duration = Duration::from_mins(3);
 const POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A session of one client library that can acquire and release a lock.
-pub trait Contender: Send + Sync + 'static {
+pub trait LockBenchClient: Send + Sync + 'static {
     /// The guard of an acquired lock.
     type Held: Send;
 
@@ -37,7 +37,7 @@ pub trait Contender: Send + Sync + 'static {
 }
 
 /// Executes the commands on standard input until end of file.
-pub async fn serve<C: Contender>(contenders: Vec<C>) -> TestResult {
+pub async fn serve<C: LockBenchClient>(contenders: Vec<C>) -> TestResult {
     let contenders: Vec<Arc<C>> = contenders.into_iter().map(Arc::new).collect();
     let mut lines = io::stdin().lock().lines();
     while let Some(line) = lines.next() {
@@ -73,7 +73,7 @@ pub async fn serve<C: Contender>(contenders: Vec<C>) -> TestResult {
 }
 
 /// Acquires and releases the lock once, and returns the time of the acquisition.
-async fn acquire_once<C: Contender>(contender: Arc<C>, path: String) -> TestResult<Instant> {
+async fn acquire_once<C: LockBenchClient>(contender: Arc<C>, path: String) -> TestResult<Instant> {
     let held = contender.acquire(&path).await?;
     let acquired_at = Instant::now();
     contender.release(held).await?;

@@ -13,7 +13,7 @@ const WATCHES_TIMEOUT: Duration = Duration::from_mins(1);
 
 /// One reading of a server's `mntr` counters.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct ServerCounters {
+pub struct MntrCounterSample {
     /// Number of watches currently set.
     pub watches: usize,
     /// Total number of watch events sent to clients.
@@ -22,7 +22,7 @@ pub struct ServerCounters {
     pub requests: usize,
 }
 
-impl ServerCounters {
+impl MntrCounterSample {
     /// Reads the counters of the server at 127.0.0.1:`port`.
     pub fn read(port: u16) -> TestResult<Self> {
         let text = four_letter::send(port, "mntr")?;
@@ -31,14 +31,14 @@ impl ServerCounters {
         for kind in ["created", "deleted", "changed", "children"] {
             events += value(&format!("sum_node_{kind}_watch_count"))?;
         }
-        Ok(ServerCounters { watches: value("watch_count")?, events, requests: value("packets_received")? })
+        Ok(MntrCounterSample { watches: value("watch_count")?, events, requests: value("packets_received")? })
     }
 
     /// Waits until the server has at least `watches` watches, and returns that reading.
     pub fn wait_for_watches(port: u16, watches: usize) -> TestResult<Self> {
         let counts = wait::for_value(WATCHES_TIMEOUT, || {
-            ServerCounters::read(port).map(|now| (now.watches >= watches).then_some(now))
+            MntrCounterSample::read(port).map(|now| (now.watches >= watches).then_some(now))
         })?;
-        counts.ok_or_else(|| format!("expected {watches} watches, found {:?}", ServerCounters::read(port)).into())
+        counts.ok_or_else(|| format!("expected {watches} watches, found {:?}", MntrCounterSample::read(port)).into())
     }
 }

@@ -3,7 +3,7 @@
 use std::io;
 use std::process::Command;
 
-use super::counters::ServerCounters;
+use super::counters::MntrCounterSample;
 use super::stats::LockHandoverStats;
 use crate::TestResult;
 use crate::harness::interactive::InteractiveProcess;
@@ -39,12 +39,12 @@ impl ContenderProcess {
 
     /// Passes the lock at `path` once through all contenders. No other client may use the server meanwhile.
     pub fn round(&mut self, server: &ServerProcess, path: &str) -> TestResult<LockHandoverStats> {
-        let baseline_watches = ServerCounters::read(server.port())?.watches;
+        let baseline_watches = MntrCounterSample::read(server.port())?.watches;
         self.process.send_and_expect(&format!("round {path}"), "queued\n")?;
-        let before = ServerCounters::wait_for_watches(server.port(), baseline_watches + self.watches)?;
+        let before = MntrCounterSample::wait_for_watches(server.port(), baseline_watches + self.watches)?;
         self.process.send_and_expect("go", "times ")?;
         let times = self.process.expect("\n")?;
-        let after = ServerCounters::read(server.port())?;
+        let after = MntrCounterSample::read(server.port())?;
         let times = times.split_whitespace().map(str::parse).collect::<Result<Vec<u64>, _>>()?;
         if times.len() != self.contenders - 1 {
             return Err(

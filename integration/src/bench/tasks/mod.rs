@@ -9,7 +9,7 @@ pub mod system;
 use std::fmt;
 use std::path::PathBuf;
 
-use self::system::{BacklogRound, TaskQueueUnderTest, WORKERS};
+use self::system::{TaskBacklogBenchTimings, TaskQueueUnderTest, WORKERS};
 use crate::TestResult;
 use crate::harness::binary::{CargoProfile, MenagerieBinary, binary};
 
@@ -51,7 +51,7 @@ struct TaskQueueMeasurements {
     name: &'static str,
     system: TaskQueueUnderTest,
     /// Each backlog size, in tasks, with one measurement per round.
-    backlogs: Vec<(usize, Vec<BacklogRound>)>,
+    backlogs: Vec<(usize, Vec<TaskBacklogBenchTimings>)>,
     /// The median idle latency of each round, in milliseconds.
     latencies: BenchRoundValues,
 }
@@ -111,7 +111,7 @@ fn check_targets(
         missed += usize::from(!is_met);
     };
     for (index, (tasks, _)) in menagerie.backlogs.iter().enumerate() {
-        for (span, rate) in [("drain", drain_rate as BacklogMetricFn), ("submit and drain", total_rate)] {
+        for (span, rate) in [("drain", drain_rate as TaskBenchMetricFn), ("submit and drain", total_rate)] {
             let rates = menagerie.samples(index, rate);
             if index > 0 {
                 let name = format!("{tasks} / first backlog, {span}");
@@ -138,25 +138,25 @@ fn check_targets(
 
 /// A function that computes one figure, such as tasks per second, from a backlog's size and its measurements in one
 /// round.
-type BacklogMetricFn = fn(f64, &BacklogRound) -> f64;
+type TaskBenchMetricFn = fn(f64, &TaskBacklogBenchTimings) -> f64;
 
-fn submit_rate(tasks: f64, round: &BacklogRound) -> f64 {
+fn submit_rate(tasks: f64, round: &TaskBacklogBenchTimings) -> f64 {
     tasks / round.submit.as_secs_f64()
 }
 
-fn drain_rate(tasks: f64, round: &BacklogRound) -> f64 {
+fn drain_rate(tasks: f64, round: &TaskBacklogBenchTimings) -> f64 {
     tasks / round.drain.as_secs_f64()
 }
 
-fn total_rate(tasks: f64, round: &BacklogRound) -> f64 {
+fn total_rate(tasks: f64, round: &TaskBacklogBenchTimings) -> f64 {
     tasks / (round.submit + round.drain).as_secs_f64()
 }
 
-fn requests(tasks: f64, round: &BacklogRound) -> f64 {
+fn requests(tasks: f64, round: &TaskBacklogBenchTimings) -> f64 {
     round.requests as f64 / tasks
 }
 
-fn reply_bytes(tasks: f64, round: &BacklogRound) -> f64 {
+fn reply_bytes(tasks: f64, round: &TaskBacklogBenchTimings) -> f64 {
     round.reply_bytes as f64 / tasks
 }
 
@@ -183,7 +183,7 @@ impl TaskQueueMeasurements {
         Ok(())
     }
 
-    fn samples(&self, backlog: usize, metric: BacklogMetricFn) -> BenchRoundValues {
+    fn samples(&self, backlog: usize, metric: TaskBenchMetricFn) -> BenchRoundValues {
         let (tasks, rounds) = &self.backlogs[backlog];
         BenchRoundValues(rounds.iter().map(|round| metric(*tasks as f64, round)).collect())
     }
@@ -192,7 +192,7 @@ impl TaskQueueMeasurements {
         println!("\n{}\n  {:<44}{:.2}", self.name, "idle, submit to result, ms", self.latencies);
         for (index, (tasks, _)) in self.backlogs.iter().enumerate() {
             let spans =
-                [("submit", submit_rate as BacklogMetricFn), ("drain", drain_rate), ("submit and drain", total_rate)];
+                [("submit", submit_rate as TaskBenchMetricFn), ("drain", drain_rate), ("submit and drain", total_rate)];
             for (span, rate) in spans {
                 println!("  {:<44}{:.0}", format!("backlog {tasks}, {span}, tasks/s"), self.samples(index, rate));
             }

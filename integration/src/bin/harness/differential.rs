@@ -10,7 +10,7 @@ use menagerie_integration::interop::differential::{compare, fuzz, parse, transcr
 use menagerie_integration::{TestResult, workspace};
 
 #[derive(clap::Subcommand)]
-pub(crate) enum DifferentialCommand {
+pub(crate) enum DifferentialTestSubcommand {
     /// Run scripts on both servers and write their transcripts; all scripts by default
     Record { scripts: Vec<PathBuf> },
     /// Run scripts on both servers and print every difference; all scripts by default
@@ -29,11 +29,11 @@ pub(crate) enum DifferentialCommand {
     },
 }
 
-pub(crate) fn run(command: &DifferentialCommand) -> TestResult {
+pub(crate) fn run(command: &DifferentialTestSubcommand) -> TestResult {
     match command {
-        DifferentialCommand::Record { scripts } => for_each_script(scripts, record),
-        DifferentialCommand::Play { scripts } => for_each_script(scripts, play),
-        DifferentialCommand::Random { steps, seed, menagerie_only } => random(*steps, *seed, *menagerie_only),
+        DifferentialTestSubcommand::Record { scripts } => for_each_script(scripts, record),
+        DifferentialTestSubcommand::Play { scripts } => for_each_script(scripts, play),
+        DifferentialTestSubcommand::Random { steps, seed, menagerie_only } => random(*steps, *seed, *menagerie_only),
     }
 }
 

@@ -4,7 +4,7 @@
 use std::path::PathBuf;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::bench::fairness::{self, FairnessOptions};
+use menagerie_integration::bench::fairness::{self, FairnessBenchOptions};
 use menagerie_integration::harness::binary::{CargoProfile, MenagerieBinary};
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -13,7 +13,7 @@ use crate::bench::BinaryArg;
 #[derive(clap::Args)]
 pub(crate) struct FairnessArgs {
     #[command(flatten)]
-    options: FairnessOptions,
+    options: FairnessBenchOptions,
     #[command(flatten)]
     binary: BinaryArg,
     /// Another `menagerie` binary to measure in alternating rounds

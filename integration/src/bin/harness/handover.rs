@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use menagerie_core::client::Client;
-use menagerie_integration::bench::handover::contenders::{self, Contender, SESSION_TIMEOUT};
+use menagerie_integration::bench::handover::contenders::{self, LockBenchClient, SESSION_TIMEOUT};
 use menagerie_integration::bench::handover::driver::ContenderProcess;
 use menagerie_integration::bench::handover::stats::LockHandoverStats;
 use menagerie_integration::harness::binary::{CargoProfile, binary};
@@ -80,9 +80,9 @@ fn build_zookeeper_client() -> TestResult<PathBuf> {
     Ok(built.ok_or("`cargo build` produced no executable")?.path)
 }
 
-struct MenagerieContender(Client);
+struct MenagerieLockBenchClient(Client);
 
-impl Contender for MenagerieContender {
+impl LockBenchClient for MenagerieLockBenchClient {
     type Held = LockGuard;
 
     async fn acquire(&self, path: &str) -> TestResult<LockGuard> {
@@ -103,8 +103,9 @@ impl Contender for MenagerieContender {
 pub(crate) async fn contend(hosts: &str, contenders: usize) -> TestResult {
     let mut sessions = Vec::new();
     for _ in 0..contenders {
-        sessions
-            .push(MenagerieContender(Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?));
+        sessions.push(MenagerieLockBenchClient(
+            Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?,
+        ));
     }
     contenders::serve(sessions).await
 }

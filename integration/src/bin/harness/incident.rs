@@ -2,7 +2,7 @@
 //! be inspected in `menagerie top` and the web console.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{Incident, IncidentFixture};
+use menagerie_integration::faults::incident::{SlownessIncidentFixture, SlownessIncidentKind};
 use menagerie_integration::harness::http::SUPER_USER;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -10,14 +10,14 @@ use tokio::signal::unix::{SignalKind, signal};
 pub(crate) struct SlownessIncidentArgs {
     /// The cause of slowness to reproduce
     #[arg(value_enum)]
-    incident: Incident,
+    incident: SlownessIncidentKind,
     /// Seconds of normal load before the incident starts
     #[arg(long, default_value_t = 0)]
     after: u64,
 }
 
 pub(crate) fn run(args: &SlownessIncidentArgs) -> TestResult {
-    let mut scene = IncidentFixture::start()?;
+    let mut scene = SlownessIncidentFixture::start()?;
     println!("server {}", scene.ensemble.connect_string_of(&[1]));
     println!("console http://127.0.0.1:{}/console/activity", scene.console.0);
     println!("super user {SUPER_USER}");

@@ -39,10 +39,10 @@ enum HarnessCommand {
     /// Kill, pause and partition servers under load, then check the clients' histories (needs network namespaces)
     Chaos(chaos::ChaosArgs),
     /// Run the same loads on two servers alternately and compare the results
-    Compare(compare::CompareOptions),
+    Compare(compare::BenchCompareOptions),
     /// Send the same requests to ZooKeeper and Menagerie and compare the replies
     #[command(subcommand)]
-    Differential(differential::DifferentialCommand),
+    Differential(differential::DifferentialTestSubcommand),
     /// Kill the leader under load and measure the time to the next acknowledged write
     Failover(failover::FailoverArgs),
     /// Measure how much heavy clients delay a light one, and pipelining through a follower with a high-latency link
@@ -54,7 +54,7 @@ enum HarnessCommand {
     /// Start three servers with a known cause of slowness, and keep them running until Ctrl-C
     Incident(incident::SlownessIncidentArgs),
     /// Migrate three ZooKeeper servers to Menagerie and back under load
-    Migration(migration::MigrationArgs),
+    Migration(migration::RollingMigrationTestArgs),
     /// Measure queue throughput at several backlog sizes, for Menagerie, Curator and Kazoo
     QueueRate(queue_rate::QueueRateArgs),
     /// Let members rejoin by snapshot while the tree changes, and fail on any digest mismatch

@@ -9,14 +9,14 @@ use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::software::ServerSoftware;
 
 #[derive(clap::Args)]
-pub(crate) struct MigrationArgs {
+pub(crate) struct RollingMigrationTestArgs {
     /// The number of round trips
     #[arg(long, default_value_t = 1)]
     rounds: usize,
 }
 
 #[tokio::main]
-pub(crate) async fn run(args: &MigrationArgs) -> TestResult {
+pub(crate) async fn run(args: &RollingMigrationTestArgs) -> TestResult {
     let menagerie = ServerSoftware::Menagerie(binary::binary(CargoProfile::Release)?);
     let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? else { return Ok(()) };
     let mut rolling = RollingMigration::start(&zookeeper).await?;

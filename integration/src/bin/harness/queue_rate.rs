@@ -27,7 +27,7 @@ const BATCH_SIZE: usize = 500;
 const MAX_ROUND_SECONDS: u64 = 10;
 
 /// The consumer processes of one client library, and the znode layout of its queue.
-struct ConsumerGroup {
+struct QueueBenchConsumers {
     name: &'static str,
     layout: QueueLayout,
     consumers: Vec<InteractiveProcess>,
@@ -57,7 +57,12 @@ pub(crate) async fn run(args: &QueueRateArgs) -> TestResult {
         group.round(&client, &format!("/warm-up-{number}"), takes / 2, 0, CONSUMERS).await?;
     }
     println!("items taken and acknowledged per second\n");
-    println!("{:>8} {:>10}  {}", "backlog", "consumers", groups.iter().map(ConsumerGroup::title).collect::<String>());
+    println!(
+        "{:>8} {:>10}  {}",
+        "backlog",
+        "consumers",
+        groups.iter().map(QueueBenchConsumers::title).collect::<String>()
+    );
     for &backlog in &args.backlogs {
         for consumers in [1, CONSUMERS] {
             print!("{backlog:>8} {consumers:>10}  ");
@@ -71,30 +76,31 @@ pub(crate) async fn run(args: &QueueRateArgs) -> TestResult {
     Ok(())
 }
 
-fn start_consumer_groups(hosts: &str) -> TestResult<Vec<ConsumerGroup>> {
+fn start_consumer_groups(hosts: &str) -> TestResult<Vec<QueueBenchConsumers>> {
     let menagerie = |prefetch: &str| -> TestResult<Command> {
         let mut program = Command::new(std::env::current_exe()?);
         program.args(["queue-consumer", prefetch]);
         Ok(program)
     };
     let mut groups = vec![
-        ConsumerGroup::start("menagerie", QueueLayout::Curator, hosts, || menagerie("0"))?,
-        ConsumerGroup::start("menagerie, 16 ahead", QueueLayout::Curator, hosts, || menagerie("16"))?,
+        QueueBenchConsumers::start("menagerie", QueueLayout::Curator, hosts, || menagerie("0"))?,
+        QueueBenchConsumers::start("menagerie, 16 ahead", QueueLayout::Curator, hosts, || menagerie("16"))?,
     ];
     if let Some(curator) = CuratorInstall::find()?.map(CuratorInstall::for_benchmarks) {
-        groups.push(ConsumerGroup::start("Curator", QueueLayout::Curator, hosts, || Ok(curator.consumer()?))?);
+        groups.push(QueueBenchConsumers::start("Curator", QueueLayout::Curator, hosts, || Ok(curator.consumer()?))?);
     }
     if let Some(kazoo) = KazooInstall::find()? {
-        groups
-            .push(ConsumerGroup::start("Kazoo, locking", QueueLayout::Kazoo, hosts, || Ok(kazoo.consumer("locking")))?);
-        groups.push(ConsumerGroup::start("Kazoo, plain", QueueLayout::KazooPlain, hosts, || {
+        groups.push(QueueBenchConsumers::start("Kazoo, locking", QueueLayout::Kazoo, hosts, || {
+            Ok(kazoo.consumer("locking"))
+        })?);
+        groups.push(QueueBenchConsumers::start("Kazoo, plain", QueueLayout::KazooPlain, hosts, || {
             Ok(kazoo.consumer("plain"))
         })?);
     }
     Ok(groups)
 }
 
-impl ConsumerGroup {
+impl QueueBenchConsumers {
     fn start(
         name: &'static str,
         layout: QueueLayout,
@@ -106,7 +112,7 @@ impl ConsumerGroup {
             program.arg(hosts);
             Ok(InteractiveProcess::start(program)?)
         };
-        Ok(ConsumerGroup { name, layout, consumers: (0..CONSUMERS).map(start).collect::<TestResult<_>>()? })
+        Ok(QueueBenchConsumers { name, layout, consumers: (0..CONSUMERS).map(start).collect::<TestResult<_>>()? })
     }
 
     fn title(&self) -> String {

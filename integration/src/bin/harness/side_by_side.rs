@@ -48,7 +48,7 @@ enum RatioTarget {
 }
 
 /// A metric's name, its values for Menagerie and ZooKeeper, and its target.
-type RatioRow = (&'static str, [f64; 2], RatioTarget);
+type BenchComparisonRow = (&'static str, [f64; 2], RatioTarget);
 
 pub(crate) fn run(args: &SideBySideArgs) -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? else { return Ok(()) };
@@ -74,7 +74,7 @@ fn standalone(
     args: &SideBySideArgs,
     binary: &MenagerieBinary,
     sides: &[ServerSoftware; 2],
-) -> TestResult<Vec<RatioRow>> {
+) -> TestResult<Vec<BenchComparisonRow>> {
     let start = |side: usize| ServerProcess::start_with(sides[side].clone(), &[("tickTime", "2000")]);
     let bench = |server: &ServerProcess, workload: &str| -> TestResult<BenchJsonReport> {
         let pid = server.pid().ok_or("the server is not running")?.to_string();
@@ -99,7 +99,7 @@ fn ensembles(
     args: &SideBySideArgs,
     binary: &MenagerieBinary,
     sides: &[ServerSoftware; 2],
-) -> TestResult<Vec<RatioRow>> {
+) -> TestResult<Vec<BenchComparisonRow>> {
     let start = |side: usize| ProcessEnsembleBuilder::three(&sides[side])?.default_ticks().start();
     let cpu = |ensemble: &ProcessEnsemble| -> std::io::Result<Duration> {
         ensemble.members().iter().filter_map(MemberProcess::pid).map(process::cpu_time).sum()
@@ -137,7 +137,7 @@ fn throughput(
     sides: &[ServerSoftware; 2],
     targets: [RatioTarget; 4],
     measure: impl Fn(usize, &str, u64) -> TestResult<[f64; 2]>,
-) -> TestResult<Vec<RatioRow>> {
+) -> TestResult<Vec<BenchComparisonRow>> {
     let both = |side, seconds| TestResult::Ok([measure(side, "get", seconds)?, measure(side, "set", seconds)?]);
     both(0, WARM_UP_SECONDS)?;
     both(1, WARM_UP_SECONDS)?;

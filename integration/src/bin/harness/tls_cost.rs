@@ -9,7 +9,7 @@ use menagerie_integration::harness::binary::{CargoProfile, MenagerieBinary};
 use menagerie_integration::harness::certificates::KeyAlgorithm;
 use menagerie_integration::harness::process;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 
 use crate::bench::{BinaryArg, LoadGeneratorProcess};
 
@@ -52,7 +52,7 @@ pub(crate) fn run(args: &TlsCostArgs) -> TestResult {
     let mut all_met = true;
     // Use a fresh server for each measurement, so that it cannot reuse freed memory.
     for (version, settings) in [("1.2", &TLS12_SETTINGS[..]), ("1.3", &[LONG_SESSIONS])] {
-        let tls_server = TlsServer::start_with_key_type(menagerie.clone(), settings, args.keys)?;
+        let tls_server = TlsTestServer::start_with_key_type(menagerie.clone(), settings, args.keys)?;
         let kib = bench(&binary, &tls_server, "--sessions 5000", "bytes_per_session")? / 1024.0;
         println!(
             "memory per idle Menagerie session with TLS {version}: {kib:.1} KiB (target: at most {MAX_SESSION_KIB})"
@@ -77,7 +77,7 @@ pub(crate) fn run(args: &TlsCostArgs) -> TestResult {
 impl TlsCostArgs {
     /// Returns the reads and the handshakes per CPU-second of a server that runs `software`.
     fn measure(&self, generator: &MenagerieBinary, software: ServerSoftware, warmup: u64) -> TestResult<(f64, f64)> {
-        let tls_server = TlsServer::start_with_key_type(software, &TLS12_SETTINGS, self.keys)?;
+        let tls_server = TlsTestServer::start_with_key_type(software, &TLS12_SETTINGS, self.keys)?;
         let load = format!("get --connections 32 --depth 16 --warmup {warmup} --seconds {}", self.seconds);
         let gets = bench(generator, &tls_server, &load, "ops_per_cpu_second")?;
         handshakes(&tls_server, warmup)?;
@@ -86,7 +86,7 @@ impl TlsCostArgs {
 }
 
 /// Runs `menagerie bench` and returns one of the server metrics from its output.
-fn bench(generator: &MenagerieBinary, tls_server: &TlsServer, load: &str, metric: &str) -> TestResult<f64> {
+fn bench(generator: &MenagerieBinary, tls_server: &TlsTestServer, load: &str, metric: &str) -> TestResult<f64> {
     let pid = tls_server.server.pid().ok_or("the server is not running")?.to_string();
     let properties = tls_server.authority.java_properties(Some("bench"))?.display().to_string();
     let extra = ["--server-pid", &pid, "--client-configuration", &properties];
@@ -96,7 +96,7 @@ fn bench(generator: &MenagerieBinary, tls_server: &TlsServer, load: &str, metric
 }
 
 /// Returns the number of full handshakes per second of server CPU time. Each handshake uses a new connection.
-fn handshakes(tls_server: &TlsServer, seconds: u64) -> TestResult<f64> {
+fn handshakes(tls_server: &TlsTestServer, seconds: u64) -> TestResult<f64> {
     let (client, pid) = (
         tls_server.rustls_config(&rustls::version::TLS12)?,
         tls_server.server.pid().ok_or("the server is not running")?,

@@ -16,7 +16,7 @@ use rustls::{
 use socket2::{Domain, Socket, Type};
 
 use crate::TestResult;
-use crate::harness::tls_server::TlsServer;
+use crate::harness::tls_server::TlsTestServer;
 
 /// Length of a phase. All peers alternate in step between holding connections open and attacking.
 const PHASE_DURATION: Duration = Duration::from_secs(3);
@@ -41,7 +41,7 @@ struct HostileTlsClient<'a> {
 }
 
 impl TlsAttackTarget {
-    pub(super) fn new(server: &TlsServer) -> TestResult<Self> {
+    pub(super) fn new(server: &TlsTestServer) -> TestResult<Self> {
         Ok(TlsAttackTarget {
             address: server.address(),
             tls12: server.rustls_config(&TLS12)?,

@@ -13,10 +13,10 @@ use std::{fmt, thread};
 use menagerie_core::client::Client;
 
 use crate::TestResult;
-use crate::harness::healthy_client::{HealthyClient, HealthyClientReport, SessionReuse};
+use crate::harness::healthy_client::{HealthyClient, HealthyClientReport, HealthyClientSessionPolicy};
 use crate::harness::server::ServerProcess;
 use crate::harness::software::ServerSoftware;
-use crate::harness::tls_server::TlsServer;
+use crate::harness::tls_server::TlsTestServer;
 use crate::harness::{four_letter, process};
 use peer::HostilePlaintextClient;
 
@@ -82,9 +82,10 @@ impl HostileInputTest {
     /// Starts a server and attacks its TLS port with half-open, slow, oversized, corrupt and renegotiated handshakes.
     /// One healthy client keeps its session; the other performs a new handshake for each write.
     pub fn run_handshakes(self, software: ServerSoftware) -> TestResult<HostileInputReport> {
-        let mut tls_server = TlsServer::start(software, &SETTINGS)?;
+        let mut tls_server = TlsTestServer::start(software, &SETTINGS)?;
         let builder = Client::builder().hosts(tls_server.hosts()).tls(tls_server.client_config("healthy")?);
-        let clients = [("steady", SessionReuse::Single), ("newcomer", SessionReuse::PerWrite)];
+        let clients =
+            [("steady", HealthyClientSessionPolicy::Single), ("newcomer", HealthyClientSessionPolicy::PerWrite)];
         let clients = clients.map(|(name, sessions)| HealthyClient::start_with(builder.clone(), name, sessions)).into();
         let target = handshakes::TlsAttackTarget::new(&tls_server)?;
         self.run_peers(&mut tls_server.server, clients, |number, stop| {

@@ -6,7 +6,7 @@ use menagerie_core::wire::txn::Txn;
 
 use super::history::SoakHistory;
 use super::recipe_clients::LONG_LOCK;
-use crate::check::{ClientEvent, ClientLogEntry, ConsistencyCheckHistory, ModelResponse};
+use crate::check::{ClientHistoryEvent, ConsistencyCheckHistory, ModelResponse, TimestampedClientEvent};
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// A kind of violation to plant in a history.
@@ -29,7 +29,7 @@ pub enum PlantedViolation {
 impl PlantedViolation {
     /// Plants the violation in `history`. Returns `None` if the history has no suitable entry to edit.
     pub fn apply(self, history: &mut SoakHistory) -> Option<()> {
-        let edit: fn(&mut Vec<ClientLogEntry>) -> Option<()> = match self {
+        let edit: fn(&mut Vec<TimestampedClientEvent>) -> Option<()> = match self {
             PlantedViolation::LostWrite => return lose_write(&mut history.service),
             PlantedViolation::TwoHolders => return extend_hold(&mut history.recipes.lines),
             PlantedViolation::ReorderedWrite => |entries| reorder_write(entries),
@@ -42,11 +42,13 @@ impl PlantedViolation {
 }
 
 /// Returns the zxid of `entry` if it is the reply to a successful create or to a multi.
-fn write_zxid(entry: &ClientLogEntry) -> Option<Zxid> {
+fn write_zxid(entry: &TimestampedClientEvent) -> Option<Zxid> {
     match entry.event {
-        ClientEvent::Response { zxid, response: ModelResponse::Created { .. } | ModelResponse::Multi(_), .. } => {
-            Some(zxid)
-        }
+        ClientHistoryEvent::Response {
+            zxid,
+            response: ModelResponse::Created { .. } | ModelResponse::Multi(_),
+            ..
+        } => Some(zxid),
         _ => None,
     }
 }
@@ -63,16 +65,16 @@ fn lose_write(history: &mut ConsistencyCheckHistory) -> Option<()> {
 }
 
 /// Backdates the reply to a client's last create or multi to the start of the run.
-fn reorder_write(entries: &mut [ClientLogEntry]) -> Option<()> {
+fn reorder_write(entries: &mut [TimestampedClientEvent]) -> Option<()> {
     entries.iter_mut().filter(|entry| write_zxid(entry).is_some()).skip(1).last()?.at = 0;
     Some(())
 }
 
 /// Replaces the result of a read with an earlier version of the same znode.
-fn make_read_stale(entries: &mut [ClientLogEntry]) -> Option<()> {
+fn make_read_stale(entries: &mut [TimestampedClientEvent]) -> Option<()> {
     let mut earlier = Vec::new();
     for entry in entries {
-        let ClientEvent::Response { response: ModelResponse::Data { data, stat }, .. } = &mut entry.event else {
+        let ClientHistoryEvent::Response { response: ModelResponse::Data { data, stat }, .. } = &mut entry.event else {
             continue;
         };
         earlier.push((data.clone(), stat.clone()));
@@ -85,18 +87,21 @@ fn make_read_stale(entries: &mut [ClientLogEntry]) -> Option<()> {
 }
 
 /// Removes a watch event that is followed by a reply on the same connection.
-fn lose_event(entries: &mut Vec<ClientLogEntry>) -> Option<()> {
-    let is_candidate = |pair: &[ClientLogEntry]| {
-        matches!((&pair[0].event, &pair[1].event), (ClientEvent::WatchEvent { .. }, ClientEvent::Response { .. }))
+fn lose_event(entries: &mut Vec<TimestampedClientEvent>) -> Option<()> {
+    let is_candidate = |pair: &[TimestampedClientEvent]| {
+        matches!(
+            (&pair[0].event, &pair[1].event),
+            (ClientHistoryEvent::WatchEvent { .. }, ClientHistoryEvent::Response { .. })
+        )
     };
     entries.remove(entries.windows(2).rposition(is_candidate)?);
     Some(())
 }
 
 /// Swaps a watch event with the preceding reply to a create or multi, if that reply's zxid is lower than the event's.
-fn advance_event(entries: &mut [ClientLogEntry]) -> Option<()> {
-    let is_candidate = |pair: &[ClientLogEntry]| match (write_zxid(&pair[0]), &pair[1].event) {
-        (Some(before), ClientEvent::WatchEvent { zxid, .. }) => before < *zxid,
+fn advance_event(entries: &mut [TimestampedClientEvent]) -> Option<()> {
+    let is_candidate = |pair: &[TimestampedClientEvent]| match (write_zxid(&pair[0]), &pair[1].event) {
+        (Some(before), ClientHistoryEvent::WatchEvent { zxid, .. }) => before < *zxid,
         _ => false,
     };
     let at = entries.windows(2).rposition(is_candidate)?;

@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::check::{ClientEvent, ClientLog};
+use crate::check::{ClientHistoryEvent, ClientLog};
 
 /// The reply times and latencies of all requests in a soak test.
 #[derive(Clone, Debug)]
 pub struct LatencyTimeline {
     /// The replies, sorted by arrival time.
-    replies: Vec<LatencySample>,
+    replies: Vec<SoakLatencySample>,
     /// Number of requests that got no reply because they timed out or lost their connection.
     pub unanswered: usize,
 }
 
 #[derive(Clone, Copy, Debug)]
-struct LatencySample {
+struct SoakLatencySample {
     at: Duration,
     latency: Duration,
     is_write: bool,
@@ -35,12 +35,13 @@ impl LatencyTimeline {
             for entry in &log.entries {
                 let at = Duration::from_micros(entry.at);
                 match &entry.event {
-                    ClientEvent::Request { xid, request } => {
+                    ClientHistoryEvent::Request { xid, request } => {
                         requests += 1;
                         pending.insert(xid, (at, request.is_write()));
                     }
-                    ClientEvent::Response { xid, .. } => {
-                        let reply = |(sent, is_write)| LatencySample { at, latency: at.saturating_sub(sent), is_write };
+                    ClientHistoryEvent::Response { xid, .. } => {
+                        let reply =
+                            |(sent, is_write)| SoakLatencySample { at, latency: at.saturating_sub(sent), is_write };
                         replies.extend(pending.remove(xid).map(reply));
                     }
                     _ => {}
@@ -65,7 +66,7 @@ impl LatencyTimeline {
         starts.zip(writes.chain([time.end])).map(|(start, end)| end.saturating_sub(start)).max().unwrap_or_default()
     }
 
-    fn within(&self, time: &Range<Duration>) -> &[LatencySample] {
+    fn within(&self, time: &Range<Duration>) -> &[SoakLatencySample] {
         let index = |at| self.replies.partition_point(|reply| reply.at < at);
         &self.replies[index(time.start)..index(time.end)]
     }

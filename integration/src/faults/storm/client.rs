@@ -54,7 +54,7 @@ pub struct StormClientProcessConfig {
     pub seed: u64,
 }
 
-type SharedRecipeScenarios = Arc<Vec<Box<dyn RecipeScenario>>>;
+type RecipeScenarioList = Arc<Vec<Box<dyn RecipeScenario>>>;
 
 /// Runs the clients of this process until all have finished the final pass.
 ///
@@ -85,7 +85,7 @@ pub fn run(config: &StormClientProcessConfig, scenarios: Vec<Box<dyn RecipeScena
 fn run_client(
     config: &StormClientProcessConfig,
     number: usize,
-    scenarios: &SharedRecipeScenarios,
+    scenarios: &RecipeScenarioList,
     journal: &RecipeHistoryRecorder,
 ) -> TestResult {
     let mut rng = fastrand::Rng::with_seed(config.seed ^ (u64::from(config.process) << 32) ^ number as u64);
@@ -129,7 +129,7 @@ fn runtime(rng: &mut fastrand::Rng) -> std::io::Result<Runtime> {
 async fn run_session(
     config: StormClientProcessConfig,
     number: usize,
-    scenarios: SharedRecipeScenarios,
+    scenarios: RecipeScenarioList,
     journal: RecipeHistoryRecorder,
     mut rng: fastrand::Rng,
 ) {
@@ -163,7 +163,7 @@ async fn shutdown_timer(time: Duration, config: &StormClientProcessConfig) {
 }
 
 /// Runs random scenarios in a loop.
-async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedRecipeScenarios) {
+async fn run_scenarios(mut actor: RecipeActor, scenarios: &RecipeScenarioList) {
     loop {
         if let Err(error) = actor.begin_step() {
             return actor
@@ -179,7 +179,7 @@ async fn run_scenarios(mut actor: RecipeActor, scenarios: &SharedRecipeScenarios
 }
 
 /// Uses each recipe once. All clients go through the recipes in the same order.
-async fn final_pass(actor: &RecipeActor, scenarios: &SharedRecipeScenarios) {
+async fn final_pass(actor: &RecipeActor, scenarios: &RecipeScenarioList) {
     for scenario in scenarios.iter() {
         actor.journal.record(scenario.name(), RecipeHistoryEvent::StepStarted);
         if let Err(error) = scenario.settle(actor).await {

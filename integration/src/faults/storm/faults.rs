@@ -18,9 +18,9 @@ const FAULT_INTERVAL_MS: std::ops::Range<u64> = 500..2_500;
 
 /// A flag that stops the fault injection threads.
 #[derive(Debug, Default)]
-pub struct StopFlag(AtomicBool);
+pub struct FaultInjectionStopFlag(AtomicBool);
 
-impl StopFlag {
+impl FaultInjectionStopFlag {
     /// Sets the flag. No new fault starts afterwards.
     pub fn set(&self) {
         self.0.store(true, Ordering::SeqCst);
@@ -52,7 +52,7 @@ pub fn inject_member_faults(
     ensemble: &mut ProcessEnsemble,
     journal: &RecipeHistoryRecorder,
     mut rng: fastrand::Rng,
-    stop: &StopFlag,
+    stop: &FaultInjectionStopFlag,
 ) -> io::Result<usize> {
     let (mut count, ids) = (0, ensemble.ids());
     loop {
@@ -97,7 +97,7 @@ pub fn inject_client_faults(
     processes: &mut StormClientProcesses,
     journal: &RecipeHistoryRecorder,
     mut rng: fastrand::Rng,
-    stop: &StopFlag,
+    stop: &FaultInjectionStopFlag,
 ) -> io::Result<usize> {
     let mut count = 0;
     loop {

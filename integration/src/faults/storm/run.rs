@@ -10,7 +10,7 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 
 use super::client::{CANCEL_FILE, FINAL_PASS_FILE, FINAL_PASS_SUFFIX, StormClientProcessConfig};
-use super::faults::{self, StopFlag};
+use super::faults::{self, FaultInjectionStopFlag};
 use super::leaks;
 use super::processes::StormClientProcesses;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
@@ -120,7 +120,7 @@ fn inject_faults(
     journal: &RecipeHistoryRecorder,
     progress: &mut RecipeStormProgress,
 ) -> TestResult {
-    let (stop, mut rng) = (StopFlag::default(), fastrand::Rng::with_seed(options.seed));
+    let (stop, mut rng) = (FaultInjectionStopFlag::default(), fastrand::Rng::with_seed(options.seed));
     let (for_members, for_clients) = (rng.fork(), rng.fork());
     let started = Instant::now();
     let (done, ended) = mpsc::channel::<std::io::Result<usize>>();

@@ -18,12 +18,12 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 /// A client that measures write latency in the background.
 #[derive(Debug)]
 pub struct CanaryClient {
-    shared: Arc<CanaryState>,
+    shared: Arc<CanaryClientState>,
     task: JoinHandle<TestResult>,
 }
 
 #[derive(Debug, Default)]
-struct CanaryState {
+struct CanaryClientState {
     stop: AtomicBool,
     stats: Mutex<CanaryStats>,
 }
@@ -40,7 +40,7 @@ pub struct CanaryStats {
     pending_since: Option<Instant>,
 }
 
-impl CanaryState {
+impl CanaryClientState {
     fn stats(&self) -> MutexGuard<'_, CanaryStats> {
         self.stats.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -52,7 +52,7 @@ impl CanaryClient {
         let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
         let path = format!("/{name}");
         client.create(&path, "", CreateMode::Persistent).await?;
-        let shared = Arc::new(CanaryState::default());
+        let shared = Arc::new(CanaryClientState::default());
         let task = tokio::spawn(write(client, path, Arc::clone(&shared)));
         Ok(CanaryClient { shared, task })
     }
@@ -71,7 +71,7 @@ impl CanaryClient {
     }
 }
 
-async fn write(client: Client, path: String, shared: Arc<CanaryState>) -> TestResult {
+async fn write(client: Client, path: String, shared: Arc<CanaryClientState>) -> TestResult {
     while !shared.stop.load(Ordering::Relaxed) {
         let pending_since = Instant::now();
         shared.stats().pending_since = Some(pending_since);

@@ -24,7 +24,7 @@ pub struct FreezableDisk {
 
 /// A guard that keeps a file system frozen. Writes to the file system block until it is dropped.
 #[derive(Debug)]
-pub struct FreezeGuard {
+pub struct FilesystemFreezeGuard {
     mount_point: PathBuf,
     /// A child process that thaws the file system after the timeout, in case this process dies first.
     watchdog: Child,
@@ -61,17 +61,17 @@ impl FreezableDisk {
     }
 
     /// Freezes the file system until the returned guard is dropped or `timeout` has passed.
-    pub fn freeze(&self, timeout: Duration) -> io::Result<FreezeGuard> {
+    pub fn freeze(&self, timeout: Duration) -> io::Result<FilesystemFreezeGuard> {
         let mount_point = self.mount_point();
         let thaw_later = format!("sleep {}; exec fsfreeze -u \"$0\"", timeout.as_secs_f64());
         let watchdog = Command::new("sh").args(["-c", &thaw_later]).arg(&mount_point).stdin(Stdio::null()).spawn()?;
-        let frozen = FreezeGuard { mount_point, watchdog };
+        let frozen = FilesystemFreezeGuard { mount_point, watchdog };
         run(Command::new("fsfreeze").arg("-f").arg(&frozen.mount_point))?;
         Ok(frozen)
     }
 }
 
-impl Drop for FreezeGuard {
+impl Drop for FilesystemFreezeGuard {
     fn drop(&mut self) {
         // This fails if the watchdog has already thawed the file system.
         let _ = thaw(&self.mount_point);

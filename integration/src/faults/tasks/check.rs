@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use menagerie_recipes::master_worker::TaskKind;
 use serde::{Deserialize, Serialize};
 
-use super::journal::{TaskChaosJournalEntry, TaskOutcome};
+use super::journal::{ChaosTaskOutcome, TaskChaosJournalEntry};
 
 /// The `max_attempts` of a task. A flaky task has one more.
 pub const MAX_ATTEMPTS: u32 = 3;
@@ -103,20 +103,20 @@ pub fn expected_value(number: u32) -> u64 {
 
 /// The journal's entries for one task.
 #[derive(Clone, Debug, Default)]
-pub(super) struct TaskLog {
+pub(super) struct ChaosTaskHistory {
     pub(super) name: Option<String>,
     /// The names of further tasks with the same number.
     duplicates: Vec<String>,
     /// The id of the worker process of each start.
     starts: Vec<u32>,
-    pub(super) outcomes: Vec<TaskOutcome>,
+    pub(super) outcomes: Vec<ChaosTaskOutcome>,
     pub(super) is_collected: bool,
 }
 
 /// The state of a run according to its journal.
 #[derive(Debug)]
 pub struct TaskLedger {
-    pub(super) tasks: Vec<TaskLog>,
+    pub(super) tasks: Vec<ChaosTaskHistory>,
     pub(super) released: u32,
     /// Number of tasks with an outcome.
     pub(super) finished: u32,
@@ -132,7 +132,7 @@ impl TaskLedger {
     /// Creates the ledger for a run of `tasks` tasks.
     pub fn new(tasks: u32) -> Self {
         TaskLedger {
-            tasks: vec![TaskLog::default(); tasks as usize],
+            tasks: vec![ChaosTaskHistory::default(); tasks as usize],
             released: 0,
             finished: 0,
             collected: 0,
@@ -167,7 +167,7 @@ impl TaskLedger {
 
     /// Describes each task that does not have exactly one outcome, or has the wrong one.
     pub fn violations(&self) -> Vec<String> {
-        let describe = |(number, behavior, log): (u32, TaskBehavior, &TaskLog)| {
+        let describe = |(number, behavior, log): (u32, TaskBehavior, &ChaosTaskHistory)| {
             let interruptions = log.name.as_ref().and_then(|name| self.interruptions.get(name)).copied().unwrap_or(0);
             check_task(number, behavior, log, interruptions)
                 .err()
@@ -181,10 +181,10 @@ impl TaskLedger {
         let mut rows = BTreeMap::<_, (usize, usize)>::new();
         for (_, behavior, log) in self.iter() {
             let outcome = match log.outcomes.first() {
-                Some(TaskOutcome::Succeeded { .. }) => "done",
-                Some(TaskOutcome::Failed { .. }) => "dead letter",
-                Some(TaskOutcome::Cancelled) => "cancelled",
-                Some(TaskOutcome::Missing) | None => "none",
+                Some(ChaosTaskOutcome::Succeeded { .. }) => "done",
+                Some(ChaosTaskOutcome::Failed { .. }) => "dead letter",
+                Some(ChaosTaskOutcome::Cancelled) => "cancelled",
+                Some(ChaosTaskOutcome::Missing) | None => "none",
             };
             let (tasks, starts) = rows.entry((behavior, outcome)).or_default();
             (*tasks, *starts) = (*tasks + 1, *starts + log.starts.len());
@@ -196,13 +196,18 @@ impl TaskLedger {
         lines.join("\n")
     }
 
-    fn iter(&self) -> impl Iterator<Item = (u32, TaskBehavior, &TaskLog)> {
+    fn iter(&self) -> impl Iterator<Item = (u32, TaskBehavior, &ChaosTaskHistory)> {
         let total = self.tasks.len() as u32;
         (0..).zip(&self.tasks).map(move |(number, log)| (number, TaskBehavior::of(number, total), log))
     }
 }
 
-fn check_task(number: u32, behavior: TaskBehavior, log: &TaskLog, interruptions: usize) -> Result<(), &'static str> {
+fn check_task(
+    number: u32,
+    behavior: TaskBehavior,
+    log: &ChaosTaskHistory,
+    interruptions: usize,
+) -> Result<(), &'static str> {
     use TaskBehavior::{CancelledRunning, CancelledWaiting, FailsPermanently, Poison};
     let require = |condition: bool, problem| if condition { Ok(()) } else { Err(problem) };
     require(log.duplicates.is_empty(), "was created twice")?;
@@ -211,12 +216,12 @@ fn check_task(number: u32, behavior: TaskBehavior, log: &TaskLog, interruptions:
     require(log.is_collected, "was not collected")?;
     let error = behavior.error(number);
     match outcome {
-        TaskOutcome::Missing => Err("was lost"),
-        TaskOutcome::Succeeded { value, pid } => {
+        ChaosTaskOutcome::Missing => Err("was lost"),
+        ChaosTaskOutcome::Succeeded { value, pid } => {
             require(error.is_none() && !matches!(behavior, CancelledWaiting | CancelledRunning), "must not succeed")?;
             require(*value == expected_value(number) && log.starts.contains(pid), "has a wrong result")
         }
-        TaskOutcome::Failed { attempts, message } => {
+        ChaosTaskOutcome::Failed { attempts, message } => {
             let error = error.ok_or("is innocent, but went to the dead letters")?;
             require(message.contains(&error) || message.contains(WORKER_DEATH), "has a wrong error")?;
             require(behavior == FailsPermanently || *attempts >= MAX_ATTEMPTS, "had too few attempts")?;
@@ -225,7 +230,7 @@ fn check_task(number: u32, behavior: TaskBehavior, log: &TaskLog, interruptions:
             require(log.starts.len() <= max_starts, "started more often than its attempt count says")?;
             require(behavior != Poison || log.starts.len() <= MAX_POISON_STARTS, "aborted too many workers")
         }
-        TaskOutcome::Cancelled => {
+        ChaosTaskOutcome::Cancelled => {
             require(behavior.is_cancelled(), "must not be cancelled")?;
             require(behavior != CancelledWaiting || log.starts.is_empty(), "started during its delay")
         }

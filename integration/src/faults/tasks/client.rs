@@ -17,8 +17,8 @@ use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{TaskClient, TaskHandle, TaskResults, TaskStatus};
 use tokio::time::{interval, sleep};
 
-use super::check::{ChaosTask, MAX_ATTEMPTS, TaskBehavior, TaskLedger, TaskLog};
-use super::journal::{TaskChaosJournal, TaskChaosJournalEntry, TaskOutcome};
+use super::check::{ChaosTask, ChaosTaskHistory, MAX_ATTEMPTS, TaskBehavior, TaskLedger};
+use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
 
 /// The ephemeral znode of the current client process.
@@ -127,7 +127,7 @@ impl TaskChaosClient {
         self.collect(&tasks, results, false).await
     }
 
-    async fn run_one(&self, task: ChaosTask, log: TaskLog) -> TestResult {
+    async fn run_one(&self, task: ChaosTask, log: ChaosTaskHistory) -> TestResult {
         let handle = match log.name {
             Some(name) => self.tasks.attach::<ChaosTask>(name).await?,
             None => self.submit(task).await?,
@@ -183,11 +183,11 @@ impl TaskChaosClient {
             let _kill_lock = kill_lock?;
             let Some((index, result)) = next else { break };
             let outcome = match result {
-                Ok((value, pid)) => TaskOutcome::Succeeded { value, pid },
-                Err(Error::TaskFailed { attempts, message, .. }) => TaskOutcome::Failed { attempts, message },
-                Err(Error::TaskCancelled { .. }) => TaskOutcome::Cancelled,
+                Ok((value, pid)) => ChaosTaskOutcome::Succeeded { value, pid },
+                Err(Error::TaskFailed { attempts, message, .. }) => ChaosTaskOutcome::Failed { attempts, message },
+                Err(Error::TaskCancelled { .. }) => ChaosTaskOutcome::Cancelled,
                 Err(Error::TaskNotFound { .. }) if is_observed => continue,
-                Err(Error::TaskNotFound { .. }) => TaskOutcome::Missing,
+                Err(Error::TaskNotFound { .. }) => ChaosTaskOutcome::Missing,
                 Err(error) => return Err(format!("{:?}: {error}", tasks[index]).into()),
             };
             self.journal.record(&TaskChaosJournalEntry::Observed(tasks[index].0, outcome))?;

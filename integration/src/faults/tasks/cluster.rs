@@ -38,7 +38,7 @@ pub(super) enum TaskChaosFaultKind {
 
 /// All processes of the test. They are killed on drop.
 #[derive(Debug)]
-pub(super) struct TaskCluster {
+pub(super) struct TaskChaosCluster {
     peers: Vec<TaskChaosProcess>,
     pub(super) ensemble: ProcessEnsemble,
     /// The server that is down or paused, and the time at which that ends.
@@ -57,14 +57,14 @@ struct TaskChaosProcess {
     paused_until: Option<Instant>,
 }
 
-impl TaskCluster {
+impl TaskChaosCluster {
     /// Starts three servers and the peers, which run in `folder`.
     pub(super) fn start(software: &ServerSoftware, folder: &Path, mut arguments: Vec<String>) -> TestResult<Self> {
         let builder = ProcessEnsembleBuilder::three(software)?.set("syncLimit", "4").set("initLimit", "20");
         let ensemble = builder.set("znode.container.checkIntervalMs", "1000").start()?;
         arguments.extend(["--hosts".to_owned(), ensemble.connect_string()]);
         let (peers, folder) = (Vec::new(), folder.to_owned());
-        let mut cluster = TaskCluster { peers, ensemble, server_fault: None, folder, arguments, aborts: 0 };
+        let mut cluster = TaskChaosCluster { peers, ensemble, server_fault: None, folder, arguments, aborts: 0 };
         for (role, count) in [
             (TaskChaosProcessRole::Master, MASTERS),
             (TaskChaosProcessRole::Worker, WORKERS),
@@ -126,7 +126,7 @@ impl TaskCluster {
         rng.choice((0..self.peers.len()).filter(|index| matches(&self.peers[*index])).collect::<Vec<_>>())
     }
 
-    /// Injects a fault into the process that [`TaskCluster::find`] returned for `target`.
+    /// Injects a fault into the process that [`TaskChaosCluster::find`] returned for `target`.
     pub(super) fn inject(
         &mut self,
         target: TaskChaosFaultTarget,

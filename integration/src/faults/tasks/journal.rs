@@ -21,14 +21,14 @@ pub enum TaskChaosJournalEntry {
     /// A worker cancelled the running handler of the task with this name, to hand the task back.
     Interrupted(String),
     /// The client read a task's outcome.
-    Observed(u32, TaskOutcome),
+    Observed(u32, ChaosTaskOutcome),
     /// The client removed a finished task.
     Collected(u32),
 }
 
 /// How a task ended.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum TaskOutcome {
+pub enum ChaosTaskOutcome {
     /// The handler returned a value.
     Succeeded {
         /// The handler's result.

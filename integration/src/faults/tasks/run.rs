@@ -9,8 +9,8 @@ use menagerie_core::client::{self, Client, Version};
 use tokio::runtime::Runtime;
 
 use super::check::TaskLedger;
-use super::cluster::{TaskChaosFaultKind, TaskChaosFaultTarget, TaskCluster};
-use super::journal::{TaskChaosJournal, TaskChaosJournalEntry, TaskOutcome};
+use super::cluster::{TaskChaosCluster, TaskChaosFaultKind, TaskChaosFaultTarget};
+use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use super::peer::TaskChaosProcessRole;
 use crate::TestResult;
 use crate::faults::storm::leaks;
@@ -46,7 +46,7 @@ pub struct TaskChaosOptions {
 }
 
 struct TaskChaosRun {
-    cluster: TaskCluster,
+    cluster: TaskChaosCluster,
     journal: TaskChaosJournal,
     ledger: TaskLedger,
     started: Instant,
@@ -67,7 +67,7 @@ pub fn run(software: &ServerSoftware, options: &TaskChaosOptions) -> TestResult 
 fn run_in(folder: &Path, software: &ServerSoftware, options: &TaskChaosOptions, seed: u64) -> TestResult {
     let mut arguments = vec![format!("--tasks={}", options.tasks)];
     arguments.extend(options.plant_bugs.then(|| "--plant-bugs".to_owned()));
-    let (journal, cluster) = (TaskChaosJournal::open(folder)?, TaskCluster::start(software, folder, arguments)?);
+    let (journal, cluster) = (TaskChaosJournal::open(folder)?, TaskChaosCluster::start(software, folder, arguments)?);
     let mut run = TaskChaosRun { cluster, journal, ledger: TaskLedger::new(options.tasks), started: Instant::now() };
     let finished = run.run_tasks(options, &mut fastrand::Rng::with_seed(seed));
     let (seconds, aborts) = (run.started.elapsed().as_secs_f64(), run.cluster.aborts);
@@ -179,7 +179,8 @@ impl TaskChaosRun {
 
 /// Deletes the dead letter of each failed task, and describes the ones that are missing.
 async fn remove_dead_letters(client: &Client, ledger: &TaskLedger) -> TestResult<Vec<String>> {
-    let failed = ledger.tasks.iter().filter(|log| matches!(log.outcomes.first(), Some(TaskOutcome::Failed { .. })));
+    let failed =
+        ledger.tasks.iter().filter(|log| matches!(log.outcomes.first(), Some(ChaosTaskOutcome::Failed { .. })));
     let names: BTreeSet<_> = failed.filter_map(|log| log.name.as_ref()).collect();
     let deletes: Vec<_> = names.iter().map(|name| client.delete(&format!("/dead/{name}"), Version::Any)).collect();
     let mut missing = Vec::new();

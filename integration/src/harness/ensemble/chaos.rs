@@ -6,11 +6,11 @@ use std::{io, thread};
 
 use menagerie_core::wire::txn::TxnRecord;
 
-use super::logs::CommittedTxns;
+use super::logs::MergedMemberTxnLogs;
 use super::workload::RandomWorkload;
 use super::{ProcessEnsemble, ProcessEnsembleBuilder, network};
 use crate::TestResult;
-use crate::check::{self, ClientLog, ConsistencyCheckHistory, HistorySummary, SyncGuarantee};
+use crate::check::{self, ClientLog, ConsistencyCheckHistory, HistorySummary, SyncOpConsistencyLevel};
 use crate::harness::software::ServerSoftware;
 
 /// Number of members.
@@ -58,7 +58,7 @@ pub fn run(
     let mut ensemble = ensemble_builder(software, prefix)?.start()?;
     let servers = ensemble.members().iter().map(|member| member.spec().client_address()).collect();
     let workload = RandomWorkload::start(clients, servers, 10..50, seed);
-    let mut logs = CommittedTxns::default();
+    let mut logs = MergedMemberTxnLogs::default();
     for step in 1..=steps {
         thread::sleep(Duration::from_millis(rng.u64(300..1_000)));
         let leader = ensemble.wait_for_leader()?;
@@ -88,8 +88,8 @@ pub fn run(
     println!("{snapshots} members sent a snapshot to a learner");
     let committed = logs.finish(&mut ensemble)?;
     let guarantee = match software {
-        ServerSoftware::Menagerie(_) => SyncGuarantee::Linearizable,
-        ServerSoftware::ZooKeeper(_) => SyncGuarantee::WithinEpoch,
+        ServerSoftware::Menagerie(_) => SyncOpConsistencyLevel::Linearizable,
+        ServerSoftware::ZooKeeper(_) => SyncOpConsistencyLevel::WithinEpoch,
     };
     check_history(clients, committed, guarantee)
 }
@@ -121,7 +121,7 @@ fn heal(ensemble: &mut ProcessEnsemble, target: i64) -> io::Result<()> {
 fn check_history(
     clients: Vec<ClientLog>,
     committed: Vec<TxnRecord>,
-    guarantee: SyncGuarantee,
+    guarantee: SyncOpConsistencyLevel,
 ) -> TestResult<HistorySummary> {
     let history = ConsistencyCheckHistory { clients, committed };
     let summary = check::check_with(&history, guarantee)?;

@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use menagerie_core::wire::CreateMode;
 
-use crate::check::model_client::ReceivedFrame;
+use crate::check::model_client::RecordingClientFrame;
 use crate::check::{ClientLog, ModelRequest, ModelResponse, SansIoRecordingClient};
 use crate::harness::raw::RawConnection;
 
@@ -121,7 +121,7 @@ impl WorkloadClient {
         let server = self.shared.servers[self.rng.usize(..self.shared.servers.len())];
         let mut connection = RawConnection::connect(server, IO_TIMEOUT)?;
         connection.send_frame(&self.model.connect_request())?;
-        if !matches!(self.receive(&mut connection)?, ReceivedFrame::Connected) {
+        if !matches!(self.receive(&mut connection)?, RecordingClientFrame::Connected) {
             return Ok(None);
         }
         if let Some(watches) = self.model.restore_watches() {
@@ -142,14 +142,17 @@ impl WorkloadClient {
         }
         while self.model.in_flight() > 0 {
             match self.receive(connection)? {
-                ReceivedFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
+                RecordingClientFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
                     self.model.reset_session();
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
-                ReceivedFrame::Response(request, _) if request.is_write() => {
+                RecordingClientFrame::Response(request, _) if request.is_write() => {
                     self.shared.write_replies.fetch_add(1, Ordering::Relaxed);
                 }
-                ReceivedFrame::Response(ModelRequest::GetChildren { path, .. }, ModelResponse::Children(names)) => {
+                RecordingClientFrame::Response(
+                    ModelRequest::GetChildren { path, .. },
+                    ModelResponse::Children(names),
+                ) => {
                     self.surplus = names.iter().skip(MAX_CHILDREN).map(|name| format!("{path}/{name}")).collect();
                     self.rng.shuffle(&mut self.surplus);
                 }
@@ -165,7 +168,7 @@ impl WorkloadClient {
         connection.send_frame(&frame)
     }
 
-    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<ReceivedFrame> {
+    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<RecordingClientFrame> {
         let content = connection.receive()?;
         let now = self.now();
         let decode_error =

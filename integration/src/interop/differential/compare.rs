@@ -6,7 +6,7 @@ use std::io;
 use super::intentional;
 use super::line::TranscriptLine;
 use super::player::ScriptPlayer;
-use super::step::{DifferentialScript, ScriptStep};
+use super::step::{DifferentialScript, DifferentialScriptStep};
 use crate::harness::server::ServerProcess;
 use crate::harness::software::ServerSoftware;
 
@@ -55,10 +55,10 @@ pub fn play_on(script: &DifferentialScript, ports: &[u16]) -> io::Result<Vec<Tra
 pub fn play_on_ensembles(
     script: &DifferentialScript,
     ports: &[u16],
-    between: &mut dyn FnMut(&ScriptStep) -> io::Result<()>,
+    between: &mut dyn FnMut(&DifferentialScriptStep) -> io::Result<()>,
 ) -> io::Result<Vec<Transcript>> {
     let mut players = players(ports)?;
-    let needs_rebase = |step: &ScriptStep, output: &[TranscriptLine]| {
+    let needs_rebase = |step: &DifferentialScriptStep, output: &[TranscriptLine]| {
         step.intentional_difference.is_some() || output.iter().any(rejects_invalid_request)
     };
     let transcripts = play_with(script, &mut players, between, &needs_rebase)?;
@@ -73,8 +73,8 @@ fn players(ports: &[u16]) -> io::Result<Vec<ScriptPlayer>> {
 fn play_with(
     script: &DifferentialScript,
     players: &mut [ScriptPlayer],
-    between: &mut dyn FnMut(&ScriptStep) -> io::Result<()>,
-    needs_rebase: &dyn Fn(&ScriptStep, &[TranscriptLine]) -> bool,
+    between: &mut dyn FnMut(&DifferentialScriptStep) -> io::Result<()>,
+    needs_rebase: &dyn Fn(&DifferentialScriptStep, &[TranscriptLine]) -> bool,
 ) -> io::Result<Vec<Transcript>> {
     let mut transcripts = vec![Transcript::new(); players.len()];
     for (index, step) in script.steps.iter().enumerate() {
@@ -100,7 +100,7 @@ fn play_with(
 /// clients receive.
 pub fn play_step(
     players: &mut [ScriptPlayer],
-    step: &ScriptStep,
+    step: &DifferentialScriptStep,
     listen: bool,
 ) -> io::Result<Vec<Vec<TranscriptLine>>> {
     players.iter_mut().try_for_each(|player| player.begin(step))?;
@@ -123,7 +123,7 @@ pub fn mismatches(script: &DifferentialScript, zookeeper: &Transcript, menagerie
 
 /// Compares the output of two servers for the step at `index`.
 pub fn mismatch(
-    steps: &[ScriptStep],
+    steps: &[DifferentialScriptStep],
     index: usize,
     zookeeper: &[TranscriptLine],
     menagerie: &[TranscriptLine],
@@ -154,7 +154,7 @@ fn rejects_invalid_request(line: &TranscriptLine) -> bool {
 }
 
 /// Returns the step at `index`, preceded by the steps that were pipelined with it.
-pub fn pipeline(steps: &[ScriptStep], index: usize) -> &[ScriptStep] {
+pub fn pipeline(steps: &[DifferentialScriptStep], index: usize) -> &[DifferentialScriptStep] {
     let Some(step) = steps.get(index) else { return &[] };
     let before =
         steps[..index].iter().rev().take_while(|before| before.pipelined && before.client == step.client).count();

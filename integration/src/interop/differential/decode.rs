@@ -6,7 +6,7 @@ use menagerie_core::wire::proto::{ClientInfo, ConnectResponse, MultiHeader, Repl
 use menagerie_core::wire::{Acl, ErrorCode, Stat, WatchEventType};
 
 use super::canonical::ReplyCanonicalizer;
-use super::line::{FieldValue, TranscriptLine};
+use super::line::{TranscriptFieldValue, TranscriptLine};
 use super::schema::{self, OpWireFormat, ReplyFieldType};
 use super::text;
 
@@ -101,11 +101,11 @@ fn decode_frame(
 
 impl TranscriptLineBuilder<'_> {
     fn add(&mut self, name: &str, value: impl std::fmt::Display) {
-        self.line.fields.push((format!("{}{name}", self.prefix), FieldValue::Single(value.to_string())));
+        self.line.fields.push((format!("{}{name}", self.prefix), TranscriptFieldValue::Single(value.to_string())));
     }
 
     fn list(&mut self, name: &str, list: Vec<String>) {
-        self.line.fields.push((format!("{}{name}", self.prefix), FieldValue::List(list)));
+        self.line.fields.push((format!("{}{name}", self.prefix), TranscriptFieldValue::List(list)));
     }
 
     fn zxid(&mut self, name: &str, zxid: i64) {

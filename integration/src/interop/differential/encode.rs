@@ -6,7 +6,9 @@ use menagerie_core::wire::proto::{ConnectRequest, PASSWORD_LENGTH};
 use menagerie_core::wire::{Acl, Zxid, frame};
 
 use super::schema;
-use super::step::{ConnectParams, PasswordChoice, ScriptArg, ScriptOp, ScriptRequest, ZxidArg};
+use super::step::{
+    DifferentialRequestArg, ScriptConnectParams, ScriptOp, ScriptRequest, ScriptSessionPassword, ScriptZxid,
+};
 
 /// The values that resolve a script's symbolic zxids on one server.
 #[derive(Debug, Clone, Copy)]
@@ -18,11 +20,11 @@ pub struct SymbolicZxidContext {
 }
 
 impl SymbolicZxidContext {
-    fn resolve(self, zxid: ZxidArg) -> i64 {
+    fn resolve(self, zxid: ScriptZxid) -> i64 {
         match zxid {
-            ZxidArg::After(count) => self.base + count,
-            ZxidArg::Exactly(zxid) => zxid,
-            ZxidArg::Seen => self.seen,
+            ScriptZxid::After(count) => self.base + count,
+            ScriptZxid::Exactly(zxid) => zxid,
+            ScriptZxid::Seen => self.seen,
         }
     }
 }
@@ -42,20 +44,20 @@ pub fn request(request: &ScriptRequest, xid: i32, zxids: SymbolicZxidContext) ->
 /// Returns the opcode of an operation.
 pub fn opcode(op: &ScriptOp) -> i32 {
     match op.args.first() {
-        Some(ScriptArg::Int(opcode)) if op.spec.name == schema::RAW_OP => *opcode,
+        Some(DifferentialRequestArg::Int(opcode)) if op.spec.name == schema::RAW_OP => *opcode,
         _ => op.spec.code,
     }
 }
 
 /// Encodes a connect request for a client with the given session id and password.
-pub fn connect(connect: &ConnectParams, session: i64, own_password: &[u8], zxids: SymbolicZxidContext) -> Bytes {
+pub fn connect(connect: &ScriptConnectParams, session: i64, own_password: &[u8], zxids: SymbolicZxidContext) -> Bytes {
     let session_id = if connect.resume { session } else { 0 };
     let own_password = if connect.resume { own_password } else { &[0; PASSWORD_LENGTH] };
     let password = match connect.password {
-        PasswordChoice::Own => Some(own_password.to_vec()),
-        PasswordChoice::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
-        PasswordChoice::Null => None,
-        PasswordChoice::Empty => Some(Vec::new()),
+        ScriptSessionPassword::Own => Some(own_password.to_vec()),
+        ScriptSessionPassword::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
+        ScriptSessionPassword::Null => None,
+        ScriptSessionPassword::Empty => Some(Vec::new()),
     };
     let request = ConnectRequest {
         protocol_version: 0,
@@ -79,24 +81,24 @@ fn arguments(out: &mut BytesMut, op: &ScriptOp, zxids: SymbolicZxidContext) {
     op.args.iter().skip(first).for_each(|arg| argument(out, arg, zxids));
 }
 
-fn argument(out: &mut BytesMut, arg: &ScriptArg, zxids: SymbolicZxidContext) {
+fn argument(out: &mut BytesMut, arg: &DifferentialRequestArg, zxids: SymbolicZxidContext) {
     match arg {
-        ScriptArg::Str(string) => out.put_opt_str(string.as_deref()),
-        ScriptArg::Data(data) => out.put_buffer(data.as_deref()),
-        ScriptArg::Acl(None) | ScriptArg::Paths(None) => out.put_int(-1),
-        ScriptArg::Acl(Some(acl)) => {
+        DifferentialRequestArg::Str(string) => out.put_opt_str(string.as_deref()),
+        DifferentialRequestArg::Data(data) => out.put_buffer(data.as_deref()),
+        DifferentialRequestArg::Acl(None) | DifferentialRequestArg::Paths(None) => out.put_int(-1),
+        DifferentialRequestArg::Acl(Some(acl)) => {
             out.put_int(acl.len() as i32);
             for entry in acl {
                 acl_entry(out, entry);
             }
         }
-        ScriptArg::Byte(byte) => out.extend_from_slice(&[*byte]),
-        ScriptArg::Int(number) => out.put_int(*number),
-        ScriptArg::Long(number) => out.put_long(*number),
-        ScriptArg::Zxid(zxid) => out.put_long(zxids.resolve(*zxid)),
-        ScriptArg::Paths(Some(paths)) => out.put_vector(paths),
-        ScriptArg::Raw(bytes) => out.extend_from_slice(bytes),
-        ScriptArg::Ops(ops) => {
+        DifferentialRequestArg::Byte(byte) => out.extend_from_slice(&[*byte]),
+        DifferentialRequestArg::Int(number) => out.put_int(*number),
+        DifferentialRequestArg::Long(number) => out.put_long(*number),
+        DifferentialRequestArg::Zxid(zxid) => out.put_long(zxids.resolve(*zxid)),
+        DifferentialRequestArg::Paths(Some(paths)) => out.put_vector(paths),
+        DifferentialRequestArg::Raw(bytes) => out.extend_from_slice(bytes),
+        DifferentialRequestArg::Ops(ops) => {
             for op in ops {
                 multi_header(out, opcode(op), false);
                 arguments(out, op, zxids);

@@ -9,7 +9,7 @@ use std::io;
 use super::compare::{self, StepMismatch};
 use super::line::TranscriptLine;
 use super::player::ScriptPlayer;
-use super::step::{DifferentialScript, ScriptStep};
+use super::step::{DifferentialScript, DifferentialScriptStep};
 use super::{generate, intentional, parse, shrink};
 use crate::harness::server::ServerProcess;
 use crate::harness::software::ServerSoftware;
@@ -24,18 +24,18 @@ pub const SETTINGS: &[(&str, &str)] = &[("extendedTypesEnabled", "true")];
 
 /// The statistics and the result of a fuzzing run.
 #[derive(Debug, Default)]
-pub struct FuzzReport {
+pub struct DifferentialFuzzReport {
     /// The number of steps played.
     pub steps: usize,
     /// How often the first server returned each error code, event type or other kind of line.
     pub outcome_counts: BTreeMap<String, usize>,
     /// The mismatch, if one was found.
-    pub counterexample: Option<Counterexample>,
+    pub counterexample: Option<DifferentialCounterexample>,
 }
 
 /// A mismatch, and a script that reproduces it.
 #[derive(Debug)]
-pub struct Counterexample {
+pub struct DifferentialCounterexample {
     /// The seed of the episode.
     pub seed: u64,
     /// The shortest script found that shows the mismatch.
@@ -51,8 +51,8 @@ pub fn find_mismatch(
     steps: usize,
     seed: u64,
     mut fresh: impl FnMut() -> io::Result<[ServerProcess; 2]>,
-) -> io::Result<FuzzReport> {
-    let mut report = FuzzReport::default();
+) -> io::Result<DifferentialFuzzReport> {
+    let mut report = DifferentialFuzzReport::default();
     for episode in 0.. {
         if report.steps >= steps {
             break;
@@ -65,7 +65,7 @@ pub fn find_mismatch(
         report.steps += script.len();
         if let Some(mismatch) = found {
             let (script, mismatch) = minimize(ports, root, &script, mismatch, &mut fresh)?;
-            report.counterexample = Some(Counterexample { seed, script, mismatch });
+            report.counterexample = Some(DifferentialCounterexample { seed, script, mismatch });
             break;
         }
     }
@@ -97,7 +97,7 @@ impl FuzzEpisodeRootZnode {
 /// Plays an episode, and returns the mismatch that ended it, if any.
 fn attempt(
     ports: [u16; 2],
-    steps: &[ScriptStep],
+    steps: &[DifferentialScriptStep],
     outcome_counts: &mut BTreeMap<String, usize>,
 ) -> io::Result<Option<StepMismatch>> {
     let mut players = [ScriptPlayer::new(ports[0])?, ScriptPlayer::new(ports[1])?];
@@ -105,7 +105,7 @@ fn attempt(
     for (index, step) in steps.iter().enumerate() {
         // Only pipeline a step if the next step belongs to the same client.
         let pipelined = step.pipelined && steps.get(index + 1).is_some_and(|next| next.client == step.client);
-        let step = &ScriptStep { pipelined, ..step.clone() };
+        let step = &DifferentialScriptStep { pipelined, ..step.clone() };
         let outputs = compare::play_step(&mut players, step, affects_other_clients(step))
             .map_err(|error| io::Error::new(error.kind(), format!("step {}: {step}: {error}", index + 1)))?;
         let [zookeeper, menagerie] = outputs.as_slice() else { continue };
@@ -132,7 +132,7 @@ fn outcome_key(line: &TranscriptLine) -> String {
 }
 
 /// Returns whether a step can cause output for other clients, which a read cannot.
-fn affects_other_clients(step: &ScriptStep) -> bool {
+fn affects_other_clients(step: &DifferentialScriptStep) -> bool {
     const READS: [&str; 13] = [
         "exists",
         "getData",
@@ -154,19 +154,19 @@ fn affects_other_clients(step: &ScriptStep) -> bool {
 fn minimize(
     ports: [u16; 2],
     root: FuzzEpisodeRootZnode,
-    steps: &[ScriptStep],
+    steps: &[DifferentialScriptStep],
     mismatch: StepMismatch,
     fresh: &mut impl FnMut() -> io::Result<[ServerProcess; 2]>,
 ) -> io::Result<(DifferentialScript, StepMismatch)> {
     let steps = &steps[..=mismatch.index];
     let mut attempts = root.attempt;
-    let mut below_fresh_root = |steps: &[ScriptStep]| {
+    let mut below_fresh_root = |steps: &[DifferentialScriptStep]| {
         attempts += 1;
         let other = FuzzEpisodeRootZnode { attempt: attempts, ..root };
         attempt(ports, &with_root(steps, root, other)?, &mut BTreeMap::new())
     };
     let mut tries = 0;
-    let mut on_fresh_servers = |steps: &[ScriptStep]| {
+    let mut on_fresh_servers = |steps: &[DifferentialScriptStep]| {
         tries += 1;
         if tries > MAX_FRESH_SERVER_ATTEMPTS {
             return Ok(None);
@@ -188,10 +188,10 @@ fn minimize(
 
 /// Rewrites the steps to use another root.
 fn with_root(
-    steps: &[ScriptStep],
+    steps: &[DifferentialScriptStep],
     from: FuzzEpisodeRootZnode,
     to: FuzzEpisodeRootZnode,
-) -> io::Result<Vec<ScriptStep>> {
+) -> io::Result<Vec<DifferentialScriptStep>> {
     let script = DifferentialScript { settings: Vec::new(), steps: steps.to_vec() };
     let with_root = script.to_string().replace(&from.path(), &to.path());
     parse::script(&with_root).map(|script| script.steps).map_err(io::Error::other)

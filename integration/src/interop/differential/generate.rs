@@ -11,7 +11,10 @@
 use fastrand::Rng;
 use menagerie_core::wire::{Acl, Perms};
 
-use super::step::{ConnectParams, PasswordChoice, ScriptArg, ScriptOp, ScriptRequest, ScriptStep, StepAction, ZxidArg};
+use super::step::{
+    DifferentialRequestArg, DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptOp,
+    ScriptRequest, ScriptSessionPassword, ScriptZxid,
+};
 
 const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
 /// The paths in use, relative to the root of an episode.
@@ -38,16 +41,16 @@ const DIGEST: &str = "u:Jq7wMyA/w2Vd5WIDAKdu4OIIFEQ=";
 
 /// The state of the random generation of one episode.
 #[derive(Debug)]
-pub struct StepGenerator {
+pub struct DifferentialStepGenerator {
     rng: Rng,
     root: String,
     /// Whether this episode may create znodes that are not world-readable.
     restricts_reads: bool,
-    clients: [ScriptClientState; CLIENTS.len()],
+    clients: [FuzzClientConnectionState; CLIENTS.len()],
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ScriptClientState {
+enum FuzzClientConnectionState {
     New,
     Connected,
     /// The client has a session but no connection.
@@ -63,19 +66,26 @@ enum WatchMode {
 }
 
 /// Generates an episode of `count` steps below `root`.
-pub fn episode(seed: u64, root: &str, count: usize) -> Vec<ScriptStep> {
+pub fn episode(seed: u64, root: &str, count: usize) -> Vec<DifferentialScriptStep> {
     let mut rng = Rng::with_seed(seed);
     let restricts_reads = rng.bool();
-    let mut generator =
-        StepGenerator { rng, root: root.to_owned(), restricts_reads, clients: [ScriptClientState::New; CLIENTS.len()] };
-    let mut steps = vec![ScriptStep::new("a", StepAction::Connect(connect()))];
-    generator.clients[0] = ScriptClientState::Connected;
+    let mut generator = DifferentialStepGenerator {
+        rng,
+        root: root.to_owned(),
+        restricts_reads,
+        clients: [FuzzClientConnectionState::New; CLIENTS.len()],
+    };
+    let mut steps = vec![DifferentialScriptStep::new("a", DifferentialStepAction::Connect(connect()))];
+    generator.clients[0] = FuzzClientConnectionState::Connected;
     // Start with a small tree.
     for path in ["", "/a", "/b", "/a/a", "/a/b", "/b/a"] {
         let path = text(&format!("{root}{path}"));
-        steps.push(ScriptStep::request(
+        steps.push(DifferentialScriptStep::request(
             "a",
-            ScriptOp::new("create", vec![path, ScriptArg::Data(None), open(), ScriptArg::Int(0)]),
+            ScriptOp::new(
+                "create",
+                vec![path, DifferentialRequestArg::Data(None), open(), DifferentialRequestArg::Int(0)],
+            ),
         ));
     }
     while steps.len() < count {
@@ -85,89 +95,102 @@ pub fn episode(seed: u64, root: &str, count: usize) -> Vec<ScriptStep> {
     steps
 }
 
-fn connect() -> ConnectParams {
-    ConnectParams { timeout_ms: TIMEOUT_MS, ..ConnectParams::default() }
+fn connect() -> ScriptConnectParams {
+    ScriptConnectParams { timeout_ms: TIMEOUT_MS, ..ScriptConnectParams::default() }
 }
 
-fn text(string: &str) -> ScriptArg {
-    ScriptArg::Str(Some(string.to_owned()))
+fn text(string: &str) -> DifferentialRequestArg {
+    DifferentialRequestArg::Str(Some(string.to_owned()))
 }
 
-fn open() -> ScriptArg {
-    ScriptArg::Acl(Some(Acl::open()))
+fn open() -> DifferentialRequestArg {
+    DifferentialRequestArg::Acl(Some(Acl::open()))
 }
 
-impl StepGenerator {
-    fn next(&mut self, steps: &mut Vec<ScriptStep>) {
+impl DifferentialStepGenerator {
+    fn next(&mut self, steps: &mut Vec<DifferentialScriptStep>) {
         let client = self.rng.usize(..CLIENTS.len());
         match self.clients[client] {
-            ScriptClientState::New => {
-                let password =
-                    self.pick(&[PasswordChoice::Own, PasswordChoice::Own, PasswordChoice::Null, PasswordChoice::Empty]);
-                steps.push(ScriptStep::new(
+            FuzzClientConnectionState::New => {
+                let password = self.pick(&[
+                    ScriptSessionPassword::Own,
+                    ScriptSessionPassword::Own,
+                    ScriptSessionPassword::Null,
+                    ScriptSessionPassword::Empty,
+                ]);
+                steps.push(DifferentialScriptStep::new(
                     CLIENTS[client],
-                    StepAction::Connect(ConnectParams { password, ..connect() }),
+                    DifferentialStepAction::Connect(ScriptConnectParams { password, ..connect() }),
                 ));
-                self.clients[client] = ScriptClientState::Connected;
+                self.clients[client] = FuzzClientConnectionState::Connected;
             }
-            ScriptClientState::Disconnected => {
+            FuzzClientConnectionState::Disconnected => {
                 let resume = self.resume();
-                let refused = resume.password == PasswordChoice::Wrong;
-                steps.push(ScriptStep::new(CLIENTS[client], StepAction::Connect(resume)));
-                self.clients[client] =
-                    if refused { ScriptClientState::Disconnected } else { ScriptClientState::Connected };
+                let refused = resume.password == ScriptSessionPassword::Wrong;
+                steps.push(DifferentialScriptStep::new(CLIENTS[client], DifferentialStepAction::Connect(resume)));
+                self.clients[client] = if refused {
+                    FuzzClientConnectionState::Disconnected
+                } else {
+                    FuzzClientConnectionState::Connected
+                };
             }
-            ScriptClientState::Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
-            ScriptClientState::Connected if self.rng.u8(..100) < 10 => {
+            FuzzClientConnectionState::Connected if self.rng.u8(..100) < 4 => self.session_step(client, steps),
+            FuzzClientConnectionState::Connected if self.rng.u8(..100) < 10 => {
                 let count = self.rng.usize(1..6);
                 for _ in 0..count {
                     let step = self.request(client);
                     // Do not pipeline behind `setACL`: later requests must run after the new ACL has been applied.
                     let pipelined = step.op_name() != Some("setACL");
-                    steps.push(ScriptStep { pipelined, ..step });
+                    steps.push(DifferentialScriptStep { pipelined, ..step });
                 }
                 steps.push(self.request(client));
             }
-            ScriptClientState::Connected => steps.push(self.request(client)),
+            FuzzClientConnectionState::Connected => steps.push(self.request(client)),
         }
     }
 
-    fn resume(&mut self) -> ConnectParams {
-        let password = if self.rng.u8(..8) == 0 { PasswordChoice::Wrong } else { PasswordChoice::Own };
-        let seen = if self.rng.bool() { ZxidArg::Seen } else { ZxidArg::Exactly(0) };
-        ConnectParams { resume: true, seen, password, ..connect() }
+    fn resume(&mut self) -> ScriptConnectParams {
+        let password = if self.rng.u8(..8) == 0 { ScriptSessionPassword::Wrong } else { ScriptSessionPassword::Own };
+        let seen = if self.rng.bool() { ScriptZxid::Seen } else { ScriptZxid::Exactly(0) };
+        ScriptConnectParams { resume: true, seen, password, ..connect() }
     }
 
     /// Appends a step that affects the connection, the session or its authentication.
-    fn session_step(&mut self, client: usize, steps: &mut Vec<ScriptStep>) {
+    fn session_step(&mut self, client: usize, steps: &mut Vec<DifferentialScriptStep>) {
         let name = CLIENTS[client];
         let (action, state) = match self.rng.u8(..8) {
-            0 | 1 => (StepAction::Drop, ScriptClientState::Disconnected),
+            0 | 1 => (DifferentialStepAction::Drop, FuzzClientConnectionState::Disconnected),
             2 => (
-                StepAction::Connect(ConnectParams { password: PasswordChoice::Own, ..self.resume() }),
-                ScriptClientState::Connected,
+                DifferentialStepAction::Connect(ScriptConnectParams {
+                    password: ScriptSessionPassword::Own,
+                    ..self.resume()
+                }),
+                FuzzClientConnectionState::Connected,
             ),
-            3 | 4 => (request_of(ScriptOp::new("closeSession", Vec::new())), ScriptClientState::New),
+            3 | 4 => (request_of(ScriptOp::new("closeSession", Vec::new())), FuzzClientConnectionState::New),
             5 => (
-                request_of(ScriptOp::new("op", vec![ScriptArg::Int(77), ScriptArg::Raw(Vec::new())])),
-                ScriptClientState::Disconnected,
+                request_of(ScriptOp::new(
+                    "op",
+                    vec![DifferentialRequestArg::Int(77), DifferentialRequestArg::Raw(Vec::new())],
+                )),
+                FuzzClientConnectionState::Disconnected,
             ),
             6 => {
                 let (scheme, credentials) =
                     self.pick(&[(Some("nobody"), Some("x")), (None, Some("x")), (Some("digest"), None)]);
-                (request_of(auth(scheme, credentials)), ScriptClientState::Disconnected)
+                (request_of(auth(scheme, credentials)), FuzzClientConnectionState::Disconnected)
             }
             _ => {
                 let digest = (Some("digest"), Some(if client < 2 { "u:p" } else { "v:q" }));
                 let (scheme, credentials) = self.pick(&[digest, digest, digest, (Some("ip"), None)]);
-                (request_of(auth(scheme, credentials)), ScriptClientState::Connected)
+                (request_of(auth(scheme, credentials)), FuzzClientConnectionState::Connected)
             }
         };
-        steps.push(ScriptStep::new(name, action));
+        steps.push(DifferentialScriptStep::new(name, action));
         self.clients[client] = state;
     }
 
-    fn request(&mut self, client: usize) -> ScriptStep {
+    fn request(&mut self, client: usize) -> DifferentialScriptStep {
         let op = match self.rng.u8(..100) {
             0..30 => self.create(false),
             30..36 => ScriptOp::new("delete", vec![self.path(), self.version()]),
@@ -181,14 +204,17 @@ impl StepGenerator {
         };
         // Only truncate a request that has a body, because an incomplete header closes the connection.
         let cut = if !op.args.is_empty() && self.rng.u8(..60) == 0 { self.rng.usize(1..5) } else { 0 };
-        ScriptStep::new(CLIENTS[client], StepAction::Request(ScriptRequest { op, xid: None, cut }))
+        DifferentialScriptStep::new(
+            CLIENTS[client],
+            DifferentialStepAction::Request(ScriptRequest { op, xid: None, cut }),
+        )
     }
 
     fn create(&mut self, in_multi: bool) -> ScriptOp {
         let path = if in_multi { self.episode_path() } else { self.path() };
         let is_sequential = self.rng.u8(..4) == 0;
         let path = match path {
-            ScriptArg::Str(Some(path)) if is_sequential => text(&format!("{path}/s-")),
+            DifferentialRequestArg::Str(Some(path)) if is_sequential => text(&format!("{path}/s-")),
             path => path,
         };
         let flags =
@@ -205,12 +231,15 @@ impl StepGenerator {
             _ => flags,
         };
         if name != "createTTL" {
-            return ScriptOp::new(name, vec![path, data, acl, ScriptArg::Int(flags)]);
+            return ScriptOp::new(name, vec![path, data, acl, DifferentialRequestArg::Int(flags)]);
         }
         let flags = if is_sequential { 6 } else { self.pick(&[5, 5, 5, 0, 1]) };
         // Two TTLs that outlast the run, and zero.
         let ttl_ms = self.pick(&[1_000_000_000, 1 << 39, 0]);
-        ScriptOp::new(name, vec![path, data, acl, ScriptArg::Int(flags), ScriptArg::Long(ttl_ms)])
+        ScriptOp::new(
+            name,
+            vec![path, data, acl, DifferentialRequestArg::Int(flags), DifferentialRequestArg::Long(ttl_ms)],
+        )
     }
 
     fn multi(&mut self) -> ScriptOp {
@@ -219,10 +248,10 @@ impl StepGenerator {
             8..12 => ScriptOp::new("delete", vec![self.episode_path(), self.version()]),
             12..16 => ScriptOp::new("setData", vec![self.episode_path(), self.data(), self.version()]),
             16..19 => ScriptOp::new("check", vec![self.episode_path(), self.version()]),
-            _ => ScriptOp::new("getData", vec![self.episode_path(), ScriptArg::Byte(0)]),
+            _ => ScriptOp::new("getData", vec![self.episode_path(), DifferentialRequestArg::Byte(0)]),
         });
         let ops = ops.collect();
-        ScriptOp::new("multi", vec![ScriptArg::Ops(ops)])
+        ScriptOp::new("multi", vec![DifferentialRequestArg::Ops(ops)])
     }
 
     fn multi_read(&mut self) -> ScriptOp {
@@ -230,10 +259,10 @@ impl StepGenerator {
         let mut ops = Vec::new();
         for _ in 0..count {
             let name = if self.rng.bool() { "getData" } else { "getChildren" };
-            let path = if self.rng.u8(..16) == 0 { ScriptArg::Str(None) } else { self.episode_path() };
-            ops.push(ScriptOp::new(name, vec![path, ScriptArg::Byte(0)]));
+            let path = if self.rng.u8(..16) == 0 { DifferentialRequestArg::Str(None) } else { self.episode_path() };
+            ops.push(ScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(0)]));
         }
-        ScriptOp::new("multiRead", vec![ScriptArg::Ops(ops)])
+        ScriptOp::new("multiRead", vec![DifferentialRequestArg::Ops(ops)])
     }
 
     fn read(&mut self, client: usize) -> ScriptOp {
@@ -243,27 +272,31 @@ impl StepGenerator {
         if matches!(name, "getACL" | "getAllChildrenNumber") {
             return ScriptOp::new(name, vec![path]);
         }
-        let one_shot = matches!(&path, ScriptArg::Str(Some(path)) if kind(client, path) == WatchMode::OneShot);
+        let one_shot =
+            matches!(&path, DifferentialRequestArg::Str(Some(path)) if kind(client, path) == WatchMode::OneShot);
         let watch = one_shot && self.rng.bool();
-        ScriptOp::new(name, vec![path, ScriptArg::Byte(u8::from(watch))])
+        ScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(u8::from(watch))])
     }
 
     fn watch(&mut self, client: usize) -> ScriptOp {
         let path = self.episode_path();
-        let ScriptArg::Str(Some(name)) = &path else { return ScriptOp::new("ping", Vec::new()) };
+        let DifferentialRequestArg::Str(Some(name)) = &path else { return ScriptOp::new("ping", Vec::new()) };
         let kind = kind(client, name);
         match (self.rng.u8(..6), kind) {
-            (0 | 1, WatchMode::Persistent) => ScriptOp::new("addWatch", vec![path, ScriptArg::Int(0)]),
-            (0 | 1, WatchMode::Recursive) => ScriptOp::new("addWatch", vec![path, ScriptArg::Int(1)]),
+            (0 | 1, WatchMode::Persistent) => ScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(0)]),
+            (0 | 1, WatchMode::Recursive) => ScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(1)]),
             (0..=2, WatchMode::OneShot) if !self.restricts_reads => {
-                ScriptOp::new("exists", vec![path, ScriptArg::Byte(1)])
+                ScriptOp::new("exists", vec![path, DifferentialRequestArg::Byte(1)])
             }
-            (0..=2, _) => {
-                ScriptOp::new("getChildren", vec![path, ScriptArg::Byte(u8::from(kind == WatchMode::OneShot))])
+            (0..=2, _) => ScriptOp::new(
+                "getChildren",
+                vec![path, DifferentialRequestArg::Byte(u8::from(kind == WatchMode::OneShot))],
+            ),
+            (3, WatchMode::OneShot) => {
+                ScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))])
             }
-            (3, WatchMode::OneShot) => ScriptOp::new("removeWatches", vec![path, ScriptArg::Int(self.rng.i32(1..=3))]),
-            (3, _) => ScriptOp::new("removeWatches", vec![path, ScriptArg::Int(3)]),
-            (4, _) => ScriptOp::new("checkWatches", vec![path, ScriptArg::Int(self.rng.i32(1..=3))]),
+            (3, _) => ScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(3)]),
+            (4, _) => ScriptOp::new("checkWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))]),
             _ => self.set_watches(client),
         }
     }
@@ -272,24 +305,24 @@ impl StepGenerator {
         let mut list = |wanted: WatchMode| {
             let count = self.rng.usize(0..4);
             let paths = (0..count).map(|_| self.episode_path()).filter_map(|path| match path {
-                ScriptArg::Str(Some(path)) if kind(client, &path) == wanted => Some(Some(path)),
+                DifferentialRequestArg::Str(Some(path)) if kind(client, &path) == wanted => Some(Some(path)),
                 _ => None,
             });
-            ScriptArg::Paths(Some(paths.collect()))
+            DifferentialRequestArg::Paths(Some(paths.collect()))
         };
         let mut args = vec![list(WatchMode::OneShot), list(WatchMode::OneShot), list(WatchMode::OneShot)];
         let persistent = [list(WatchMode::Persistent), list(WatchMode::Recursive)];
         if self.rng.u8(..12) == 0 {
             // Put the null path first, because the watches before it would already have been set.
-            args[0] = ScriptArg::Paths(Some(vec![None]));
+            args[0] = DifferentialRequestArg::Paths(Some(vec![None]));
         }
         args.insert(
             0,
-            ScriptArg::Zxid(self.pick(&[
-                ZxidArg::Seen,
-                ZxidArg::After(0),
-                ZxidArg::After(20),
-                ZxidArg::After(100_000),
+            DifferentialRequestArg::Zxid(self.pick(&[
+                ScriptZxid::Seen,
+                ScriptZxid::After(0),
+                ScriptZxid::After(20),
+                ScriptZxid::After(100_000),
             ])),
         );
         if self.rng.bool() {
@@ -305,61 +338,61 @@ impl StepGenerator {
             1 => ScriptOp::new("getEphemerals", vec![self.path()]),
             2 => ScriptOp::new("whoAmI", Vec::new()),
             3 => {
-                let mut id = || if self.rng.bool() { text("1") } else { ScriptArg::Str(None) };
-                ScriptOp::new("reconfig", vec![id(), id(), id(), ScriptArg::Long(-1)])
+                let mut id = || if self.rng.bool() { text("1") } else { DifferentialRequestArg::Str(None) };
+                ScriptOp::new("reconfig", vec![id(), id(), id(), DifferentialRequestArg::Long(-1)])
             }
             4 => ScriptOp::new("ping", Vec::new()),
             5 => {
                 let name = self.pick(&["checkWatches", "removeWatches"]);
-                ScriptOp::new(name, vec![ScriptArg::Str(None), ScriptArg::Int(1)])
+                ScriptOp::new(name, vec![DifferentialRequestArg::Str(None), DifferentialRequestArg::Int(1)])
             }
-            _ => ScriptOp::new("getData", vec![text("/zookeeper/config"), ScriptArg::Byte(0)]),
+            _ => ScriptOp::new("getData", vec![text("/zookeeper/config"), DifferentialRequestArg::Byte(0)]),
         }
     }
 
     /// Returns the root znode of this episode (one generated script), or a path below it.
-    fn episode_path(&mut self) -> ScriptArg {
+    fn episode_path(&mut self) -> DifferentialRequestArg {
         let path = self.pick(&PATHS);
         text(&format!("{}{path}", self.root))
     }
 
     /// Returns a path strictly below the root of the episode, so that `setACL` never locks clients out of the root.
-    fn non_root_path(&mut self) -> ScriptArg {
+    fn non_root_path(&mut self) -> DifferentialRequestArg {
         let path = self.pick(&PATHS[2..]);
         text(&format!("{}{path}", self.root))
     }
 
     /// Returns a path that is occasionally invalid or unusual.
-    fn path(&mut self) -> ScriptArg {
+    fn path(&mut self) -> DifferentialRequestArg {
         if self.rng.u8(..16) > 0 {
             return self.episode_path();
         }
         let odd = ["/", "//a", "/a/", "/a/.", "/..", "/a\u{0}", "/a\u{7}", "/missing/a", "/ä"];
         match self.rng.usize(..odd.len() + 3) {
             index if index < odd.len() => text(&format!("{}{}", self.root, odd[index])),
-            index if index == odd.len() => ScriptArg::Str(None),
+            index if index == odd.len() => DifferentialRequestArg::Str(None),
             index if index == odd.len() + 1 => text(""),
             _ => text("nowhere"),
         }
     }
 
-    fn version(&mut self) -> ScriptArg {
-        ScriptArg::Int(self.pick(&[-1, -1, -1, -1, 0, 0, 1, 2, -2]))
+    fn version(&mut self) -> DifferentialRequestArg {
+        DifferentialRequestArg::Int(self.pick(&[-1, -1, -1, -1, 0, 0, 1, 2, -2]))
     }
 
-    fn data(&mut self) -> ScriptArg {
+    fn data(&mut self) -> DifferentialRequestArg {
         let data: &[u8] = self.pick(&[b"", b"x", b"data", b"\x00\xff"]);
-        ScriptArg::Data(if self.rng.u8(..8) == 0 { None } else { Some(data.to_vec()) })
+        DifferentialRequestArg::Data(if self.rng.u8(..8) == 0 { None } else { Some(data.to_vec()) })
     }
 
-    fn acl(&mut self, in_multi: bool) -> ScriptArg {
+    fn acl(&mut self, in_multi: bool) -> DifferentialRequestArg {
         let all = |scheme: &str, id: &str| Acl::new(Perms::ALL, scheme, id);
         let read = Acl::read_only();
         let world_readable = |entry: Acl| [vec![entry], Acl::read_only()].concat();
         if self.rng.u8(..40) == 0 {
-            return ScriptArg::Acl(None);
+            return DifferentialRequestArg::Acl(None);
         }
-        ScriptArg::Acl(Some(match self.rng.u8(..32) {
+        DifferentialRequestArg::Acl(Some(match self.rng.u8(..32) {
             0 => read,
             1 => world_readable(Acl::creator_all().swap_remove(0)),
             2 => world_readable(all("digest", DIGEST)),
@@ -386,14 +419,21 @@ impl StepGenerator {
     }
 }
 
-fn request_of(op: ScriptOp) -> StepAction {
-    StepAction::Request(op.into())
+fn request_of(op: ScriptOp) -> DifferentialStepAction {
+    DifferentialStepAction::Request(op.into())
 }
 
 fn auth(scheme: Option<&str>, credentials: Option<&str>) -> ScriptOp {
     let (scheme, credentials) =
         (scheme.map(str::to_owned), credentials.map(|credentials| credentials.as_bytes().to_vec()));
-    ScriptOp::new("auth", vec![ScriptArg::Int(0), ScriptArg::Str(scheme), ScriptArg::Data(credentials)])
+    ScriptOp::new(
+        "auth",
+        vec![
+            DifferentialRequestArg::Int(0),
+            DifferentialRequestArg::Str(scheme),
+            DifferentialRequestArg::Data(credentials),
+        ],
+    )
 }
 
 fn kind(client: usize, path: &str) -> WatchMode {

@@ -4,8 +4,8 @@
 //! Some can occur in any reply, and [`normalize`] removes them from both sides. The others only occur in steps that a
 //! script marks with their name, and a marked step must differ.
 
-use super::line::{FieldValue, TranscriptLine};
-use super::step::{ScriptOp, ScriptStep, StepAction};
+use super::line::{TranscriptFieldValue, TranscriptLine};
+use super::step::{DifferentialScriptStep, DifferentialStepAction, ScriptOp};
 use crate::workspace;
 
 /// The path of the list, relative to the workspace root.
@@ -46,7 +46,11 @@ pub fn list() -> std::io::Result<Vec<IntentionalDifference>> {
 
 /// Returns whether the outputs differ only in intentional ways that do not affect later steps. Random steps need this
 /// because they carry no marks.
-pub fn is_tolerated(pipeline: &[ScriptStep], zookeeper: &[TranscriptLine], menagerie: &[TranscriptLine]) -> bool {
+pub fn is_tolerated(
+    pipeline: &[DifferentialScriptStep],
+    zookeeper: &[TranscriptLine],
+    menagerie: &[TranscriptLine],
+) -> bool {
     let (zookeeper, menagerie) = (normalize(pipeline, zookeeper), normalize(pipeline, menagerie));
     let tolerable = |zookeeper: &TranscriptLine, menagerie: &TranscriptLine| {
         let field = |line: &TranscriptLine, name| line.get(name).unwrap_or_default().to_owned();
@@ -72,8 +76,8 @@ pub fn is_tolerated(pipeline: &[ScriptStep], zookeeper: &[TranscriptLine], menag
 /// Removes from `output` the differences that can occur anywhere. `pipeline` is the step that produced the output,
 /// preceded by the steps that were pipelined with it.
 #[must_use]
-pub fn normalize(pipeline: &[ScriptStep], output: &[TranscriptLine]) -> Vec<TranscriptLine> {
-    let mut multis = pipeline.iter().filter(|step| step.op_name() == Some("multi")).map(ScriptStep::ops);
+pub fn normalize(pipeline: &[DifferentialScriptStep], output: &[TranscriptLine]) -> Vec<TranscriptLine> {
+    let mut multis = pipeline.iter().filter(|step| step.op_name() == Some("multi")).map(DifferentialScriptStep::ops);
     let mut lines = Vec::with_capacity(output.len());
     for line in output {
         let multi = line.kind == "reply" && line.get("to") == Some("multi");
@@ -98,7 +102,7 @@ fn normalize_line(ops: &[ScriptOp], mut line: TranscriptLine) -> TranscriptLine 
         line.fields.retain(|(name, _)| !(is_new_in_create2(ops, name) || failed && name == "rest"));
         for (name, value) in &mut line.fields {
             // The `Q19` difference: ZooKeeper returns these lists in hash table order.
-            if let FieldValue::List(list) = value
+            if let TranscriptFieldValue::List(list) = value
                 && UNORDERED_FIELDS.iter().any(|unordered| name.ends_with(unordered))
             {
                 list.sort_unstable();
@@ -117,8 +121,8 @@ fn is_new_in_create2(ops: &[ScriptOp], field: &str) -> bool {
 }
 
 /// Returns whether a session may end during the step, which deletes its ephemeral znodes.
-fn ends_a_session(step: &ScriptStep) -> bool {
-    step.op_name() == Some("closeSession") || matches!(step.action, StepAction::Await(_))
+fn ends_a_session(step: &DifferentialScriptStep) -> bool {
+    step.op_name() == Some("closeSession") || matches!(step.action, DifferentialStepAction::Await(_))
 }
 
 /// Sorts each client's consecutive events and leaves replies in place. This removes the `end-order` difference:

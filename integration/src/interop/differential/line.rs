@@ -2,7 +2,7 @@
 
 use std::fmt::{self, Display, Formatter};
 
-use super::text::{self, ScriptToken};
+use super::text::{self, DifferentialScriptToken};
 
 /// One reply, event or connection change that a client observed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
@@ -12,12 +12,12 @@ pub struct TranscriptLine {
     /// The kind of line, such as `reply`, `event`, `connected` or `closed`.
     pub kind: String,
     /// The fields, in the order of the wire record.
-    pub fields: Vec<(String, FieldValue)>,
+    pub fields: Vec<(String, TranscriptFieldValue)>,
 }
 
 /// The value of a field.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FieldValue {
+pub enum TranscriptFieldValue {
     /// A single value.
     Single(String),
     /// A list of values.
@@ -33,15 +33,15 @@ impl TranscriptLine {
     /// Appends a field with a single value.
     #[must_use]
     pub fn with(mut self, name: impl Into<String>, value: impl Display) -> Self {
-        self.fields.push((name.into(), FieldValue::Single(value.to_string())));
+        self.fields.push((name.into(), TranscriptFieldValue::Single(value.to_string())));
         self
     }
 
     /// Returns the value of the named field, or `None` if the field is missing or a list.
     pub fn get(&self, name: &str) -> Option<&str> {
         self.fields.iter().find(|(field, _)| field == name).and_then(|(_, value)| match value {
-            FieldValue::Single(value) => Some(value.as_str()),
-            FieldValue::List(_) => None,
+            TranscriptFieldValue::Single(value) => Some(value.as_str()),
+            TranscriptFieldValue::List(_) => None,
         })
     }
 
@@ -51,33 +51,37 @@ impl TranscriptLine {
     /// Returns a description of the syntax error.
     pub fn parse(text: &str) -> Result<Self, String> {
         let mut tokens = text::tokens(text)?.into_iter().peekable();
-        let (Some(ScriptToken::Word(client)), Some(ScriptToken::Word(kind))) = (tokens.next(), tokens.next()) else {
+        let (Some(DifferentialScriptToken::Word(client)), Some(DifferentialScriptToken::Word(kind))) =
+            (tokens.next(), tokens.next())
+        else {
             return Err(format!("expected a client name and a line kind: {text}"));
         };
         let mut line = TranscriptLine::new(&client, &kind);
         while let Some(token) = tokens.next() {
-            let ScriptToken::Word(word) = token else {
+            let DifferentialScriptToken::Word(word) = token else {
                 return Err(format!("expected name=value, found {token:?}: {text}"));
             };
             let (name, value) =
                 word.split_once('=').ok_or_else(|| format!("expected name=value, found {word}: {text}"))?;
             let value = if !value.is_empty() {
-                FieldValue::Single(value.to_owned())
-            } else if tokens.next_if_eq(&ScriptToken::Bracket('[')).is_some() {
+                TranscriptFieldValue::Single(value.to_owned())
+            } else if tokens.next_if_eq(&DifferentialScriptToken::Bracket('[')).is_some() {
                 let mut list = Vec::new();
                 loop {
                     match tokens.next() {
-                        Some(ScriptToken::Word(element) | ScriptToken::Quoted(element)) => list.push(element),
-                        Some(ScriptToken::Bracket(']')) => break,
+                        Some(DifferentialScriptToken::Word(element) | DifferentialScriptToken::Quoted(element)) => {
+                            list.push(element);
+                        }
+                        Some(DifferentialScriptToken::Bracket(']')) => break,
                         other => return Err(format!("unexpected {other:?} in a list: {text}")),
                     }
                 }
-                FieldValue::List(list)
+                TranscriptFieldValue::List(list)
             } else {
-                let Some(ScriptToken::Quoted(value)) = tokens.next() else {
+                let Some(DifferentialScriptToken::Quoted(value)) = tokens.next() else {
                     return Err(format!("{name} has no value: {text}"));
                 };
-                FieldValue::Single(value)
+                TranscriptFieldValue::Single(value)
             };
             line.fields.push((name.to_owned(), value));
         }
@@ -90,8 +94,8 @@ impl Display for TranscriptLine {
         write!(f, "{} {}", self.client, self.kind)?;
         for (name, value) in &self.fields {
             match value {
-                FieldValue::Single(value) => write!(f, " {name}={}", text::string(Some(value)))?,
-                FieldValue::List(list) => {
+                TranscriptFieldValue::Single(value) => write!(f, " {name}={}", text::string(Some(value)))?,
+                TranscriptFieldValue::List(list) => {
                     let list: Vec<String> = list.iter().map(|element| text::string(Some(element))).collect();
                     write!(f, " {name}=[{}]", list.join(" "))?;
                 }
@@ -109,9 +113,11 @@ mod tests {
     #[test]
     fn line_round_trips_through_text() {
         let mut line = TranscriptLine::new("a", "reply").with("err", "OK").with("data", "\"a b\"").with("none", "null");
-        line.fields
-            .push(("children".to_owned(), FieldValue::List(vec!["x".to_owned(), "y z".to_owned(), String::new()])));
-        line.fields.push(("empty".to_owned(), FieldValue::List(Vec::new())));
+        line.fields.push((
+            "children".to_owned(),
+            TranscriptFieldValue::List(vec!["x".to_owned(), "y z".to_owned(), String::new()]),
+        ));
+        line.fields.push(("empty".to_owned(), TranscriptFieldValue::List(Vec::new())));
         let text = line.to_string();
         assert_eq!(TranscriptLine::parse(&text).unwrap(), line, "{text}");
         assert!(TranscriptLine::parse("a").is_err() && TranscriptLine::parse("a reply x").is_err());

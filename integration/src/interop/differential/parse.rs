@@ -25,12 +25,12 @@ use menagerie_core::wire::Acl;
 
 use super::schema::{self, RequestFieldType};
 use super::step::{
-    ConnectParams, DifferentialScript, PasswordChoice, ScriptArg, ScriptOp, ScriptRequest, ScriptStep, StepAction,
-    ZxidArg,
+    DifferentialRequestArg, DifferentialScript, DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams,
+    ScriptOp, ScriptRequest, ScriptSessionPassword, ScriptZxid,
 };
-use super::text::{self, ScriptToken};
+use super::text::{self, DifferentialScriptToken};
 
-type StepTokens = Peekable<IntoIter<ScriptToken>>;
+type DifferentialStepTokens = Peekable<IntoIter<DifferentialScriptToken>>;
 
 /// Parses a script.
 ///
@@ -61,9 +61,9 @@ pub fn script(text: &str) -> Result<DifferentialScript, String> {
 ///
 /// # Errors
 /// Returns a description of the syntax error.
-pub fn step(line: &str, number: usize) -> Result<ScriptStep, String> {
+pub fn step(line: &str, number: usize) -> Result<DifferentialScriptStep, String> {
     let mut tokens = text::tokens(line)?;
-    let pipelined = tokens.pop_if(|last| *last == ScriptToken::Word("&".to_owned())).is_some();
+    let pipelined = tokens.pop_if(|last| *last == DifferentialScriptToken::Word("&".to_owned())).is_some();
     let mut tokens = tokens.into_iter().peekable();
     let mut client = word(&mut tokens)?;
     let intentional_difference = client.strip_prefix('!').map(str::to_owned);
@@ -72,12 +72,12 @@ pub fn step(line: &str, number: usize) -> Result<ScriptStep, String> {
     }
     let action = action(&mut tokens)?;
     match tokens.next() {
-        None => Ok(ScriptStep { line: number, intentional_difference, client, action, pipelined }),
+        None => Ok(DifferentialScriptStep { line: number, intentional_difference, client, action, pipelined }),
         Some(token) => Err(format!("unexpected trailing {token:?}")),
     }
 }
 
-fn action(tokens: &mut StepTokens) -> Result<StepAction, String> {
+fn action(tokens: &mut DifferentialStepTokens) -> Result<DifferentialStepAction, String> {
     let mut request = ScriptRequest::from(ScriptOp::new("ping", Vec::new()));
     loop {
         let name = word(tokens)?;
@@ -87,30 +87,30 @@ fn action(tokens: &mut StepTokens) -> Result<StepAction, String> {
             request.cut = number(cut)?;
         } else {
             return match name.as_str() {
-                "connect" => connect(tokens, false).map(StepAction::Connect),
-                "resume" => connect(tokens, true).map(StepAction::Connect),
-                "drop" => Ok(StepAction::Drop),
-                "await" => number(&word(tokens)?).map(StepAction::Await),
+                "connect" => connect(tokens, false).map(DifferentialStepAction::Connect),
+                "resume" => connect(tokens, true).map(DifferentialStepAction::Connect),
+                "drop" => Ok(DifferentialStepAction::Drop),
+                "await" => number(&word(tokens)?).map(DifferentialStepAction::Await),
                 schema::CHECK => Err("check is only valid in a multi".to_owned()),
                 name => {
                     request.op = op(name, tokens)?;
-                    Ok(StepAction::Request(request))
+                    Ok(DifferentialStepAction::Request(request))
                 }
             };
         }
     }
 }
 
-fn connect(tokens: &mut StepTokens, resume: bool) -> Result<ConnectParams, String> {
-    let mut connect = ConnectParams { resume, ..ConnectParams::default() };
+fn connect(tokens: &mut DifferentialStepTokens, resume: bool) -> Result<ScriptConnectParams, String> {
+    let mut connect = ScriptConnectParams { resume, ..ScriptConnectParams::default() };
     while tokens.peek().is_some() {
         let option = word(tokens)?;
         match option.split_once('=') {
             Some(("timeout", ms)) => connect.timeout_ms = number(ms)?,
             Some(("seen", seen)) => connect.seen = zxid(seen)?,
-            Some(("password", "wrong")) => connect.password = PasswordChoice::Wrong,
-            Some(("password", "null")) => connect.password = PasswordChoice::Null,
-            Some(("password", "empty")) => connect.password = PasswordChoice::Empty,
+            Some(("password", "wrong")) => connect.password = ScriptSessionPassword::Wrong,
+            Some(("password", "null")) => connect.password = ScriptSessionPassword::Null,
+            Some(("password", "empty")) => connect.password = ScriptSessionPassword::Empty,
             Some(("readonly", "absent")) => connect.read_only = None,
             Some(("readonly", byte)) => connect.read_only = Some(number(byte)?),
             _ => return Err(format!("unknown connect option {option}")),
@@ -119,19 +119,19 @@ fn connect(tokens: &mut StepTokens, resume: bool) -> Result<ConnectParams, Strin
     Ok(connect)
 }
 
-fn op(name: &str, tokens: &mut StepTokens) -> Result<ScriptOp, String> {
+fn op(name: &str, tokens: &mut DifferentialStepTokens) -> Result<ScriptOp, String> {
     let spec = schema::by_name(name).ok_or_else(|| format!("unknown operation {name}"))?;
     let args = spec.request.iter().map(|field| argument(*field, tokens)).collect::<Result<_, _>>()?;
     Ok(ScriptOp { spec, args })
 }
 
-fn argument(field: RequestFieldType, tokens: &mut StepTokens) -> Result<ScriptArg, String> {
+fn argument(field: RequestFieldType, tokens: &mut DifferentialStepTokens) -> Result<DifferentialRequestArg, String> {
     Ok(match field {
-        RequestFieldType::Path | RequestFieldType::Text => ScriptArg::Str(string(tokens)?),
-        RequestFieldType::Data => ScriptArg::Data(data(tokens)?),
-        RequestFieldType::Raw => ScriptArg::Raw(data(tokens)?.unwrap_or_default()),
-        RequestFieldType::Acl => ScriptArg::Acl(acl(tokens)?),
-        RequestFieldType::Watch => ScriptArg::Byte(match word(tokens)?.as_str() {
+        RequestFieldType::Path | RequestFieldType::Text => DifferentialRequestArg::Str(string(tokens)?),
+        RequestFieldType::Data => DifferentialRequestArg::Data(data(tokens)?),
+        RequestFieldType::Raw => DifferentialRequestArg::Raw(data(tokens)?.unwrap_or_default()),
+        RequestFieldType::Acl => DifferentialRequestArg::Acl(acl(tokens)?),
+        RequestFieldType::Watch => DifferentialRequestArg::Byte(match word(tokens)?.as_str() {
             "-" => 0,
             "watch" => 1,
             other => number(other)?,
@@ -139,92 +139,94 @@ fn argument(field: RequestFieldType, tokens: &mut StepTokens) -> Result<ScriptAr
         RequestFieldType::Named(names) => {
             let word = word(tokens)?;
             let named = names.iter().find(|(name, _)| *name == word).map(|(_, value)| *value);
-            ScriptArg::Int(named.map_or_else(|| number(&word), Ok)?)
+            DifferentialRequestArg::Int(named.map_or_else(|| number(&word), Ok)?)
         }
-        RequestFieldType::Int => ScriptArg::Int(number(&word(tokens)?)?),
-        RequestFieldType::Long => ScriptArg::Long(number(&word(tokens)?)?),
-        RequestFieldType::Zxid => ScriptArg::Zxid(zxid(&word(tokens)?)?),
-        RequestFieldType::Paths => ScriptArg::Paths(list(tokens, |token| match token {
-            ScriptToken::Word(word) if word == "null" => Ok(None),
-            ScriptToken::Word(string) | ScriptToken::Quoted(string) => Ok(Some(string)),
-            ScriptToken::Bracket(_) => Err("expected a string in the list".to_owned()),
+        RequestFieldType::Int => DifferentialRequestArg::Int(number(&word(tokens)?)?),
+        RequestFieldType::Long => DifferentialRequestArg::Long(number(&word(tokens)?)?),
+        RequestFieldType::Zxid => DifferentialRequestArg::Zxid(zxid(&word(tokens)?)?),
+        RequestFieldType::Paths => DifferentialRequestArg::Paths(list(tokens, |token| match token {
+            DifferentialScriptToken::Word(word) if word == "null" => Ok(None),
+            DifferentialScriptToken::Word(string) | DifferentialScriptToken::Quoted(string) => Ok(Some(string)),
+            DifferentialScriptToken::Bracket(_) => Err("expected a string in the list".to_owned()),
         })?),
         RequestFieldType::Ops => {
             let mut ops = Vec::new();
-            while tokens.next_if_eq(&ScriptToken::Bracket('(')).is_some() {
+            while tokens.next_if_eq(&DifferentialScriptToken::Bracket('(')).is_some() {
                 ops.push(op(&word(tokens)?, tokens)?);
                 expect(tokens, ')')?;
             }
-            ScriptArg::Ops(ops)
+            DifferentialRequestArg::Ops(ops)
         }
     })
 }
 
-fn string(tokens: &mut StepTokens) -> Result<Option<String>, String> {
+fn string(tokens: &mut DifferentialStepTokens) -> Result<Option<String>, String> {
     match tokens.next() {
-        Some(ScriptToken::Word(word)) if word == "null" => Ok(None),
-        Some(ScriptToken::Word(string) | ScriptToken::Quoted(string)) => Ok(Some(string)),
+        Some(DifferentialScriptToken::Word(word)) if word == "null" => Ok(None),
+        Some(DifferentialScriptToken::Word(string) | DifferentialScriptToken::Quoted(string)) => Ok(Some(string)),
         other => Err(format!("expected a string, found {other:?}")),
     }
 }
 
-fn data(tokens: &mut StepTokens) -> Result<Option<Vec<u8>>, String> {
+fn data(tokens: &mut DifferentialStepTokens) -> Result<Option<Vec<u8>>, String> {
     match tokens.next() {
-        Some(ScriptToken::Word(word)) if word == "null" => Ok(None),
-        Some(ScriptToken::Word(word)) => text::parse_data(&word).map(Some).ok_or(format!("invalid data {word}")),
-        Some(ScriptToken::Quoted(string)) => Ok(Some(string.into_bytes())),
+        Some(DifferentialScriptToken::Word(word)) if word == "null" => Ok(None),
+        Some(DifferentialScriptToken::Word(word)) => {
+            text::parse_data(&word).map(Some).ok_or(format!("invalid data {word}"))
+        }
+        Some(DifferentialScriptToken::Quoted(string)) => Ok(Some(string.into_bytes())),
         other => Err(format!("expected data, found {other:?}")),
     }
 }
 
-fn acl(tokens: &mut StepTokens) -> Result<Option<Vec<Acl>>, String> {
-    if tokens.next_if_eq(&ScriptToken::Word("open".to_owned())).is_some() {
+fn acl(tokens: &mut DifferentialStepTokens) -> Result<Option<Vec<Acl>>, String> {
+    if tokens.next_if_eq(&DifferentialScriptToken::Word("open".to_owned())).is_some() {
         return Ok(Some(Acl::open()));
     }
     list(tokens, |token| match token {
-        ScriptToken::Word(entry) | ScriptToken::Quoted(entry) => {
+        DifferentialScriptToken::Word(entry) | DifferentialScriptToken::Quoted(entry) => {
             text::parse_acl_entry(&entry).ok_or(format!("expected scheme:id:perms, found {entry}"))
         }
-        ScriptToken::Bracket(_) => Err("expected an ACL entry".to_owned()),
+        DifferentialScriptToken::Bracket(_) => Err("expected an ACL entry".to_owned()),
     })
 }
 
 fn list<T>(
-    tokens: &mut StepTokens,
-    element: impl Fn(ScriptToken) -> Result<T, String>,
+    tokens: &mut DifferentialStepTokens,
+    element: impl Fn(DifferentialScriptToken) -> Result<T, String>,
 ) -> Result<Option<Vec<T>>, String> {
-    if tokens.next_if_eq(&ScriptToken::Word("null".to_owned())).is_some() {
+    if tokens.next_if_eq(&DifferentialScriptToken::Word("null".to_owned())).is_some() {
         return Ok(None);
     }
     expect(tokens, '[')?;
     let mut elements = Vec::new();
     loop {
         match tokens.next() {
-            Some(ScriptToken::Bracket(']')) => return Ok(Some(elements)),
+            Some(DifferentialScriptToken::Bracket(']')) => return Ok(Some(elements)),
             Some(token) => elements.push(element(token)?),
             None => return Err("a list is not closed".to_owned()),
         }
     }
 }
 
-fn zxid(word: &str) -> Result<ZxidArg, String> {
+fn zxid(word: &str) -> Result<ScriptZxid, String> {
     match word.strip_prefix('+') {
-        _ if word == "seen" => Ok(ZxidArg::Seen),
-        Some(count) => number(count).map(ZxidArg::After),
-        None => number(word).map(ZxidArg::Exactly),
+        _ if word == "seen" => Ok(ScriptZxid::Seen),
+        Some(count) => number(count).map(ScriptZxid::After),
+        None => number(word).map(ScriptZxid::Exactly),
     }
 }
 
-fn word(tokens: &mut StepTokens) -> Result<String, String> {
+fn word(tokens: &mut DifferentialStepTokens) -> Result<String, String> {
     match tokens.next() {
-        Some(ScriptToken::Word(word)) => Ok(word),
+        Some(DifferentialScriptToken::Word(word)) => Ok(word),
         other => Err(format!("expected a word, found {other:?}")),
     }
 }
 
-fn expect(tokens: &mut StepTokens, bracket: char) -> Result<(), String> {
+fn expect(tokens: &mut DifferentialStepTokens, bracket: char) -> Result<(), String> {
     match tokens.next() {
-        Some(ScriptToken::Bracket(found)) if found == bracket => Ok(()),
+        Some(DifferentialScriptToken::Bracket(found)) if found == bracket => Ok(()),
         other => Err(format!("expected {bracket}, found {other:?}")),
     }
 }

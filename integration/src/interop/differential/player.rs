@@ -17,7 +17,7 @@ use super::decode;
 use super::encode::{self, SymbolicZxidContext};
 use super::line::TranscriptLine;
 use super::schema::{self, OpWireFormat};
-use super::step::{ConnectParams, ScriptOp, ScriptRequest, ScriptStep, StepAction};
+use super::step::{DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptOp, ScriptRequest};
 use crate::harness::four_letter::{self, SrvrStatus};
 use crate::harness::raw::{RawConnection, is_hang_up};
 
@@ -68,18 +68,18 @@ impl ScriptPlayer {
     }
 
     /// Starts a step without waiting for a reply.
-    pub fn begin(&mut self, step: &ScriptStep) -> io::Result<()> {
+    pub fn begin(&mut self, step: &DifferentialScriptStep) -> io::Result<()> {
         let base = self.recorder.canonicalizer.base();
         let client = self.clients.entry(step.client.clone()).or_default();
         let zxids = SymbolicZxidContext { base, seen: client.last_zxid };
         match &step.action {
-            StepAction::Connect(connect) => client.connect(self.port, connect, zxids),
-            StepAction::Drop => {
+            DifferentialStepAction::Connect(connect) => client.connect(self.port, connect, zxids),
+            DifferentialStepAction::Drop => {
                 client.close();
                 Ok(())
             }
-            StepAction::Await(_) => Ok(()),
-            StepAction::Request(request) => {
+            DifferentialStepAction::Await(_) => Ok(()),
+            DifferentialStepAction::Request(request) => {
                 client.send_request(request, zxids);
                 Ok(())
             }
@@ -87,20 +87,20 @@ impl ScriptPlayer {
     }
 
     /// Waits for the step's reply or events, unless the step is pipelined.
-    pub fn finish(&mut self, step: &ScriptStep) -> io::Result<()> {
+    pub fn finish(&mut self, step: &DifferentialScriptStep) -> io::Result<()> {
         let Some(client) = self.clients.get_mut(&step.client) else { return Ok(()) };
         let (recorder, name) = (&mut self.recorder, step.client.as_str());
         match &step.action {
             _ if step.pipelined => Ok(()),
-            StepAction::Connect(_) => client.read_connect_response(recorder, name),
-            StepAction::Await(count) => {
+            DifferentialStepAction::Connect(_) => client.read_connect_response(recorder, name),
+            DifferentialStepAction::Await(count) => {
                 for _ in 0..*count {
                     client.read_until(recorder, name, |line| line.kind == "event")?;
                 }
                 Ok(())
             }
-            StepAction::Request(_) => client.read_replies(recorder, name),
-            StepAction::Drop => Ok(()),
+            DifferentialStepAction::Request(_) => client.read_replies(recorder, name),
+            DifferentialStepAction::Drop => Ok(()),
         }
     }
 
@@ -177,7 +177,7 @@ impl ScriptClient {
     fn close_session(&mut self, port: u16, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         let zxids = SymbolicZxidContext { base: 0, seen: 0 };
         if !self.is_idle() {
-            let resume = ConnectParams { resume: true, ..ConnectParams::default() };
+            let resume = ScriptConnectParams { resume: true, ..ScriptConnectParams::default() };
             self.connect(port, &resume, zxids)?;
             self.read_connect_response(recorder, name)?;
         }
@@ -185,7 +185,7 @@ impl ScriptClient {
         self.read_replies(recorder, name)
     }
 
-    fn connect(&mut self, port: u16, connect: &ConnectParams, zxids: SymbolicZxidContext) -> io::Result<()> {
+    fn connect(&mut self, port: u16, connect: &ScriptConnectParams, zxids: SymbolicZxidContext) -> io::Result<()> {
         let mut connection = RawConnection::open(port)?;
         connection.send_bytes(&encode::connect(connect, self.session, &self.password, zxids))?;
         if connect.resume {

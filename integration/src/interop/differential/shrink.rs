@@ -3,15 +3,15 @@
 use std::io;
 
 use super::compare::StepMismatch;
-use super::step::{ScriptArg, ScriptStep, StepAction};
+use super::step::{DifferentialRequestArg, DifferentialScriptStep, DifferentialStepAction};
 
 /// Removes steps for as long as `differs` still finds a mismatch: first large chunks, then single steps, then
 /// operations of multis. Returns the remaining steps, which end at the mismatch, and the mismatch.
 pub fn shrink(
-    mut steps: Vec<ScriptStep>,
+    mut steps: Vec<DifferentialScriptStep>,
     mut last: StepMismatch,
-    differs: &mut impl FnMut(&[ScriptStep]) -> io::Result<Option<StepMismatch>>,
-) -> io::Result<(Vec<ScriptStep>, StepMismatch)> {
+    differs: &mut impl FnMut(&[DifferentialScriptStep]) -> io::Result<Option<StepMismatch>>,
+) -> io::Result<(Vec<DifferentialScriptStep>, StepMismatch)> {
     steps.truncate(last.index + 1);
     let mut chunk_len = steps.len().div_ceil(2);
     while chunk_len > 0 {
@@ -45,10 +45,10 @@ pub fn shrink(
 
 /// Returns the steps with the one at `index` simplified, if the last step then still mismatches.
 fn try_simplify(
-    steps: &[ScriptStep],
+    steps: &[DifferentialScriptStep],
     index: usize,
-    differs: &mut impl FnMut(&[ScriptStep]) -> io::Result<Option<StepMismatch>>,
-) -> io::Result<Option<(Vec<ScriptStep>, StepMismatch)>> {
+    differs: &mut impl FnMut(&[DifferentialScriptStep]) -> io::Result<Option<StepMismatch>>,
+) -> io::Result<Option<(Vec<DifferentialScriptStep>, StepMismatch)>> {
     for simpler in simpler(&steps[index]) {
         let mut candidate = steps.to_vec();
         candidate[index] = simpler;
@@ -60,20 +60,20 @@ fn try_simplify(
 }
 
 /// Returns the simpler variants of a step: without pipelining, or with one operation of its multi removed.
-fn simpler(step: &ScriptStep) -> Vec<ScriptStep> {
+fn simpler(step: &DifferentialScriptStep) -> Vec<DifferentialScriptStep> {
     let mut simpler = Vec::new();
     if step.pipelined {
-        simpler.push(ScriptStep { pipelined: false, ..step.clone() });
+        simpler.push(DifferentialScriptStep { pipelined: false, ..step.clone() });
     }
-    if let StepAction::Request(request) = &step.action
-        && let [ScriptArg::Ops(ops)] = request.op.args.as_slice()
+    if let DifferentialStepAction::Request(request) = &step.action
+        && let [DifferentialRequestArg::Ops(ops)] = request.op.args.as_slice()
     {
         for left_out in 0..ops.len() {
             let mut fewer = ops.clone();
             fewer.remove(left_out);
             let mut request = request.clone();
-            request.op.args = vec![ScriptArg::Ops(fewer)];
-            simpler.push(ScriptStep { action: StepAction::Request(request), ..step.clone() });
+            request.op.args = vec![DifferentialRequestArg::Ops(fewer)];
+            simpler.push(DifferentialScriptStep { action: DifferentialStepAction::Request(request), ..step.clone() });
         }
     }
     simpler
@@ -86,7 +86,7 @@ mod tests {
     use super::*;
 
     /// Simulates a mismatch that needs two steps, and one particular operation of the second.
-    fn differs(steps: &[ScriptStep]) -> Option<StepMismatch> {
+    fn differs(steps: &[DifferentialScriptStep]) -> Option<StepMismatch> {
         let made = steps.iter().position(|step| step.to_string() == "a delete /x any")?;
         let seen =
             steps.iter().skip(made).position(|step| step.ops().iter().any(|op| op.to_string() == "check /y 1"))?;
@@ -95,7 +95,7 @@ mod tests {
 
     #[test]
     fn removes_unneeded_steps_and_operations() {
-        let mut steps: Vec<ScriptStep> =
+        let mut steps: Vec<DifferentialScriptStep> =
             (0..40).map(|number| parse::step(&format!("a getData /{number} -"), 0).unwrap()).collect();
         steps.insert(7, parse::step("a delete /x any", 0).unwrap());
         steps.insert(31, parse::step("b multi (check /z 2) (check /y 1) (check /z 3)", 0).unwrap());

@@ -13,12 +13,12 @@ pub struct DifferentialScript {
     /// The `zoo.cfg` settings, as keys and values.
     pub settings: Vec<(String, String)>,
     /// The steps, in execution order.
-    pub steps: Vec<ScriptStep>,
+    pub steps: Vec<DifferentialScriptStep>,
 }
 
 /// One action of one client.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ScriptStep {
+pub struct DifferentialScriptStep {
     /// The line number in the script, starting at 1, or 0 for a generated step.
     pub line: usize,
     /// The name of the intentional difference that this step shows.
@@ -26,16 +26,16 @@ pub struct ScriptStep {
     /// The name of the client.
     pub client: String,
     /// The action to perform.
-    pub action: StepAction,
+    pub action: DifferentialStepAction,
     /// Whether the client sends its next step without waiting for this step's reply.
     pub pipelined: bool,
 }
 
 /// The action that a client performs in a step.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum StepAction {
+pub enum DifferentialStepAction {
     /// Open a connection and send a connect request.
-    Connect(ConnectParams),
+    Connect(ScriptConnectParams),
     /// Send a request.
     Request(ScriptRequest),
     /// Close the connection without closing the session.
@@ -46,22 +46,22 @@ pub enum StepAction {
 
 /// The parameters of a connect request.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct ConnectParams {
+pub struct ScriptConnectParams {
     /// The requested session timeout, in milliseconds.
     pub timeout_ms: i32,
     /// The value of `lastZxidSeen`.
-    pub seen: ZxidArg,
+    pub seen: ScriptZxid,
     /// Whether to resume the client's session instead of opening a new one.
     pub resume: bool,
     /// The password to send.
-    pub password: PasswordChoice,
+    pub password: ScriptSessionPassword,
     /// The trailing read-only byte, which old clients omit.
     pub read_only: Option<u8>,
 }
 
 /// The choice of password in a connect request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum PasswordChoice {
+pub enum ScriptSessionPassword {
     /// The session's password, or zeros for a new session.
     Own,
     /// The session's password with the lowest bit of each byte flipped.
@@ -89,12 +89,12 @@ pub struct ScriptOp {
     /// The operation's wire format.
     pub spec: &'static OpWireFormat,
     /// The arguments.
-    pub args: Vec<ScriptArg>,
+    pub args: Vec<DifferentialRequestArg>,
 }
 
 /// An argument of an operation.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ScriptArg {
+pub enum DifferentialRequestArg {
     /// A nullable string.
     Str(Option<String>),
     /// A nullable buffer.
@@ -108,7 +108,7 @@ pub enum ScriptArg {
     /// An `i64`.
     Long(i64),
     /// A zxid.
-    Zxid(ZxidArg),
+    Zxid(ScriptZxid),
     /// A nullable list of nullable strings.
     Paths(Option<Vec<Option<String>>>),
     /// The operations of a multi.
@@ -119,7 +119,7 @@ pub enum ScriptArg {
 
 /// A zxid in a request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ZxidArg {
+pub enum ScriptZxid {
     /// This many transactions after the current base zxid. The base is the start of the script, until a step on which
     /// the servers may differ moves it.
     After(i64),
@@ -129,13 +129,13 @@ pub enum ZxidArg {
     Seen,
 }
 
-impl Default for ConnectParams {
+impl Default for ScriptConnectParams {
     fn default() -> Self {
-        ConnectParams {
+        ScriptConnectParams {
             timeout_ms: 60_000,
-            seen: ZxidArg::Exactly(0),
+            seen: ScriptZxid::Exactly(0),
             resume: false,
-            password: PasswordChoice::Own,
+            password: ScriptSessionPassword::Own,
             read_only: Some(0),
         }
     }
@@ -146,7 +146,7 @@ impl ScriptOp {
     ///
     /// # Panics
     /// If the name is unknown. Callers pass literal names.
-    pub fn new(name: &str, args: Vec<ScriptArg>) -> Self {
+    pub fn new(name: &str, args: Vec<DifferentialRequestArg>) -> Self {
         match schema::by_name(name) {
             Some(spec) => ScriptOp { spec, args },
             None => unreachable!("unknown operation {name}"),
@@ -160,27 +160,33 @@ impl From<ScriptOp> for ScriptRequest {
     }
 }
 
-impl ScriptStep {
+impl DifferentialScriptStep {
     /// Creates a step that has no source line.
-    pub fn new(client: &str, action: StepAction) -> Self {
-        ScriptStep { line: 0, intentional_difference: None, client: client.to_owned(), action, pipelined: false }
+    pub fn new(client: &str, action: DifferentialStepAction) -> Self {
+        DifferentialScriptStep {
+            line: 0,
+            intentional_difference: None,
+            client: client.to_owned(),
+            action,
+            pipelined: false,
+        }
     }
 
     /// Creates a request step that has no source line.
     pub fn request(client: &str, op: ScriptOp) -> Self {
-        Self::new(client, StepAction::Request(op.into()))
+        Self::new(client, DifferentialStepAction::Request(op.into()))
     }
 
     /// Returns the name of the operation, or `None` if the step is not a request.
     pub fn op_name(&self) -> Option<&'static str> {
-        if let StepAction::Request(request) = &self.action { Some(request.op.spec.name) } else { None }
+        if let DifferentialStepAction::Request(request) = &self.action { Some(request.op.spec.name) } else { None }
     }
 
     /// Returns the operations of the step's multi, or else its single operation. Empty if the step is not a request.
     pub fn ops(&self) -> &[ScriptOp] {
-        let StepAction::Request(request) = &self.action else { return &[] };
+        let DifferentialStepAction::Request(request) = &self.action else { return &[] };
         match request.op.args.as_slice() {
-            [ScriptArg::Ops(ops)] => ops,
+            [DifferentialRequestArg::Ops(ops)] => ops,
             _ => std::slice::from_ref(&request.op),
         }
     }
@@ -195,7 +201,7 @@ impl Display for DifferentialScript {
     }
 }
 
-impl Display for ScriptStep {
+impl Display for DifferentialScriptStep {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         if let Some(intentional_difference) = &self.intentional_difference {
             write!(f, "!{intentional_difference} ")?;
@@ -204,11 +210,11 @@ impl Display for ScriptStep {
     }
 }
 
-impl Display for StepAction {
+impl Display for DifferentialStepAction {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            StepAction::Connect(connect) => connect.fmt(f),
-            StepAction::Request(ScriptRequest { op, xid, cut }) => {
+            DifferentialStepAction::Connect(connect) => connect.fmt(f),
+            DifferentialStepAction::Request(ScriptRequest { op, xid, cut }) => {
                 if let Some(xid) = xid {
                     write!(f, "xid={xid} ")?;
                 }
@@ -217,15 +223,15 @@ impl Display for StepAction {
                 }
                 op.fmt(f)
             }
-            StepAction::Drop => f.write_str("drop"),
-            StepAction::Await(count) => write!(f, "await {count}"),
+            DifferentialStepAction::Drop => f.write_str("drop"),
+            DifferentialStepAction::Await(count) => write!(f, "await {count}"),
         }
     }
 }
 
-impl Display for ConnectParams {
+impl Display for ScriptConnectParams {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
-        let defaults = ConnectParams::default();
+        let defaults = ScriptConnectParams::default();
         f.write_str(if self.resume { "resume" } else { "connect" })?;
         if self.timeout_ms != defaults.timeout_ms {
             write!(f, " timeout={}", self.timeout_ms)?;
@@ -234,10 +240,10 @@ impl Display for ConnectParams {
             write!(f, " seen={}", self.seen)?;
         }
         match self.password {
-            PasswordChoice::Own => {}
-            PasswordChoice::Wrong => f.write_str(" password=wrong")?,
-            PasswordChoice::Null => f.write_str(" password=null")?,
-            PasswordChoice::Empty => f.write_str(" password=empty")?,
+            ScriptSessionPassword::Own => {}
+            ScriptSessionPassword::Wrong => f.write_str(" password=wrong")?,
+            ScriptSessionPassword::Null => f.write_str(" password=null")?,
+            ScriptSessionPassword::Empty => f.write_str(" password=empty")?,
         }
         match self.read_only {
             Some(0) => Ok(()),
@@ -261,37 +267,37 @@ impl Display for ScriptOp {
     }
 }
 
-impl Display for ZxidArg {
+impl Display for ScriptZxid {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         match self {
-            ZxidArg::After(count) => write!(f, "+{count}"),
-            ZxidArg::Exactly(zxid) => zxid.fmt(f),
-            ZxidArg::Seen => f.write_str("seen"),
+            ScriptZxid::After(count) => write!(f, "+{count}"),
+            ScriptZxid::Exactly(zxid) => zxid.fmt(f),
+            ScriptZxid::Seen => f.write_str("seen"),
         }
     }
 }
 
-fn argument(field: RequestFieldType, arg: &ScriptArg) -> String {
+fn argument(field: RequestFieldType, arg: &DifferentialRequestArg) -> String {
     match arg {
-        ScriptArg::Str(string) => text::string(string.as_deref()),
-        ScriptArg::Data(data) => text::data(data.as_deref()),
-        ScriptArg::Raw(bytes) => text::data(Some(bytes)),
-        ScriptArg::Acl(acl) => text::acl(acl.as_deref()),
-        ScriptArg::Byte(0) => "-".to_owned(),
-        ScriptArg::Byte(1) => "watch".to_owned(),
-        ScriptArg::Byte(byte) => byte.to_string(),
-        ScriptArg::Int(number) => {
+        DifferentialRequestArg::Str(string) => text::string(string.as_deref()),
+        DifferentialRequestArg::Data(data) => text::data(data.as_deref()),
+        DifferentialRequestArg::Raw(bytes) => text::data(Some(bytes)),
+        DifferentialRequestArg::Acl(acl) => text::acl(acl.as_deref()),
+        DifferentialRequestArg::Byte(0) => "-".to_owned(),
+        DifferentialRequestArg::Byte(1) => "watch".to_owned(),
+        DifferentialRequestArg::Byte(byte) => byte.to_string(),
+        DifferentialRequestArg::Int(number) => {
             let RequestFieldType::Named(names) = field else { return number.to_string() };
             let name = names.iter().find(|(_, value)| value == number);
             name.map_or_else(|| number.to_string(), |(name, _)| (*name).to_owned())
         }
-        ScriptArg::Long(number) => number.to_string(),
-        ScriptArg::Zxid(zxid) => zxid.to_string(),
-        ScriptArg::Paths(None) => "null".to_owned(),
-        ScriptArg::Paths(Some(paths)) => {
+        DifferentialRequestArg::Long(number) => number.to_string(),
+        DifferentialRequestArg::Zxid(zxid) => zxid.to_string(),
+        DifferentialRequestArg::Paths(None) => "null".to_owned(),
+        DifferentialRequestArg::Paths(Some(paths)) => {
             let paths: Vec<String> = paths.iter().map(|path| text::string(path.as_deref())).collect();
             format!("[{}]", paths.join(" "))
         }
-        ScriptArg::Ops(ops) => ops.iter().map(|op| format!("({op})")).collect::<Vec<_>>().join(" "),
+        DifferentialRequestArg::Ops(ops) => ops.iter().map(|op| format!("({op})")).collect::<Vec<_>>().join(" "),
     }
 }

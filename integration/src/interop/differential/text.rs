@@ -4,7 +4,7 @@ use menagerie_core::wire::{Acl, Id, Perms};
 
 /// A token of a script or transcript line.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum ScriptToken {
+pub enum DifferentialScriptToken {
     /// An unquoted word.
     Word(String),
     /// The contents of a quoted string.
@@ -78,20 +78,20 @@ pub fn is_unambiguous_text(text: &str) -> bool {
 ///
 /// # Errors
 /// A quoted string is unterminated or has an invalid escape.
-pub fn tokens(line: &str) -> Result<Vec<ScriptToken>, String> {
+pub fn tokens(line: &str) -> Result<Vec<DifferentialScriptToken>, String> {
     let mut tokens = Vec::new();
     let mut rest = line.trim_start();
     while let Some(first) = rest.chars().next() {
         if let '(' | ')' | '[' | ']' = first {
-            tokens.push(ScriptToken::Bracket(first));
+            tokens.push(DifferentialScriptToken::Bracket(first));
             rest = &rest[1..];
         } else if first == '"' {
             let (string, after) = parse_quoted(&rest[1..])?;
-            tokens.push(ScriptToken::Quoted(string));
+            tokens.push(DifferentialScriptToken::Quoted(string));
             rest = after;
         } else {
             let end = rest.find(|c: char| c.is_whitespace() || "()[]\"".contains(c)).unwrap_or(rest.len());
-            tokens.push(ScriptToken::Word(rest[..end].to_owned()));
+            tokens.push(DifferentialScriptToken::Word(rest[..end].to_owned()));
             rest = &rest[end..];
         }
         rest = rest.trim_start();

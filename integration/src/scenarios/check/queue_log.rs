@@ -7,19 +7,19 @@ use menagerie_recipes::queue::Delivery;
 use tokio::time::Instant;
 
 /// A queue item: the id of its put, its index in the batch, and the batch size.
-pub type QueueItem = (i64, usize, usize);
+pub type QueueScenarioItemId = (i64, usize, usize);
 
 /// The results that the queue's producers and consumers have observed.
 #[derive(Default)]
 pub struct QueueObservations {
     /// The znode path of each delivered item.
-    pub items: BTreeMap<QueueItem, String>,
+    pub items: BTreeMap<QueueScenarioItemId, String>,
     /// The earliest allowed delivery time of each delayed put.
     pub due: BTreeMap<i64, Instant>,
     /// The items whose acknowledgement succeeded.
-    pub acknowledged: BTreeSet<QueueItem>,
+    pub acknowledged: BTreeSet<QueueScenarioItemId>,
     /// The items whose acknowledgement has an unknown outcome.
-    pub maybe_acknowledged: BTreeSet<QueueItem>,
+    pub maybe_acknowledged: BTreeSet<QueueScenarioItemId>,
     /// For each put, the number of items removed by id, and whether a removal had an unknown outcome.
     pub removed: BTreeMap<i64, (usize, bool)>,
 }
@@ -31,7 +31,7 @@ impl QueueObservations {
     /// The item was delivered too early, too often, or from a different znode than before.
     pub fn check_delivery(
         &mut self,
-        delivery: &Delivery<QueueItem>,
+        delivery: &Delivery<QueueScenarioItemId>,
         max_deliveries: Option<u32>,
     ) -> Result<(), String> {
         let item = *delivery.payload();
@@ -67,11 +67,11 @@ pub struct CommittedQueueState {
     /// The ids of the committed puts, in order.
     pub put: Vec<i64>,
     /// The items in the queue, by znode path.
-    queued: BTreeMap<String, QueueItem>,
+    queued: BTreeMap<String, QueueScenarioItemId>,
     /// The session that has locked each item, by znode name.
     locked: BTreeMap<String, i64>,
-    deleted: BTreeSet<QueueItem>,
-    dead: BTreeSet<QueueItem>,
+    deleted: BTreeSet<QueueScenarioItemId>,
+    dead: BTreeSet<QueueScenarioItemId>,
 }
 
 impl CommittedQueueState {
@@ -97,7 +97,7 @@ impl CommittedQueueState {
     }
 
     /// Applies a transaction, and returns the items that it added.
-    fn apply(&mut self, paths: &QueuePaths, record: &TxnRecord) -> Result<Vec<QueueItem>, String> {
+    fn apply(&mut self, paths: &QueuePaths, record: &TxnRecord) -> Result<Vec<QueueScenarioItemId>, String> {
         let session = record.header.client_id;
         let all = match &record.txn {
             Txn::Multi(all) if all.iter().any(|txn| matches!(txn, Txn::Error { .. })) => &[],
@@ -175,7 +175,7 @@ impl CommittedQueueState {
 }
 
 /// Decodes an item from a znode's data, ignoring the framing that some layouts add.
-fn decode(data: &[u8]) -> Option<QueueItem> {
+fn decode(data: &[u8]) -> Option<QueueScenarioItemId> {
     let start = data.iter().position(|byte| *byte == b'[')?;
     let end = data.iter().rposition(|byte| *byte == b']')?;
     serde_json::from_slice(data.get(start..=end)?).ok()

@@ -39,7 +39,7 @@ impl CounterScenario {
         }
     }
 
-    fn committed_values(&self, commits: &CommittedState<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
+    fn committed_values(&self, commits: &CommittedLogAndTree<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
         commits.values(&format!("/{name}"), |data| match self.layout {
             CounterLayout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
             _ => data.try_into().ok().map(i64::from_be_bytes),
@@ -77,7 +77,7 @@ impl RecipeScenario for CounterScenario {
         calls::check_sum(history, COUNTER)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         let sums = self.committed_values(commits, COUNTER)?;
         check_exactly_once(history, COUNTER, &sums.windows(2).map(|pair| pair[1] - pair[0]).collect::<Vec<_>>())
     }
@@ -111,7 +111,7 @@ impl RecipeScenario for IdAllocatorScenario {
         calls::check_unique(history, IDS)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         let reserved = self.0.committed_values(commits, IDS)?.pop().unwrap_or(0);
         let highest = calls::of(history, IDS).values().filter_map(|call| Some(call.done?.1)).max();
         ensure!(highest < Some(reserved), "{highest:?} was allocated, but only ids below {reserved} are reserved");

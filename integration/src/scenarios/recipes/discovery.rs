@@ -78,7 +78,7 @@ impl RecipeScenario for DiscoveryScenario {
 
     /// Checks that no session recreates a znode that it created and deleted. A session registers each instance id only
     /// once.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         let (mut creators, mut deleted) = (BTreeMap::new(), BTreeSet::new());
         for record in commits.log {
             let (session, txn) = (record.header.client_id, &record.txn);

@@ -32,7 +32,7 @@ mod prelude {
     pub(super) use menagerie_recipes::Error;
 
     pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeActor, fence_path};
-    pub(super) use crate::scenarios::check::commits::{CommittedState, check_exactly_once, children, decimal};
+    pub(super) use crate::scenarios::check::commits::{CommittedLogAndTree, check_exactly_once, children, decimal};
     #[cfg(test)]
     pub(super) use crate::scenarios::check::tests::history_of;
     pub(super) use crate::scenarios::check::{RecipeHistory, RecipeViolation, calls, holders};

@@ -71,7 +71,7 @@ impl RecipeScenario for PersistentNodeScenario {
         remove_and_verify(actor, tracked).await
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         let written: BTreeSet<String> = commits.log.iter().filter_map(|record| describe_write(&record.txn)).collect();
         for confirmed in history.facts(NAME) {
             ensure!(written.contains(confirmed), "the write `{confirmed}` was confirmed, but never committed");

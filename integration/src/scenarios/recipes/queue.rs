@@ -10,7 +10,7 @@ use menagerie_recipes::queue::{Delivery, QueueLayout};
 use tokio::time::Instant;
 
 use super::prelude::*;
-use crate::scenarios::check::queue_log::{CommittedQueueState, QueueItem, QueueObservations, QueuePaths};
+use crate::scenarios::check::queue_log::{CommittedQueueState, QueueObservations, QueuePaths, QueueScenarioItemId};
 use crate::scenarios::history::lock;
 
 const PATH: &str = "/queue";
@@ -107,7 +107,7 @@ impl RecipeScenario for QueueScenario {
         calls::check_unique(history, ACK)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         let Some(observations) = self.observations.as_ref().map(lock) else { return Ok(()) };
         // Other items may remain, because a cancelled put can take effect after the queue was drained.
         let left = observations.items.values().find(|path| commits.tree.node(path).is_some());
@@ -153,7 +153,7 @@ impl QueueScenario {
 
     /// Returns a queue handle that measures delays on the server's clock, because the simulation does not control the
     /// process's wall clock.
-    fn queue(&self, actor: &RecipeActor) -> Queue<QueueItem> {
+    fn queue(&self, actor: &RecipeActor) -> Queue<QueueScenarioItemId> {
         let queue = Queue::at(PATH).on(&actor.client).layout(self.layout).server_clock().consumer(actor.host());
         self.max_deliveries.into_iter().fold(queue, Queue::max_deliveries)
     }
@@ -187,7 +187,7 @@ impl QueueScenario {
     /// Puts a batch, with a priority, a delay and an id where the layout supports them.
     async fn put(&self, actor: &RecipeActor) -> ScenarioResult {
         let (id, count) = (actor.journal.id(), 1 + actor.random_below(MAX_BATCH));
-        let items: Vec<QueueItem> = (0..count).map(|index| (id, index, count)).collect();
+        let items: Vec<QueueScenarioItemId> = (0..count).map(|index| (id, index, count)).collect();
         let queue = self.capacity.into_iter().fold(self.queue(actor), |queue, max| queue.bounded(max, actor.one_in(2)));
         let mut put = queue.put_all(&items);
         if matches!(
@@ -240,7 +240,7 @@ impl QueueScenario {
         Ok(())
     }
 
-    async fn consume(&self, actor: &RecipeActor, delivery: Delivery<QueueItem>) -> ScenarioResult {
+    async fn consume(&self, actor: &RecipeActor, delivery: Delivery<QueueScenarioItemId>) -> ScenarioResult {
         let (item, number) = (*delivery.payload(), item_number(delivery.payload()));
         require(self.observe(|seen| seen.check_delivery(&delivery, self.max_deliveries)).transpose())?;
         let max_ms = if actor.is_settling { 20 } else { 200 };
@@ -265,7 +265,7 @@ impl QueueScenario {
 }
 
 /// Returns the number that identifies an item in the history: the id of its put, followed by its index as one digit.
-fn item_number(&(put, index, _): &QueueItem) -> i64 {
+fn item_number(&(put, index, _): &QueueScenarioItemId) -> i64 {
     put * 10 + index as i64
 }
 
@@ -273,8 +273,8 @@ fn item_number(&(put, index, _): &QueueItem) -> i64 {
 /// restarted, so a missed notification keeps the run from ending.
 async fn take_unless_drained(
     actor: &RecipeActor,
-    queue: &Queue<QueueItem>,
-) -> ScenarioResult<Option<Delivery<QueueItem>>> {
+    queue: &Queue<QueueScenarioItemId>,
+) -> ScenarioResult<Option<Delivery<QueueScenarioItemId>>> {
     let is_drained = async || {
         // This actor's server may not have applied the puts of the others yet.
         actor.client.sync(PATH).await?;

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use menagerie_core::client::Version;
 use menagerie_core::wire::CreateMode;
-use menagerie_recipes::schema::{Schema, ZnodeFlagRule};
+use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
 
 use super::prelude::*;
 
@@ -21,7 +21,8 @@ impl RecipeScenario for SchemaScenario {
 
     async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
         let not_empty = |data: &Bytes| if data.is_empty() { Err("empty data".to_owned()) } else { Ok(()) };
-        let schema = Schema::strict().rule("/schema-*", |rule| rule.ephemeral(ZnodeFlagRule::Must).data(not_empty));
+        let schema =
+            Schema::strict().rule("/schema-*", |rule| rule.ephemeral(CreateFlagRequirement::Must).data(not_empty));
         let (checked, id) = (require(schema)?.on(&actor.client), actor.journal.id());
         let path = format!("/schema-{id}");
         for (data, mode) in [("", CreateMode::Ephemeral), ("1", CreateMode::Persistent)] {

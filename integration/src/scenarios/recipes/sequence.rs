@@ -31,7 +31,7 @@ impl RecipeScenario for SequenceScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         let created: Vec<i64> = commits.log.iter().filter_map(|record| sequence_number(&record.txn)).collect();
         let (distinct, calls) = (created.iter().collect::<BTreeSet<_>>(), calls::of(history, NAME));
         ensure!(distinct.len() == created.len(), "a number was created twice: {created:?}");

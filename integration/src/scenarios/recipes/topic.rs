@@ -2,7 +2,7 @@
 
 use futures_util::StreamExt;
 use menagerie_recipes::Topic;
-use menagerie_recipes::topic::{ResumeToken, RetentionPolicy, StartPosition};
+use menagerie_recipes::topic::{TopicResumeToken, TopicRetentionPolicy, TopicStartPosition};
 
 use super::prelude::*;
 
@@ -16,10 +16,10 @@ pub struct TopicScenario;
 
 /// The position of a reader: the number of messages read, and the token of the last one.
 #[derive(Default)]
-struct TopicCursor(i64, Option<ResumeToken>);
+struct TopicCursor(i64, Option<TopicResumeToken>);
 
 fn topic(actor: &RecipeActor) -> Topic<i64> {
-    Topic::at("/topic").on(&actor.client).retention(RetentionPolicy::Forever)
+    Topic::at("/topic").on(&actor.client).retention(TopicRetentionPolicy::Forever)
 }
 
 #[async_trait]
@@ -61,7 +61,7 @@ impl RecipeScenario for TopicScenario {
         Ok(read.len())
     }
 
-    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         commits.check_childless("/topic/receipts")
     }
 
@@ -77,7 +77,8 @@ async fn publish(actor: &RecipeActor) -> ScenarioResult {
 
 /// Subscribes at `cursor` and advances it until `length` messages have been read.
 async fn read(actor: &RecipeActor, cursor: &mut TopicCursor, length: i64) -> ScenarioResult {
-    let mut messages = topic(actor).subscribe(cursor.1.map_or(StartPosition::Beginning, StartPosition::Token)).await?;
+    let mut messages =
+        topic(actor).subscribe(cursor.1.map_or(TopicStartPosition::Beginning, TopicStartPosition::Token)).await?;
     while cursor.0 < length {
         let message =
             messages.next().await.ok_or_else(|| ScenarioFailure::Aborted("the subscription ended".to_owned()))??;

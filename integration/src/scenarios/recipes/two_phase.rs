@@ -5,8 +5,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use menagerie_recipes::two_phase::{
-    TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseTxn, TwoPhaseTxnHandle, TwoPhaseVote,
-    UnfinishedTwoPhaseTxn, VoteOutcome,
+    TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseRootHandle, TwoPhaseTxn, TwoPhaseVote,
+    TwoPhaseVoteOutcome, UnfinishedTwoPhaseTxn,
 };
 
 use super::prelude::*;
@@ -111,7 +111,7 @@ impl RecipeScenario for TwoPhaseScenario {
         Ok(decisions.len())
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         let mut states = BTreeMap::new();
         let is_acknowledged = |id: &str, participant: &str| {
             history.facts(&subject(id)).any(|fact| fact.strip_prefix("acknowledging ") == Some(participant))
@@ -125,7 +125,7 @@ impl RecipeScenario for TwoPhaseScenario {
     }
 }
 
-fn transactions(actor: &RecipeActor) -> TwoPhaseTxnHandle {
+fn transactions(actor: &RecipeActor) -> TwoPhaseRootHandle {
     TwoPhaseTxn::at(PATH).on(&actor.client)
 }
 
@@ -219,12 +219,12 @@ async fn vote(actor: &RecipeActor, participant: &TwoPhaseParticipant) -> Scenari
         return Err(ScenarioFailure::Aborted("the site has already acknowledged".to_owned()));
     }
     match tolerate_no_node(result)? {
-        VoteOutcome::Counted => {
+        TwoPhaseVoteOutcome::Counted => {
             let value = i64::from(vote_of(id, name) == TwoPhaseVote::Yes);
             actor.journal.record(&subject(id), RecipeHistoryEvent::Done { id: actor.journal.id(), value });
             actor.journal.record_fact(&subject(id), format!("counted {name}"));
         }
-        VoteOutcome::TooLate(decision) => {
+        TwoPhaseVoteOutcome::TooLate(decision) => {
             record_decision(actor, id, &decision);
             ensure!(is_acknowledged || !decision.is_committed(), "{id} committed without the vote of {name}");
         }

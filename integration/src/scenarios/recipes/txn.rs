@@ -64,7 +64,7 @@ impl RecipeScenario for TxnScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedState<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
         check_exactly_once(history, NAME, &commits.values(LAST, decimal)?)
     }
 

@@ -4,13 +4,13 @@ use super::options::RecipeSimOptions;
 use super::planted::RecipeSimBug;
 use super::runner::{self, RecipeSimReport};
 use crate::sim::SimViolation;
-use crate::sim::command::Simulation;
+use crate::sim::command::RunnableSimulation;
 
 /// The command-line entry point of the recipe simulation, for the scenario with this name.
 #[derive(Debug)]
 pub struct RecipeSimulation(pub &'static str);
 
-impl Simulation for RecipeSimulation {
+impl RunnableSimulation for RecipeSimulation {
     type Bug = RecipeSimBug;
     type Report = RecipeSimReport;
     const BUGS: &'static [(RecipeSimBug, &'static str)] = &RecipeSimBug::ALL;

@@ -20,14 +20,14 @@ use super::planted::BuggyLockScenario;
 use super::transport::{MemoryNetwork, MemoryPipe};
 use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeActor};
 use crate::scenarios::check::RecipeHistory;
-use crate::scenarios::check::commits::CommittedState;
+use crate::scenarios::check::commits::CommittedLogAndTree;
 use crate::scenarios::failure::{ScenarioResult, require, tolerate};
 use crate::scenarios::history::{RecipeHistoryLine, RecipeHistoryRecorder, SESSION_ENDED};
 use crate::scenarios::recipes;
 use crate::scenarios::scenario::RecipeScenario;
 use crate::sim::SimViolation;
 use crate::sim::service::oracle::violated;
-use crate::sim::service::{ConnectionMessage, ServerSimWorld};
+use crate::sim::service::{ServerSimWorld, SimConnectionMessage};
 
 /// How long background cleanup may take after the actors have finished, in milliseconds of virtual time.
 const CLEANUP_TIMEOUT_MS: u64 = 15_000;
@@ -67,7 +67,7 @@ struct RecipeSimState {
     /// The id of the client stream of each connection.
     conns: BTreeMap<ConnId, u64>,
     /// Messages for clients that are cut off, delivered when they are reachable again.
-    delayed: Vec<(ConnId, ConnectionMessage)>,
+    delayed: Vec<(ConnId, SimConnectionMessage)>,
     trace_hasher: DefaultHasher,
     faults_are_over: bool,
     /// The sessions that were alive after the previous step.
@@ -223,7 +223,7 @@ impl RecipeSimRun {
         let may_remain = [scenario.required_paths(options.actors), scenario.lasting_paths()].concat();
         self.eventually(RECIPE_INVARIANT, || {
             let world = self.world();
-            let commits = CommittedState { log: world.oracle.records(), tree: world.oracle.tree() };
+            let commits = CommittedLogAndTree { log: world.oracle.records(), tree: world.oracle.tree() };
             let checked = commits.check_no_leftovers(&may_remain);
             checked.and_then(|()| scenario.check_commits(&history, &commits)).map_err(|failure| failure.to_string())
         })
@@ -346,7 +346,7 @@ impl RecipeSimState {
             self.forward_requests(conn, pipe);
             if pipe.dropped {
                 self.conns.remove(&conn);
-                self.world.send_to_member(conn, ConnectionMessage::Closed);
+                self.world.send_to_member(conn, SimConnectionMessage::Closed);
             }
         }
         pipes.all.retain(|_, pipe| !pipe.dropped || self.faults.is_partitioned(pipe.client));
@@ -361,12 +361,12 @@ impl RecipeSimState {
             let fault = self.faults.next_request_fault();
             if fault == RequestFault::RequestLost {
                 self.world.record_trace(&("cut before", conn));
-                self.world.send_to_member(conn, ConnectionMessage::Closed);
+                self.world.send_to_member(conn, SimConnectionMessage::Closed);
                 pipe.close();
                 continue;
             }
             pipe.loses_reply |= fault == RequestFault::ReplyLost;
-            self.world.send_to_member(conn, ConnectionMessage::Frame(frame));
+            self.world.send_to_member(conn, SimConnectionMessage::Frame(frame));
         }
     }
 
@@ -381,7 +381,7 @@ impl RecipeSimState {
                 self.delayed.push((conn, message));
                 continue;
             }
-            let ConnectionMessage::Frame(frame) = message else {
+            let SimConnectionMessage::Frame(frame) = message else {
                 pipe.close();
                 continue;
             };
@@ -390,7 +390,7 @@ impl RecipeSimState {
             }
             if pipe.loses_reply {
                 self.world.record_trace(&("reply lost", conn));
-                self.world.send_to_member(conn, ConnectionMessage::Closed);
+                self.world.send_to_member(conn, SimConnectionMessage::Closed);
                 pipe.close();
                 continue;
             }

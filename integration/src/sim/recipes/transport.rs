@@ -13,18 +13,18 @@ use menagerie_core::wire::HostPort;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::sync::Notify;
 
-use crate::sim::network::MemberIndex;
+use crate::sim::network::SimMemberIndex;
 
 /// All streams of a run, and a notification of client activity on any of them.
 #[derive(Clone, Debug, Default)]
 pub struct MemoryNetwork {
-    pipes: Arc<Mutex<PipeTable>>,
+    pipes: Arc<Mutex<SimClientStreamTable>>,
     activity: Arc<Notify>,
 }
 
 /// All in-memory streams between clients and members.
 #[derive(Debug, Default)]
-pub struct PipeTable {
+pub struct SimClientStreamTable {
     /// The streams that the simulation has not yet removed, by id.
     pub all: BTreeMap<u64, MemoryPipe>,
     opened: u64,
@@ -36,7 +36,7 @@ pub struct MemoryPipe {
     /// The number of the client.
     pub client: usize,
     /// The member that the client connected to.
-    pub member: MemberIndex,
+    pub member: SimMemberIndex,
     /// The member's id for the connection, once it is accepted.
     pub conn: Option<ConnId>,
     /// Bytes in transit to the member.
@@ -69,7 +69,7 @@ impl MemoryPipe {
 
 impl MemoryNetwork {
     /// Locks and returns the table of streams.
-    pub fn pipes(&self) -> MutexGuard<'_, PipeTable> {
+    pub fn pipes(&self) -> MutexGuard<'_, SimClientStreamTable> {
         self.pipes.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -93,7 +93,7 @@ struct MemoryConnector {
 impl Connect for MemoryConnector {
     /// Connects to the member whose number, starting at 1, is the port.
     fn connect(&self, host: HostPort) -> ConnectFuture {
-        let (network, client, member) = (self.network.clone(), self.client, MemberIndex::from(host.port) - 1);
+        let (network, client, member) = (self.network.clone(), self.client, SimMemberIndex::from(host.port) - 1);
         Box::pin(async move {
             let id = {
                 let mut pipes = network.pipes();

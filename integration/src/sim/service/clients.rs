@@ -13,10 +13,10 @@ use menagerie_core::zab::ZabRole;
 
 use super::host::SimConnection;
 use super::oracle::violated;
-use super::{ConnectionMessage, QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimViolation};
-use crate::check::model_client::ReceivedFrame;
+use super::{QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimConnectionMessage, SimViolation};
+use crate::check::model_client::RecordingClientFrame;
 use crate::check::{ClientLog, ModelRequest, ModelResponse, SansIoRecordingClient};
-use crate::sim::network::MemberIndex;
+use crate::sim::network::SimMemberIndex;
 use crate::sim::world::SimEvent;
 
 /// Time that a client waits for the connect response, in milliseconds.
@@ -29,7 +29,7 @@ const UNKNOWN_REQUEST: RequestHeader = RequestHeader { xid: i32::MAX, op: 9_999 
 struct SimClientLink {
     /// The index of the simulated client, or `None` for an external client.
     client: Option<usize>,
-    member: MemberIndex,
+    member: SimMemberIndex,
     /// The session id in the connect request, or 0 for a new session. Set when the request arrives.
     requested_session: i64,
     /// True once the connect request has reached the member.
@@ -101,7 +101,7 @@ pub struct SimClients {
     links: BTreeMap<ConnId, SimClientLink>,
     next_conn: ConnId,
     /// Messages that have arrived for external clients.
-    external_inbox: Vec<(ConnId, ConnectionMessage)>,
+    external_inbox: Vec<(ConnId, SimConnectionMessage)>,
     /// A counter that makes the data of each write unique.
     write_counter: u64,
 }
@@ -113,7 +113,7 @@ impl SimClients {
     }
 
     /// Registers a new connection to `member`, and returns its id.
-    fn add_link(&mut self, client: Option<usize>, member: MemberIndex) -> ConnId {
+    fn add_link(&mut self, client: Option<usize>, member: SimMemberIndex) -> ConnId {
         self.next_conn += 1;
         self.links.insert(self.next_conn, SimClientLink { client, member, ..SimClientLink::default() });
         self.next_conn
@@ -124,12 +124,12 @@ impl SimClients {
 /// messages.
 impl ServerSimWorld {
     /// Opens a connection from an external client to `member`.
-    pub fn connect_external(&mut self, member: MemberIndex) -> ConnId {
+    pub fn connect_external(&mut self, member: SimMemberIndex) -> ConnId {
         self.model.clients.add_link(None, member)
     }
 
     /// Takes the messages that have arrived for external clients since the last call.
-    pub fn take_external(&mut self) -> Vec<(ConnId, ConnectionMessage)> {
+    pub fn take_external(&mut self) -> Vec<(ConnId, SimConnectionMessage)> {
         std::mem::take(&mut self.model.clients.external_inbox)
     }
 }
@@ -247,7 +247,7 @@ impl ServerSimWorld {
         let client = &mut self.model.clients.all[index];
         client.last_sent_ms = self.now_ms;
         if let Some(conn) = client.conn {
-            self.send_to_member(conn, ConnectionMessage::Frame(frame));
+            self.send_to_member(conn, SimConnectionMessage::Frame(frame));
         }
     }
 
@@ -257,7 +257,7 @@ impl ServerSimWorld {
         let client = &mut self.model.clients.all[index];
         (client.conn, client.since_ms, client.ahead_of_unknown) = (Some(conn), self.now_ms, None);
         let frame = client.protocol.connect_request();
-        self.send_to_member(conn, ConnectionMessage::Frame(frame));
+        self.send_to_member(conn, SimConnectionMessage::Frame(frame));
     }
 
     fn disconnect_client(&mut self, index: usize) {
@@ -267,12 +267,12 @@ impl ServerSimWorld {
         // A quarter of the time, the member does not see the connection close.
         let sends_fin = self.rng.u8(..4) > 0;
         if let Some(conn) = client.conn.take().filter(|_| sends_fin) {
-            self.send_to_member(conn, ConnectionMessage::Closed);
+            self.send_to_member(conn, SimConnectionMessage::Closed);
         }
     }
 
     /// Sends a message from a client to its member.
-    pub fn send_to_member(&mut self, conn: ConnId, message: ConnectionMessage) {
+    pub fn send_to_member(&mut self, conn: ConnId, message: SimConnectionMessage) {
         let is_stalled = !self.faults_have_ended() && self.rng.u8(..150) == 0;
         let delay = if is_stalled { self.rng.u64(100..1_500) } else { self.draw_latency() };
         let Some(link) = self.model.clients.links.get_mut(&conn) else { return };
@@ -282,7 +282,7 @@ impl ServerSimWorld {
     }
 
     /// Sends a message from a member to a client.
-    pub(super) fn send_to_client(&mut self, conn: ConnId, message: ConnectionMessage) {
+    pub(super) fn send_to_client(&mut self, conn: ConnId, message: SimConnectionMessage) {
         let delay = self.draw_latency();
         let Some(link) = self.model.clients.links.get_mut(&conn) else { return };
         link.to_client_ms = link.to_client_ms.max(self.now_ms + delay);
@@ -291,7 +291,7 @@ impl ServerSimWorld {
     }
 
     /// Closes all client connections of a member.
-    pub(super) fn break_clients(&mut self, at: MemberIndex) {
+    pub(super) fn break_clients(&mut self, at: SimMemberIndex) {
         let conns = self.members[at].running.as_ref().map(|it| it.connections.keys().copied().collect::<Vec<_>>());
         for conn in conns.unwrap_or_default() {
             self.close_connection(at, conn, false);
@@ -300,18 +300,18 @@ impl ServerSimWorld {
 
     pub(super) fn on_client_message(
         &mut self,
-        at: MemberIndex,
+        at: SimMemberIndex,
         conn: ConnId,
-        message: ConnectionMessage,
+        message: SimConnectionMessage,
     ) -> Result<(), SimViolation> {
         let now = self.members[at].time(self.now_ms);
         let incarnation = self.members[at].incarnation;
         let link = self.model.clients.links.get_mut(&conn);
         let Some(running) = &mut self.members[at].running else {
-            self.send_to_client(conn, ConnectionMessage::Closed);
+            self.send_to_client(conn, SimConnectionMessage::Closed);
             return Ok(());
         };
-        let ConnectionMessage::Frame(frame) = message else {
+        let SimConnectionMessage::Frame(frame) = message else {
             running.connections.remove(&conn);
             return self.input(at, ReplicaInput::Disconnected { conn });
         };
@@ -335,7 +335,7 @@ impl ServerSimWorld {
     /// Runs the request pipeline of a connection, and checks and sends its output.
     pub(super) fn run_connection(
         &mut self,
-        at: MemberIndex,
+        at: SimMemberIndex,
         incarnation: u64,
         conn: ConnId,
     ) -> Result<(), SimViolation> {
@@ -371,7 +371,7 @@ impl ServerSimWorld {
                 );
                 return violated(self.now_ms, "only committed zxids are visible", detail);
             }
-            self.send_to_client(conn, ConnectionMessage::Frame(frame));
+            self.send_to_client(conn, SimConnectionMessage::Frame(frame));
         }
         self.inputs(at, output.requests.into_iter().map(ReplicaInput::Request))?;
         if output.close {
@@ -383,7 +383,7 @@ impl ServerSimWorld {
     /// Sends a member's connect response, and closes the connection if the session was refused.
     pub(super) fn on_connect_response(
         &mut self,
-        at: MemberIndex,
+        at: SimMemberIndex,
         conn: ConnId,
         response: &ConnectResponse,
     ) -> Result<(), SimViolation> {
@@ -393,7 +393,7 @@ impl ServerSimWorld {
         let running = self.members[at].running.as_mut();
         let Some(connection) = running.and_then(|it| it.connections.get_mut(&conn)) else { return Ok(()) };
         connection.set_session(response.session_id);
-        self.send_to_client(conn, ConnectionMessage::Frame(response.to_bytes()));
+        self.send_to_client(conn, SimConnectionMessage::Frame(response.to_bytes()));
         if is_accepted {
             self.oracle.check_accepted_session(self.now_ms, &self.members[at], response.session_id, resumed)
         } else {
@@ -402,7 +402,11 @@ impl ServerSimWorld {
         }
     }
 
-    pub(super) fn on_member_message(&mut self, conn: ConnId, message: ConnectionMessage) -> Result<(), SimViolation> {
+    pub(super) fn on_member_message(
+        &mut self,
+        conn: ConnId,
+        message: SimConnectionMessage,
+    ) -> Result<(), SimViolation> {
         let now_ms = self.now_ms;
         let Some(link) = self.model.clients.links.get(&conn) else { return Ok(()) };
         let Some(index) = link.client else {
@@ -413,7 +417,7 @@ impl ServerSimWorld {
         if client.conn != Some(conn) || client.has_crashed {
             return Ok(());
         }
-        let ConnectionMessage::Frame(frame) = message else {
+        let SimConnectionMessage::Frame(frame) = message else {
             client.conn = None;
             client.protocol.on_disconnect(now_ms);
             return Ok(());
@@ -425,27 +429,27 @@ impl ServerSimWorld {
         }
         let received = client.protocol.on_frame(now_ms, &frame);
         let received = received.or_else(|error| violated(now_ms, "replies are valid", error.to_string()))?;
-        if let (ReceivedFrame::Response(request, _), Some(header)) = (&received, header) {
+        if let (RecordingClientFrame::Response(request, _), Some(header)) = (&received, header) {
             client.check_reply_order(now_ms, request, header.zxid)?;
         }
         match received {
-            ReceivedFrame::Connected => {
+            RecordingClientFrame::Connected => {
                 client.since_ms = now_ms;
                 if let Some(watches) = client.protocol.restore_watches() {
                     self.send_request(index, watches);
                 }
             }
-            ReceivedFrame::SessionExpired => client.conn = None,
-            ReceivedFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
+            RecordingClientFrame::SessionExpired => client.conn = None,
+            RecordingClientFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
                 client.conn = None;
                 client.protocol.on_disconnect(now_ms);
                 client.protocol.reset_session();
             }
-            ReceivedFrame::Response(request, response) => {
+            RecordingClientFrame::Response(request, response) => {
                 client.wrote_after_faults |=
                     now_ms > self.options.faults_ms && request.is_write() && !is_failure(&response);
             }
-            ReceivedFrame::Other => {}
+            RecordingClientFrame::Other => {}
         }
         Ok(())
     }
@@ -574,11 +578,11 @@ mod tests {
         world.connect_client(0);
         let conn = world.model.clients.next_conn;
         let connected = ConnectResponse { timeout_ms: 1_000, session_id: 7, ..ConnectResponse::default() };
-        assert!(world.on_member_message(conn, ConnectionMessage::Frame(connected.to_bytes())).is_ok());
+        assert!(world.on_member_message(conn, SimConnectionMessage::Frame(connected.to_bytes())).is_ok());
         world.send_request(0, ModelRequest::Multi(vec![ModelRequest::Delete { path: "/a".into(), version: -1 }]));
         let header = ReplyHeader { xid: 1, zxid: Zxid(1), err: 0 };
         let reply = [header.to_bytes(), MultiResponse { results: vec![result] }.to_bytes()].concat();
-        assert!(world.on_member_message(conn, ConnectionMessage::Frame(reply.into())).is_ok());
+        assert!(world.on_member_message(conn, SimConnectionMessage::Frame(reply.into())).is_ok());
         world.check_clients_recovered().is_ok()
     }
 

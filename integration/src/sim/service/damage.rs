@@ -11,7 +11,7 @@ use super::file_damage::FileDamage;
 use super::member::ServerSimMember;
 use super::txns::last_config;
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
-use crate::sim::network::MemberIndex;
+use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{SimDriver, SimEvent};
 
 /// With `db.autocreate=true`, the number of commits that must precede the wiping of a data directory. Until the first
@@ -24,9 +24,9 @@ pub enum DamageStep {
     /// Damages a random member, and schedules the next such step.
     Next,
     /// Starts a member that is down.
-    Start(MemberIndex),
+    Start(SimMemberIndex),
     /// Kills a member, probably while it syncs with the leader, and starts it again.
-    Interrupt(MemberIndex),
+    Interrupt(SimMemberIndex),
 }
 
 impl ServerSimWorld {
@@ -55,7 +55,7 @@ impl ServerSimWorld {
         self.is_quorum_of_all(may_vote)
     }
 
-    fn damage_member(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn damage_member(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let id = self.members[at].id;
         let stays_intact =
             |member: &ServerSimMember| member.id != id && may_vote(member) && !member.has_damaged_files();
@@ -99,7 +99,7 @@ impl ServerSimWorld {
     /// Returns whether the data directory of member `at` may be wiped, which requires that the loss can be detected.
     /// With `db.autocreate=true` it cannot if the members without data form a quorum, because they look like a new
     /// ensemble.
-    fn may_wipe(&self, at: MemberIndex) -> bool {
+    fn may_wipe(&self, at: SimMemberIndex) -> bool {
         let is_empty = |id| {
             let mut members = self.members.iter().enumerate();
             members.any(|(index, member)| member.id == id && (index == at || !member.disk.has_synced()))

@@ -10,14 +10,14 @@ use menagerie_core::wire::txn::Txn;
 use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
 use super::damage::DamageStep;
-use super::member::ReplicaProcess;
+use super::member::SimMemberVolatileState;
 use super::options::ServerSimBug;
 use super::oracle::violated;
 use super::txns::{last_config, replay_log};
-use super::{ConnectionMessage, ServerSimEvent, ServerSimReport, ServerSimState, ServerSimWorld, SimViolation};
+use super::{ServerSimEvent, ServerSimReport, ServerSimState, ServerSimWorld, SimConnectionMessage, SimViolation};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::nemesis::{self, SimFault};
-use crate::sim::network::MemberIndex;
+use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{LinkMessage, SimDriver, SimEvent};
 
 impl SimDriver<ServerSimState> for ServerSimWorld {
@@ -77,20 +77,20 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
         }
     }
 
-    fn recover(&mut self, at: MemberIndex) -> Result<(), String> {
+    fn recover(&mut self, at: SimMemberIndex) -> Result<(), String> {
         self.members[at].start(self.now_ms, self.options.planted_bug)
     }
 
-    fn on_crash(&mut self, at: MemberIndex, kept: usize) {
+    fn on_crash(&mut self, at: SimMemberIndex, kept: usize) {
         self.break_clients(at);
         self.members[at].crash(kept);
     }
 
-    fn zab_input(&mut self, at: MemberIndex, input: zab::ZabInput) -> Result<(), SimViolation> {
+    fn zab_input(&mut self, at: SimMemberIndex, input: zab::ZabInput) -> Result<(), SimViolation> {
         self.input(at, ReplicaInput::Zab(input))
     }
 
-    fn process_outputs(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn process_outputs(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         while let Some(output) = self.members[at].running.as_mut().and_then(|it| it.replica.poll_output()) {
             self.dispatch_messages(at);
             self.output(at, output)?;
@@ -105,7 +105,7 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
         Ok(())
     }
 
-    fn on_timer(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn on_timer(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         if self.timer_due_ms(at).is_some_and(|due_ms| due_ms <= self.now_ms) {
             self.report_active_sessions(at)?;
             return self.input(at, ReplicaInput::Tick);
@@ -113,7 +113,7 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
         self.process_outputs(at)
     }
 
-    fn sync_disk(&mut self, at: MemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
+    fn sync_disk(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
         let may_fail = !self.faults_have_ended();
         let is_synced = self.members[at]
             .sync(through, may_fail)
@@ -125,11 +125,11 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
         Ok(is_synced)
     }
 
-    fn on_persisted(&mut self, at: MemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
+    fn on_persisted(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
         self.input(at, ReplicaInput::Persisted { through })
     }
 
-    fn accepts(&self, _: MemberIndex, to: MemberIndex) -> bool {
+    fn accepts(&self, _: SimMemberIndex, to: SimMemberIndex) -> bool {
         !self.members[to].is_paused()
     }
 
@@ -141,7 +141,7 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
 
     /// Delivers a message to a member. Packets that arrive at the same time are sometimes delivered as one batch, as
     /// after one socket read.
-    fn receive(&mut self, link: LinkId, to: MemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
+    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
         let mut packets = match message {
             LinkMessage::Packet(packet) if self.members[to].is_up() && self.network.try_deliver(link, to) => {
                 vec![packet]
@@ -160,7 +160,12 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
         self.inputs(to, packets.into_iter().map(|packet| ReplicaInput::Zab(zab::ZabInput::Packet { link, packet })))
     }
 
-    fn store_snapshot(&mut self, link: LinkId, to: MemberIndex, snapshot: Vec<EncodedTxn>) -> Option<EnsembleConfig> {
+    fn store_snapshot(
+        &mut self,
+        link: LinkId,
+        to: SimMemberIndex,
+        snapshot: Vec<EncodedTxn>,
+    ) -> Option<EnsembleConfig> {
         let members = last_config(&snapshot);
         self.finish_transfer(link, &snapshot);
         self.members[to].running.as_mut()?.received_snapshots.insert(link, snapshot);
@@ -176,7 +181,7 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
 impl ServerSimWorld {
     /// Checks that the member has not refused a leader. Also stores its last committed zxid on its disk, as a real
     /// server does.
-    fn check_refusal(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn check_refusal(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let member = &mut self.members[at];
         let Some(running) = &member.running else { return Ok(()) };
         member.disk.record_committed(running.shared.committed());
@@ -188,7 +193,7 @@ impl ServerSimWorld {
 
     /// Checks that a snapshot in `message` does not contradict the tree of member `to`. Skips a member that has lost
     /// data.
-    fn check_lineage(&self, to: MemberIndex, message: &LinkMessage) -> Result<(), SimViolation> {
+    fn check_lineage(&self, to: SimMemberIndex, message: &LinkMessage) -> Result<(), SimViolation> {
         if let (LinkMessage::Snapshot(_, txns), Some(running)) = (message, &self.members[to].running)
             && running.replica.peer().epochs().has_history()
             && let SnapshotLineage::Conflict { path } = running.shared.lineage(&replay_log(txns, None).0)
@@ -200,20 +205,20 @@ impl ServerSimWorld {
     }
 
     /// Returns the virtual time of a running member's next timeout.
-    fn timer_due_ms(&self, at: MemberIndex) -> Option<u64> {
+    fn timer_due_ms(&self, at: SimMemberIndex) -> Option<u64> {
         let member = &self.members[at];
         Some(member.to_virtual_ms(member.running.as_ref()?.replica.poll_timeout()))
     }
 
     /// Passes an input to a replica, and processes the outputs.
-    pub fn input(&mut self, at: MemberIndex, input: ReplicaInput) -> Result<(), SimViolation> {
+    pub fn input(&mut self, at: SimMemberIndex, input: ReplicaInput) -> Result<(), SimViolation> {
         self.inputs(at, [input])
     }
 
     /// Passes a batch of inputs to a replica, and processes the outputs.
     pub fn inputs(
         &mut self,
-        at: MemberIndex,
+        at: SimMemberIndex,
         inputs: impl IntoIterator<Item = ReplicaInput>,
     ) -> Result<(), SimViolation> {
         let now = self.members[at].time(self.now_ms);
@@ -224,7 +229,7 @@ impl ServerSimWorld {
     }
 
     /// Moves a replica's messages to their connections, and schedules these connections to run.
-    fn dispatch_messages(&mut self, at: MemberIndex) {
+    fn dispatch_messages(&mut self, at: SimMemberIndex) {
         let Some(running) = &mut self.members[at].running else { return };
         let mut to_schedule = Vec::new();
         for (conn, message) in running.sink.take() {
@@ -244,7 +249,7 @@ impl ServerSimWorld {
         }
     }
 
-    fn verify(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn verify(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         if self.members[at].running.as_ref().is_none_or(|it| it.role == ZabRole::Looking) {
             return Ok(());
         }
@@ -261,7 +266,7 @@ impl ServerSimWorld {
     }
 
     /// Reports to the replica the sessions that have been active since the last tick.
-    fn report_active_sessions(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn report_active_sessions(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let Some(running) = &mut self.members[at].running else { return Ok(()) };
         let touched: Vec<_> = std::mem::take(&mut running.touched).into_iter().collect();
         let is_learner = !matches!(running.role, ZabRole::Leading { .. });
@@ -271,11 +276,11 @@ impl ServerSimWorld {
         self.input(at, ReplicaInput::Touched(touched))
     }
 
-    fn output(&mut self, at: MemberIndex, output: ReplicaOutput) -> Result<(), SimViolation> {
+    fn output(&mut self, at: SimMemberIndex, output: ReplicaOutput) -> Result<(), SimViolation> {
         match output {
             ReplicaOutput::Persist { seq, write } => {
                 let acks_early = self.has_bug(ServerSimBug::AckBeforeSync) && matches!(write, DiskWrite::Append { .. });
-                let is_elected = |it: &ReplicaProcess| it.replica.peer().server_state() == ServerState::Leading;
+                let is_elected = |it: &SimMemberVolatileState| it.replica.peer().server_state() == ServerState::Leading;
                 if self.members[at].running.as_ref().is_some_and(is_elected) {
                     self.check_may_vote(at)?;
                 }
@@ -339,7 +344,7 @@ impl ServerSimWorld {
     }
 
     /// Checks that a member that leads or counts towards a new epoch's quorum has not lost data to a storage fault.
-    fn check_may_vote(&self, at: MemberIndex) -> Result<(), SimViolation> {
+    fn check_may_vote(&self, at: SimMemberIndex) -> Result<(), SimViolation> {
         if self.members[at].disk.has_forgotten() {
             return violated(self.now_ms, "only intact members vote", format!("member {at} votes after it lost data"));
         }
@@ -348,7 +353,7 @@ impl ServerSimWorld {
 
     /// Records that the leader `at` now knows of any data loss of the learner on `link`, so that the learner's lost
     /// acknowledgements no longer count towards a commit.
-    fn withdraw_forgotten_acks(&mut self, at: MemberIndex, link: LinkId) -> Result<(), SimViolation> {
+    fn withdraw_forgotten_acks(&mut self, at: SimMemberIndex, link: LinkId) -> Result<(), SimViolation> {
         // First check the transactions that the leader has applied so far, which may still rely on the lost
         // acknowledgements.
         self.verify(at)?;
@@ -359,7 +364,7 @@ impl ServerSimWorld {
         Ok(())
     }
 
-    fn send_packet(&mut self, at: MemberIndex, link: LinkId, mut packet: ZabPacket) -> Result<(), SimViolation> {
+    fn send_packet(&mut self, at: SimMemberIndex, link: LinkId, mut packet: ZabPacket) -> Result<(), SimViolation> {
         match &mut packet {
             ZabPacket::AckEpoch { current_epoch: Some(_), .. } => self.check_may_vote(at)?,
             // Planted bug: hide the learner's data loss by replacing its negative zxid with one from a future epoch.
@@ -403,7 +408,7 @@ impl ServerSimWorld {
     /// Installs the rebuilt states up to `through`, in the order in which the replica requested them.
     fn install_rebuilt_states(
         &mut self,
-        at: MemberIndex,
+        at: SimMemberIndex,
         incarnation: u64,
         through: WriteSeq,
     ) -> Result<(), SimViolation> {
@@ -427,17 +432,17 @@ impl ServerSimWorld {
     }
 
     /// Closes a connection from the server side. If `may_flush` is true, queued replies are flushed half of the time.
-    pub(super) fn close_connection(&mut self, at: MemberIndex, conn: ConnId, may_flush: bool) {
+    pub(super) fn close_connection(&mut self, at: SimMemberIndex, conn: ConnId, may_flush: bool) {
         let flush = may_flush && self.rng.bool();
         let Some(running) = &mut self.members[at].running else { return };
         let Some(connection) = running.connections.remove(&conn) else { return };
         if flush {
             for frame in connection.flush_before_close(&running.shared) {
-                self.send_to_client(conn, ConnectionMessage::Frame(frame));
+                self.send_to_client(conn, SimConnectionMessage::Frame(frame));
             }
         }
-        self.send_to_client(conn, ConnectionMessage::Closed);
+        self.send_to_client(conn, SimConnectionMessage::Closed);
         // The replica learns of the close after its current step.
-        self.schedule(0, SimEvent::Model(ServerSimEvent::ToMember(at, conn, ConnectionMessage::Closed)));
+        self.schedule(0, SimEvent::Model(ServerSimEvent::ToMember(at, conn, SimConnectionMessage::Closed)));
     }
 }

@@ -8,8 +8,8 @@ use menagerie_core::replica::pipeline::{
     InjectedPipelineBug, LazyTreeGuard, PipelineHost, PipelineSubmitOutcome, ReplicaToConnectionMessage,
     RequestPipeline,
 };
-use menagerie_core::replica::read::{self, ReadContext};
-use menagerie_core::replica::{ClientEventSink, ConnId, ReplicaRequest, SharedReplicaState};
+use menagerie_core::replica::read::{self, ReadRequestCaller};
+use menagerie_core::replica::{ConnId, ReplicaRequest, ReplyAndWatchEventSink, SharedReplicaState};
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{PathRequest, ReplyHeader, RequestHeader};
@@ -32,7 +32,7 @@ impl SimReplicaOutbox {
     }
 }
 
-impl ClientEventSink for SimReplicaOutbox {
+impl ReplyAndWatchEventSink for SimReplicaOutbox {
     fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
         for conn in connections {
             self.push(*conn, ReplicaToConnectionMessage::Event(frame.clone()));
@@ -61,8 +61,8 @@ struct SimPipelineHost {
 impl PipelineHost for SimPipelineHost {
     type Tag = ();
 
-    fn caller(&self) -> ReadContext<'_> {
-        ReadContext { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.auth }
+    fn caller(&self) -> ReadRequestCaller<'_> {
+        ReadRequestCaller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {
@@ -107,7 +107,7 @@ pub struct SimConnection {
 
 /// The result of [`SimConnection::run`].
 #[derive(Debug)]
-pub struct ConnectionOutput {
+pub struct SimConnectionOutput {
     /// Frames for the client, without length prefixes.
     pub frames: Vec<Bytes>,
     /// Requests for the replica.
@@ -158,7 +158,7 @@ impl SimConnection {
     }
 
     /// Runs pipeline iterations until the connection has to wait for the client or the replica.
-    pub fn run(&mut self, shared: &SharedReplicaState) -> ConnectionOutput {
+    pub fn run(&mut self, shared: &SharedReplicaState) -> SimConnectionOutput {
         let mut late_events = VecDeque::new();
         if self.host.bug == Some(ServerSimBug::WatchAfterReply) {
             let messages = std::mem::take(&mut self.host.messages).into_iter();
@@ -177,7 +177,7 @@ impl SimConnection {
                 break;
             }
         }
-        ConnectionOutput { frames, requests: self.pipeline.take_dispatched(), close: self.pipeline.is_closing() }
+        SimConnectionOutput { frames, requests: self.pipeline.take_dispatched(), close: self.pipeline.is_closing() }
     }
 
     /// Returns the frames that a server still sends when it closes the connection.

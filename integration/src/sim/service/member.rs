@@ -13,7 +13,7 @@ use super::ServerSimState;
 use super::file_damage::FileDamage;
 use super::host::{SimConnection, SimReplicaOutbox};
 use super::options::{ServerSimBug, ServerSimOptions};
-use super::storage::{CrashOutcome, RealStorage};
+use super::storage::{CrashOutcome, SimMemberDataDir};
 use super::txns::{SimTreeSnapshot, last_config, last_zxid_of, replay_log};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::world::{self, TICK_MS};
@@ -28,7 +28,7 @@ pub type ServerSimMember = world::SimMember<ServerSimState>;
 pub struct SimMemberPersistentState {
     /// The files of the real storage code, which receive the same writes as the simulated disk. `None` in runs without
     /// real storage.
-    storage: Option<RealStorage>,
+    storage: Option<SimMemberDataDir>,
     /// The inconsistency that the last crash left in the files, if any.
     storage_error: Option<String>,
     /// The damage that the next crash does to the files.
@@ -45,7 +45,7 @@ pub struct SimMemberPersistentState {
 }
 
 /// The volatile state of a running member, which a crash destroys.
-pub struct ReplicaProcess {
+pub struct SimMemberVolatileState {
     /// The replica state machine.
     pub replica: Replica,
     /// The tree, sessions and watches, which the replica shares with the connections.
@@ -76,7 +76,7 @@ impl SimMemberPersistentState {
         config.parse_reconfig = Some(replica::decode_reconfig);
         let work_per_iteration = [1, 5, 50, 2_000][options.seed.wrapping_add_signed(id) as usize % 4];
         SimMemberPersistentState {
-            storage: options.has_real_storage().then(|| RealStorage::new(id, options)),
+            storage: options.has_real_storage().then(|| SimMemberDataDir::new(id, options)),
             storage_error: None,
             next_damage: None,
             started_ms: 0,
@@ -106,7 +106,7 @@ impl ServerSimMember {
 
     /// Returns true if a storage fault has changed files that the member has not replaced yet.
     pub fn has_damaged_files(&self) -> bool {
-        self.machine.storage.as_ref().is_some_and(RealStorage::is_damaged)
+        self.machine.storage.as_ref().is_some_and(SimMemberDataDir::is_damaged)
     }
 
     /// Recovers the member's state from its disk, and starts its replica.
@@ -143,7 +143,7 @@ impl ServerSimMember {
         };
         let now = self.time(now_ms);
         let replica = Replica::new_member(config, self.config.clone(), recovered, Arc::clone(&shared), now);
-        self.running = Some(ReplicaProcess {
+        self.running = Some(SimMemberVolatileState {
             replica: replica.map_err(|error| error.to_string())?,
             shared,
             sink,
@@ -238,7 +238,7 @@ impl ServerSimMember {
     }
 }
 
-impl ReplicaProcess {
+impl SimMemberVolatileState {
     /// Returns the transactions that have been applied to the tree.
     pub fn applied(&self) -> &[EncodedTxn] {
         let last = self.shared.tree().last_zxid();

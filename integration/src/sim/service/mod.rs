@@ -39,13 +39,13 @@ use menagerie_core::wire::quorum::ZabPacket;
 use menagerie_core::zab::{LinkId, QuorumVerifier, WriteSeq, ZabConfig, ZabRole};
 
 use crate::check::{self, ConsistencyCheckHistory};
-use crate::sim::command::Simulation;
+use crate::sim::command::RunnableSimulation;
 use crate::sim::disk::SimDisk;
-use crate::sim::network::MemberIndex;
-use crate::sim::world::{self, SimModel};
+use crate::sim::network::SimMemberIndex;
+use crate::sim::world::{self, SimKindState};
 use clients::SimClients;
 use damage::DamageStep;
-use member::{ReplicaProcess, ServerSimMember, SimMemberPersistentState};
+use member::{ServerSimMember, SimMemberPersistentState, SimMemberVolatileState};
 use operator::SimOperator;
 use oracle::{ServerSimOracle, violated};
 
@@ -87,7 +87,7 @@ pub struct ServerSimReport {
 
 /// A message on a client connection.
 #[derive(Debug)]
-pub enum ConnectionMessage {
+pub enum SimConnectionMessage {
     /// A frame, without its length prefix.
     Frame(Bytes),
     /// The sender closed the connection.
@@ -99,13 +99,13 @@ pub enum ConnectionMessage {
 #[derive(Debug)]
 pub enum ServerSimEvent {
     /// A member finishes rebuilding its state from disk.
-    StateRebuilt(MemberIndex, u64, WriteSeq),
+    StateRebuilt(SimMemberIndex, u64, WriteSeq),
     /// A member runs the request pipeline of a connection.
-    RunConnection(MemberIndex, u64, ConnId),
+    RunConnection(SimMemberIndex, u64, ConnId),
     /// A message from a client arrives.
-    ToMember(MemberIndex, ConnId, ConnectionMessage),
+    ToMember(SimMemberIndex, ConnId, SimConnectionMessage),
     /// A message from a member arrives.
-    ToClient(ConnId, ConnectionMessage),
+    ToClient(ConnId, SimConnectionMessage),
     /// The client with this index takes its next step.
     ClientTimer(usize),
     /// The simulated operator, which sends `reconfig` requests, takes its next step.
@@ -115,7 +115,7 @@ pub enum ServerSimEvent {
     /// A member's tree is corrupted.
     CorruptTree,
     /// A planted bug passes a packet to a member, even if the link is cut.
-    ForgedPacket(MemberIndex, LinkId, ZabPacket),
+    ForgedPacket(SimMemberIndex, LinkId, ZabPacket),
 }
 
 /// The state that the service simulation adds to the shared event loop: the clients, the operator and counters.
@@ -134,10 +134,10 @@ pub struct ServerSimState {
     pub(super) is_without_quorum: bool,
 }
 
-impl SimModel for ServerSimState {
+impl SimKindState for ServerSimState {
     type Bug = ServerSimBug;
     type Event = ServerSimEvent;
-    type Process = ReplicaProcess;
+    type Process = SimMemberVolatileState;
     type Machine = SimMemberPersistentState;
     type Oracle = ServerSimOracle;
     type Report = ServerSimReport;
@@ -152,7 +152,7 @@ impl SimModel for ServerSimState {
         (SimDisk::new(None), SimMemberPersistentState::new(id, config, options))
     }
 
-    fn target(event: &ServerSimEvent) -> Option<MemberIndex> {
+    fn target(event: &ServerSimEvent) -> Option<SimMemberIndex> {
         match event {
             ServerSimEvent::StateRebuilt(at, ..)
             | ServerSimEvent::RunConnection(at, ..)
@@ -233,7 +233,7 @@ impl ServerSimulation {
     }
 }
 
-impl Simulation for ServerSimulation {
+impl RunnableSimulation for ServerSimulation {
     type Bug = ServerSimBug;
     type Report = ServerSimReport;
     const BUGS: &'static [(ServerSimBug, &'static str)] = &ServerSimBug::ALL;

@@ -7,7 +7,7 @@ use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReconfigReque
 use menagerie_core::zab::ZabRole;
 
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
-use crate::sim::network::MemberIndex;
+use crate::sim::network::SimMemberIndex;
 use crate::sim::world::SimEvent;
 
 /// Base of the operator's connection ids, far above any id that a client uses.
@@ -17,7 +17,7 @@ const CONN_ID_BASE: ConnId = 1 << 40;
 #[derive(Clone, Copy, Debug, Default)]
 pub struct SimOperator {
     connections: u64,
-    connection: Option<(MemberIndex, u64, ConnId)>,
+    connection: Option<(SimMemberIndex, u64, ConnId)>,
     session: Option<i64>,
     xid: i32,
 }
@@ -30,7 +30,7 @@ impl ServerSimWorld {
         }
         let pause = self.rng.u64(1..self.options.reconfig_interval_ms * 2);
         self.schedule(pause, SimEvent::Model(ServerSimEvent::OperatorStep));
-        let is_active_leader = |at: &MemberIndex| {
+        let is_active_leader = |at: &SimMemberIndex| {
             let running = self.members[*at].running.as_ref().filter(|_| !self.members[*at].is_paused());
             running.is_some_and(|it| matches!(it.role, ZabRole::Leading { .. }))
         };

@@ -15,7 +15,7 @@ use super::SimViolation;
 use super::member::ServerSimMember;
 use super::txns::{config_of, last_zxid_of};
 use crate::sim::disk::EncodedTxn;
-use crate::sim::network::MemberIndex;
+use crate::sim::network::SimMemberIndex;
 use crate::sim::violation::CommitChecker;
 pub use crate::sim::violation::violated;
 use crate::sim::world::{SYNC_LIMIT, TICK_MS};
@@ -76,7 +76,7 @@ impl ServerSimOracle {
 
     /// Checks that member `at`, which serves a client after applying `applied` transactions, lacks none that was
     /// committed more than `syncLimit` ago.
-    pub fn check_lag(&self, at_ms: u64, at: MemberIndex, applied: usize) -> Result<(), SimViolation> {
+    pub fn check_lag(&self, at_ms: u64, at: SimMemberIndex, applied: usize) -> Result<(), SimViolation> {
         let lag_ms = self.commit_times.get(applied).map_or(0, |committed_ms| at_ms - committed_ms);
         if lag_ms > SYNC_LIMIT * TICK_MS {
             return violated(at_ms, "bounded staleness", format!("member {at} serves although it lags by {lag_ms} ms"));
@@ -112,7 +112,7 @@ impl ServerSimOracle {
         &mut self,
         at_ms: u64,
         members: &mut [ServerSimMember],
-        at: MemberIndex,
+        at: SimMemberIndex,
     ) -> Result<usize, SimViolation> {
         let before = self.records.len();
         let Some(running) = members[at].running.as_ref() else { return Ok(before) };
@@ -149,7 +149,7 @@ impl ServerSimOracle {
         &mut self,
         at_ms: u64,
         members: &[ServerSimMember],
-        at: MemberIndex,
+        at: SimMemberIndex,
         txn: &EncodedTxn,
     ) -> Result<(), SimViolation> {
         let (zxid, payload) = txn;

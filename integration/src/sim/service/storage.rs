@@ -12,8 +12,8 @@ use menagerie_core::replica::SharedReplicaState;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Disk, DurableStore, EpochFile, Error, LocalHistoryIntegrity, MemDisk, RecoverOptions, RecoveredData,
-    StartedStorage, StorageStartOptions, StoreOptions, TxnLogOptions, WATERMARKS_FILE,
+    self, Disk, DurableStore, EpochFile, Error, LocalHistoryIntegrity, MemDisk, RecoveredData, StartedStorage,
+    StorageRecoveryOptions, StorageStartOptions, StoreOptions, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
@@ -42,7 +42,7 @@ pub enum CrashOutcome {
 }
 
 /// One member's data directory, managed by the real storage code.
-pub struct RealStorage {
+pub struct SimMemberDataDir {
     disk: MemDisk,
     /// The open store, or `None` while the member is down.
     store: Option<DurableStore>,
@@ -63,7 +63,7 @@ pub struct RealStorage {
     rng: fastrand::Rng,
 }
 
-impl RealStorage {
+impl SimMemberDataDir {
     /// Creates the empty data directories of member `id` on a new in-memory disk.
     pub fn new(id: i64, run: &ServerSimOptions) -> Self {
         let (disk, mut rng) = (MemDisk::new(), fastrand::Rng::with_seed(run.seed.wrapping_add_signed(id << 32)));
@@ -80,9 +80,9 @@ impl RealStorage {
             is_member: true,
             autocreate: run.autocreates(),
             is_declared_new: !run.autocreates(),
-            store: StoreOptions { log, recover: RecoverOptions::default() },
+            store: StoreOptions { log, recover: StorageRecoveryOptions::default() },
         };
-        RealStorage {
+        SimMemberDataDir {
             disk,
             store: None,
             last_logged_zxid: Zxid::ZERO,
@@ -325,7 +325,7 @@ impl RealStorage {
         let mut image = Vec::new();
         snapshot::write_stream(&mut image, SnapshotCursor::new(&tree), &sessions, |visit| visit(&tree))?;
         self.snapshots_received += 1;
-        let (disk, options) = (self.disk(), RecoverOptions::default());
+        let (disk, options) = (self.disk(), StorageRecoveryOptions::default());
         storage::receive_snapshot(&disk, Path::new(DIR), self.snapshots_received, zxid, &mut image.as_slice(), &options)
     }
 

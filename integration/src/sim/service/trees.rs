@@ -11,13 +11,13 @@ use menagerie_core::wire::quorum::{DigestVerdict, TreeDigestMessage, ZabPacket};
 use menagerie_core::wire::txn::{Txn, TxnHeader};
 use menagerie_core::zab::{LinkId, QuorumVerifier, ZabRole};
 
-use super::member::{ReplicaProcess, ServerSimMember};
+use super::member::{ServerSimMember, SimMemberVolatileState};
 use super::options::ServerSimBug;
 use super::oracle::violated;
 use super::txns::SimTreeSnapshot;
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
 use crate::sim::disk::EncodedTxn;
-use crate::sim::network::MemberIndex;
+use crate::sim::network::SimMemberIndex;
 use crate::sim::world::{LinkMessage, SimEvent};
 
 /// The znode that the corruption fault changes. It is part of the tree's digest, and no client uses it.
@@ -27,7 +27,7 @@ const CORRUPTED_PATH: &str = "/zookeeper";
 #[derive(Debug, Default)]
 pub struct SimSnapshotTransfers {
     /// For each link, the sender of a snapshot and its position and sessions when the transfer began.
-    sending: BTreeMap<LinkId, (MemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,
+    sending: BTreeMap<LinkId, (SimMemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,
     received: BTreeMap<LinkId, SimTreeSnapshot>,
     /// The additional delay of the next message, which is a snapshot, in milliseconds.
     pub(super) transfer_ms: u64,
@@ -36,7 +36,7 @@ pub struct SimSnapshotTransfers {
     /// Whether all voters had the corrupt tree at some time, so that no comparison can find the right one.
     is_truth_lost: bool,
     /// For each member and incarnation, how often it has discarded its tree because a quorum agreed on a different one.
-    pub(super) outvoted: BTreeMap<(MemberIndex, u64), u64>,
+    pub(super) outvoted: BTreeMap<(SimMemberIndex, u64), u64>,
 }
 
 impl ServerSimWorld {
@@ -81,7 +81,7 @@ impl ServerSimWorld {
     }
 
     /// Changes a znode of a serving member, in memory and in its snapshot. Returns false if the member is not serving.
-    fn corrupt(&mut self, at: MemberIndex) -> bool {
+    fn corrupt(&mut self, at: SimMemberIndex) -> bool {
         let member = &mut self.members[at];
         let Some(running) = member.running.as_ref().filter(|it| it.replica.role() != ZabRole::Looking) else {
             return false;
@@ -99,7 +99,7 @@ impl ServerSimWorld {
     }
 
     /// Starts the traversal for a snapshot that member `at` sends on `link`.
-    pub(super) fn begin_transfer(&mut self, at: MemberIndex, link: LinkId) {
+    pub(super) fn begin_transfer(&mut self, at: SimMemberIndex, link: LinkId) {
         if self.model.trees.corrupts_next_sender && !self.faults_have_ended() {
             self.model.trees.corrupts_next_sender = !self.corrupt(at);
         }
@@ -122,12 +122,12 @@ impl ServerSimWorld {
     }
 
     /// Makes the snapshot that arrived on `link` the basis of member `at`'s state.
-    pub(super) fn install_image(&mut self, at: MemberIndex, link: LinkId) {
+    pub(super) fn install_image(&mut self, at: SimMemberIndex, link: LinkId) {
         self.members[at].machine.image = self.model.trees.received.remove(&link);
     }
 
     /// Applies the planted bugs in the comparison of trees to a packet that member `at` is about to send.
-    pub(super) fn apply_digest_bug(&mut self, at: MemberIndex, link: LinkId, packet: &mut ZabPacket) {
+    pub(super) fn apply_digest_bug(&mut self, at: SimMemberIndex, link: LinkId, packet: &mut ZabPacket) {
         let has_leader = |epoch| self.members.iter().any(|member| role(member) == ZabRole::Leading { epoch });
         match (self.options.planted_bug, packet) {
             (Some(ServerSimBug::FuzzyTreeServed), ZabPacket::Ack { zxid })
@@ -151,7 +151,7 @@ impl ServerSimWorld {
 
     /// Checks that member `at` reports no digest mismatch before a tree has been corrupted. Also checks that it never
     /// discards a correct tree, unless all voters have had the corrupt one.
-    pub(super) fn check_digest_alarms(&mut self, at: MemberIndex) -> Result<(), SimViolation> {
+    pub(super) fn check_digest_alarms(&mut self, at: SimMemberIndex) -> Result<(), SimViolation> {
         let member = &self.members[at];
         let Some(running) = &member.running else { return Ok(()) };
         let counters = running.shared.counters();
@@ -202,6 +202,6 @@ fn role(member: &ServerSimMember) -> ZabRole {
     member.running.as_ref().map_or(ZabRole::Looking, |running| running.role)
 }
 
-fn is_corrupt(running: &ReplicaProcess) -> bool {
+fn is_corrupt(running: &SimMemberVolatileState) -> bool {
     running.shared.tree().node(CORRUPTED_PATH).is_some_and(|node| node.data().is_some_and(|data| !data.is_empty()))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 use menagerie_core::client::Version;
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
-use menagerie_core::storage::{self, Disk, RealDisk, RecoverOptions};
+use menagerie_core::storage::{self, Disk, RealDisk, StorageRecoveryOptions};
 use menagerie_core::wire::CreateMode;
 use menagerie_core::wire::txn::{Txn, TxnHeader};
 use menagerie_integration::TestResult;
@@ -122,7 +122,7 @@ async fn restart_with_diverged_leader(ensemble: &mut ProcessEnsemble) -> TestRes
         let disk: Arc<dyn Disk> = Arc::new(RealDisk);
         let has_all = |member: &MemberProcess| {
             let dir = member.version_dir();
-            let state = storage::state_at(&disk, &dir, &dir, &RecoverOptions::default(), || last);
+            let state = storage::state_at(&disk, &dir, &dir, &StorageRecoveryOptions::default(), || last);
             state.is_ok_and(|state| state.tree.last_zxid() == last)
         };
         ensemble.members().iter().all(has_all).then_some(())
@@ -140,7 +140,7 @@ async fn restart_with_diverged_leader(ensemble: &mut ProcessEnsemble) -> TestRes
 /// Gives a stopped member a valid snapshot in which `/value` is wrong, as faulty memory would.
 fn corrupt(member: &MemberProcess) -> TestResult {
     let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(RealDisk), member.version_dir());
-    let mut state = storage::recover(&disk, &dir, &dir, &RecoverOptions::default())?;
+    let mut state = storage::recover(&disk, &dir, &dir, &StorageRecoveryOptions::default())?;
     let change = Txn::SetData { path: "/value".to_owned(), data: Some("wrong".into()), version: 0 };
     state.tree.apply(&TxnHeader::default(), &change, &mut Vec::new());
     let (cursor, options) = (SnapshotCursor::new(&state.tree), SnapshotOptions::default());

@@ -13,7 +13,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_integration::harness::raw::{RawConnection, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::writer::{VerifyingWriter, WriterGroup, expect_no_violations};
+use menagerie_integration::harness::writer::{WriteVerifyingClient, WriterGroup, expect_no_violations};
 use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::time::{Instant, sleep};
 
@@ -39,7 +39,7 @@ async fn zookeeper_keeps_every_acknowledged_write() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn checker_detects_planted_violations() -> TestResult {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, SETTINGS)?;
-    let mut writer = VerifyingWriter::connect(&server.connect_string(), "w").await?;
+    let mut writer = WriteVerifyingClient::connect(&server.connect_string(), "w").await?;
     let intruder = Client::connect(server.connect_string()).await?;
     writer.begin_round(0).await?;
     let stop = AtomicBool::new(false);

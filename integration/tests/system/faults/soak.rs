@@ -5,7 +5,9 @@ use std::time::Duration;
 
 use clap::ValueEnum;
 use menagerie_core::wire::Zxid;
-use menagerie_integration::check::{self, ClientEvent, ClientLog, ClientLogEntry, ModelRequest, ModelResponse};
+use menagerie_integration::check::{
+    self, ClientHistoryEvent, ClientLog, ModelRequest, ModelResponse, TimestampedClientEvent,
+};
 use menagerie_integration::faults::soak::chart::SoakChart;
 use menagerie_integration::faults::soak::fault::{FaultRecord, SoakFault};
 use menagerie_integration::faults::soak::history::{SoakHistory, SoakVerdict};
@@ -92,9 +94,10 @@ fn timeline() -> LatencyTimeline {
     let mut log = ClientLog::default();
     for ((sent, answered), xid) in times_ms.into_iter().zip(1..) {
         let request = ModelRequest::Delete { path: "/a".to_owned(), version: -1 };
-        log.entries.push(ClientLogEntry { at: sent * 1_000, event: ClientEvent::Request { xid, request } });
-        let reply = ClientEvent::Response { xid, zxid: Zxid::ZERO, response: ModelResponse::Done };
-        log.entries.extend(answered.map(|ms| ClientLogEntry { at: ms * 1_000, event: reply }));
+        log.entries
+            .push(TimestampedClientEvent { at: sent * 1_000, event: ClientHistoryEvent::Request { xid, request } });
+        let reply = ClientHistoryEvent::Response { xid, zxid: Zxid::ZERO, response: ModelResponse::Done };
+        log.entries.extend(answered.map(|ms| TimestampedClientEvent { at: ms * 1_000, event: reply }));
     }
     LatencyTimeline::from_logs(&[log])
 }

@@ -4,7 +4,7 @@ use std::process::{Command, Stdio};
 
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::tasks::check::{TaskLedger, expected_value};
-use menagerie_integration::faults::tasks::journal::{TaskChaosJournalEntry, TaskOutcome};
+use menagerie_integration::faults::tasks::journal::{ChaosTaskOutcome, TaskChaosJournalEntry};
 use menagerie_integration::harness::process::combined_output;
 
 fn harness(arguments: &str) -> TestResult<String> {
@@ -36,20 +36,20 @@ fn planted_bugs_are_found() -> TestResult {
 
 #[test]
 fn wrong_outcomes_are_violations() {
-    let done = |task, pid| TaskOutcome::Succeeded { value: expected_value(task), pid };
-    let failed = |attempts, message: &str| TaskOutcome::Failed { attempts, message: message.to_owned() };
+    let done = |task, pid| ChaosTaskOutcome::Succeeded { value: expected_value(task), pid };
+    let failed = |attempts, message: &str| ChaosTaskOutcome::Failed { attempts, message: message.to_owned() };
     let cases = [
         (0, 1, vec![], "has no outcome"),
         (0, 2, vec![done(0, 0), done(0, 1)], "has two outcomes"),
         (0, 0, vec![done(0, 0)], "has a wrong result"),
         (0, 3, vec![failed(3, "the worker died")], "is innocent"),
-        (0, 0, vec![TaskOutcome::Cancelled], "must not be cancelled"),
+        (0, 0, vec![ChaosTaskOutcome::Cancelled], "must not be cancelled"),
         (21, 1, vec![done(21, 0)], "must not succeed"),
         (21, 3, vec![failed(3, "planned error of task 121.")], "has a wrong error"),
         (21, 1, vec![failed(1, "planned error of task 21.")], "had too few attempts"),
         (50, 4, vec![failed(3, "the worker died")], "started more often"),
         (50, 9, vec![failed(9, "the worker died")], "aborted too many workers"),
-        (61, 1, vec![TaskOutcome::Cancelled], "started during its delay"),
+        (61, 1, vec![ChaosTaskOutcome::Cancelled], "started during its delay"),
     ];
     for (task, starts, outcomes, problem) in cases {
         let mut ledger = TaskLedger::new(100);
@@ -73,7 +73,7 @@ fn each_interruption_allows_one_more_start() {
             TaskChaosJournalEntry::Submitted(HANGING_TASK, "hanging".to_owned()),
             TaskChaosJournalEntry::Observed(
                 HANGING_TASK,
-                TaskOutcome::Failed { attempts: 3, message: "timed out".to_owned() },
+                ChaosTaskOutcome::Failed { attempts: 3, message: "timed out".to_owned() },
             ),
             TaskChaosJournalEntry::Collected(HANGING_TASK),
         ]);

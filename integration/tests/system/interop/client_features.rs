@@ -4,7 +4,7 @@
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{
-    AddWatchMode, Client, CreateOptions, EnsembleConfig, EventKind, MultiOutcome, MultiReadOutcome, ReconfigBuilder,
+    AddWatchMode, Client, CreateOptions, EnsembleConfig, EventKind, MultiOpOutcome, MultiReadOutcome, ReconfigBuilder,
     SessionCredentials, State, Version,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, Perms, Zxid};
@@ -76,7 +76,7 @@ async fn chroot(mut server: ServerProcess) -> TestResult {
     assert_eq!(app.get_all_children_number("/").await?, 3);
 
     let made = app.multi().create("/dir/m-", "", CreateMode::PersistentSequential).check("/dir", 0).commit().await?;
-    let MultiOutcome::Created { path, .. } = &made[0] else { return Err(format!("{made:?}").into()) };
+    let MultiOpOutcome::Created { path, .. } = &made[0] else { return Err(format!("{made:?}").into()) };
     assert_eq!(path, "/dir/m-0000000001");
     let read = app.multi_read().get_children("/dir").get_data("/none").commit().await?;
     assert!(matches!(&read[0], Ok(MultiReadOutcome::Children { children }) if children.len() == 2));

@@ -10,7 +10,7 @@ use menagerie_core::wire::{OpCode, frame};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::raw::{connect_request, create_request, request_frame};
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 use menagerie_integration::interop::frameworks::KazooInstall;
 use rustls::{ClientConnection, StreamOwned};
@@ -80,8 +80,8 @@ fn each_message_starts_a_tls_record() -> TestResult {
 }
 
 /// Starts a server whose latency does not depend on the disk.
-fn start() -> TestResult<TlsServer> {
-    TlsServer::start(ServerSoftware::menagerie()?, &[("forceSync", "no")])
+fn start() -> TestResult<TlsTestServer> {
+    TlsTestServer::start(ServerSoftware::menagerie()?, &[("forceSync", "no")])
 }
 
 fn assert_fast(transport: &str, lines: &[String]) -> TestResult {

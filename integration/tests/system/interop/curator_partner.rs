@@ -14,7 +14,7 @@ use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::CuratorInstall;
 use menagerie_integration::{LONG_SESSION, TestResult};
 use menagerie_recipes::codec::Text;
-use menagerie_recipes::election::ElectionProfile;
+use menagerie_recipes::election::ElectionNamingScheme;
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::{Barrier, Counter, DoubleBarrier, Election, Group, Lock, Queue, SharedValue, counter};
@@ -148,14 +148,14 @@ async fn znode_layout(client: &Client, path: &str) -> TestResult<(Bytes, i64, Ve
 async fn leader_selector_and_lock_revocation_are_compatible() -> TestResult {
     let Some(mut fixture) = CuratorFixture::start().await? else { return Ok(()) };
     let election = Election::at("/leader").on(&fixture.client);
-    let leadership = election.campaign("rust").profile(ElectionProfile::Selector).await?;
+    let leadership = election.campaign("rust").profile(ElectionNamingScheme::Selector).await?;
     fixture.begin("campaign /leader java")?;
-    while election.candidates_as(ElectionProfile::Selector).await?.len() < 2 {
+    while election.candidates_as(ElectionNamingScheme::Selector).await?.len() < 2 {
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
     leadership.resign().await?;
     assert_eq!(fixture.result("campaign /leader")?, "java");
-    let next = tokio::spawn(election.campaign("rust").profile(ElectionProfile::Selector).into_future());
+    let next = tokio::spawn(election.campaign("rust").profile(ElectionNamingScheme::Selector).into_future());
     assert_eq!(fixture.run("resign /leader")?, "done");
     next.await??.resign().await?;
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::differential::compare::{self, Transcript};
-use menagerie_integration::interop::differential::step::{DifferentialScript, StepAction};
+use menagerie_integration::interop::differential::step::{DifferentialScript, DifferentialStepAction};
 use menagerie_integration::interop::differential::{intentional, parse, schema, transcript};
 use menagerie_integration::{TestResult, workspace};
 
@@ -50,7 +50,7 @@ fn scripts_cover_every_operation_error_and_event() -> TestResult {
         steps += script.steps.len();
         for step in &script.steps {
             ops.extend(step.ops().iter().map(|op| op.spec.name));
-            if let StepAction::Request(request) = &step.action {
+            if let DifferentialStepAction::Request(request) = &step.action {
                 ops.push(request.op.spec.name);
             }
         }

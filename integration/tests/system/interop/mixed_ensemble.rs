@@ -12,7 +12,7 @@ use menagerie_integration::harness::ensemble::client::write_past_digest;
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedLayout, SoftwarePair, letter};
 use menagerie_integration::interop::differential::compare::{self, Transcript};
 use menagerie_integration::interop::differential::parse;
-use menagerie_integration::interop::differential::step::{DifferentialScript, ScriptStep};
+use menagerie_integration::interop::differential::step::{DifferentialScript, DifferentialScriptStep};
 use menagerie_integration::{LONG_SESSION, TestResult, workspace};
 use tokio::task::{JoinSet, block_in_place};
 
@@ -206,12 +206,12 @@ async fn keep_reading(client: Client) {
 }
 
 /// Returns whether the step reads `/zookeeper/config`, whose ports differ between ensembles.
-fn lists_ports(step: &ScriptStep) -> bool {
+fn lists_ports(step: &DifferentialScriptStep) -> bool {
     let text = step.action.to_string();
     ["getData", "exists"].iter().any(|op| text.starts_with(&format!("{op} /zookeeper/config ")))
 }
 
-fn is_write(step: &ScriptStep) -> bool {
+fn is_write(step: &DifferentialScriptStep) -> bool {
     let text = step.action.to_string();
     ["create", "delete", "set", "multi"].iter().any(|op| text.contains(op))
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, CreateOptions, ReconfigBuilder, Version};
 use menagerie_core::wire::CreateMode;
-use menagerie_integration::harness::ensemble::logs::CommittedTxns;
+use menagerie_integration::harness::ensemble::logs::MergedMemberTxnLogs;
 use menagerie_integration::harness::ensemble::{
     MemberProcess, MemberRole, MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT,
 };
@@ -80,7 +80,7 @@ async fn commits_with_one_follower(layout: &MixedLayout) -> TestResult {
     assert_eq!(reader.get_data("/node").await?.1.version, 20, "{}", layout.name());
     assert_eq!(block_in_place(|| ensemble.wait_until_all_serve())?, leader, "{}", layout.name());
     // This check fails if two members' logs disagree about a transaction, or if the zxids have a gap.
-    block_in_place(|| CommittedTxns::default().finish(&mut ensemble))?;
+    block_in_place(|| MergedMemberTxnLogs::default().finish(&mut ensemble))?;
     Ok(())
 }
 

@@ -8,7 +8,7 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::harness::ensemble::MemberProcess;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::http::{self, AdminPort, HttpResponse, SUPER_USER};
+use menagerie_integration::harness::http::{self, AdminHttpClient, HttpResponse, SUPER_USER};
 use menagerie_integration::harness::offline::{self, OfflineToolOutput};
 use menagerie_integration::harness::{binary, process};
 use menagerie_integration::{LONG_SESSION, TestResult};
@@ -62,7 +62,7 @@ async fn restore_never_mixes_two_histories() -> TestResult {
     create_with_retry(&client, "/later").await?;
     let second = backup(http, &home)?;
     let refused = |output: OfflineToolOutput, message: &str| {
-        assert!(output.code == 1 && output.stderr.contains(message), "{output:?}")
+        assert!(output.code == 1 && output.stderr.contains(message), "{output:?}");
     };
     refused(offline::run(&["restore"], &[&first.file, &source.config_path()])?, "Stop that server first");
 
@@ -246,7 +246,7 @@ struct BackupFile {
     digest: String,
 }
 
-fn backup(http: AdminPort, home: &tempfile::TempDir) -> TestResult<BackupFile> {
+fn backup(http: AdminHttpClient, home: &tempfile::TempDir) -> TestResult<BackupFile> {
     let (auth, file) =
         (home.path().join("auth"), home.path().join(format!("backup-{}", home.path().read_dir()?.count())));
     std::fs::write(&auth, format!("{SUPER_USER}\n"))?;
@@ -262,17 +262,17 @@ fn restore(file: &Path, member: &MemberProcess, options: &[&str]) -> std::io::Re
 }
 
 /// Runs `menagerie restore --server` on the members with these ports.
-fn restore_running(file: &Path, ports: &[AdminPort], options: &[&str]) -> std::io::Result<OfflineToolOutput> {
+fn restore_running(file: &Path, ports: &[AdminHttpClient], options: &[&str]) -> std::io::Result<OfflineToolOutput> {
     let urls: Vec<String> = ports.iter().map(|http| format!("http://127.0.0.1:{}", http.0)).collect();
     let auth = file.with_file_name("auth");
     offline::run(&[&["restore", "--server", &urls.join(",")][..], options, &["--auth-file"]].concat(), &[&auth, file])
 }
 
-fn snapshot(http: AdminPort, query: &str) -> std::io::Result<HttpResponse> {
+fn snapshot(http: AdminHttpClient, query: &str) -> std::io::Result<HttpResponse> {
     http.send("GET", &format!("/commands/snapshot{query}"), Some(SUPER_USER), &[])
 }
 
-fn upload(http: AdminPort, query: &str, file: &[u8]) -> std::io::Result<HttpResponse> {
+fn upload(http: AdminHttpClient, query: &str, file: &[u8]) -> std::io::Result<HttpResponse> {
     http.send("POST", &format!("/commands/restore{query}"), Some(SUPER_USER), file)
 }
 

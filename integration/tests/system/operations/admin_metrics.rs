@@ -8,7 +8,7 @@ use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::PathRequest;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::http::{self, AdminPort, HttpResponse};
+use menagerie_integration::harness::http::{self, AdminHttpClient, HttpResponse};
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::{process, requirement};
 use menagerie_integration::{TestResult, port, workspace};
@@ -97,13 +97,13 @@ fn a_scrape_every_second_uses_under_one_percent_cpu_with_10_000_sessions() -> Te
 
 pub(super) struct PrometheusProcess {
     _process: process::KillOnDrop,
-    http: AdminPort,
+    http: AdminHttpClient,
     _home: tempfile::TempDir,
 }
 
 impl PrometheusProcess {
-    pub(super) fn start(targets: [AdminPort; 3]) -> TestResult<Self> {
-        let (home, http) = (tempfile::tempdir()?, AdminPort(port::free()?));
+    pub(super) fn start(targets: [AdminHttpClient; 3]) -> TestResult<Self> {
+        let (home, http) = (tempfile::tempdir()?, AdminHttpClient(port::free()?));
         let targets = targets.map(|target| format!("127.0.0.1:{}", target.0));
         let config = format!(
             "scrape_configs: [{{job_name: zk, scrape_interval: 1s, static_configs: [{{targets: {targets:?}}}]}}]"

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::http::{self, AdminPort};
+use menagerie_integration::harness::http::{self, AdminHttpClient};
 use menagerie_integration::harness::{offline, wait};
 use menagerie_integration::{TestResult, port};
 
@@ -44,7 +44,7 @@ fn member_without_a_quorum_is_live_but_not_ready() -> TestResult {
 async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
     let home = tempfile::tempdir()?;
     let server = Server::start(config(&home, 0).with_tick_time_ms(20)).await?;
-    let http = AdminPort(server.admin_address().ok_or("no HTTP port")?.port());
+    let http = AdminHttpClient(server.admin_address().ok_or("no HTTP port")?.port());
     let pause_guard = server.pause();
     http.wait("/livez", |reply| reply.status == 503 && reply.text().contains("[-]event-loop failed"))?;
     assert_eq!(http.get("/metrics")?.sample("znode_count"), Some(5.0));
@@ -71,7 +71,7 @@ async fn port_in_use_fails_startup_only_if_explicitly_configured() -> TestResult
 
 #[test]
 fn metrics_provider_port_serves_no_commands() -> TestResult {
-    let metrics = AdminPort(port::free()?);
+    let metrics = AdminHttpClient(port::free()?);
     let (_server, http) = http::server(&[
         ("metricsProvider.className", "org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider"),
         ("metricsProvider.httpHost", "127.0.0.1"),

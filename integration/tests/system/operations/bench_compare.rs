@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use clap::Args;
 use menagerie_core::embedded::Server;
-use menagerie_integration::bench::compare::CompareOptions;
+use menagerie_integration::bench::compare::BenchCompareOptions;
 use serde_json::Value;
 use tempfile::TempDir;
 
@@ -202,7 +202,7 @@ fn every_documented_compare_command_parses() {
     assert!(commands.len() >= 3, "{commands:?}");
     for command in commands {
         let output = Command::new("sh").args(["-c", &format!("{stub}{command}")]).output().unwrap();
-        let parser = CompareOptions::augment_args(clap::Command::new("compare"));
+        let parser = BenchCompareOptions::augment_args(clap::Command::new("compare"));
         parser.try_get_matches_from(String::from_utf8(output.stdout).unwrap().lines()).unwrap();
     }
 }

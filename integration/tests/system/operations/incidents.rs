@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::{Acl, CreateMode};
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{Incident, IncidentFixture};
+use menagerie_integration::faults::incident::{SlownessIncidentFixture, SlownessIncidentKind};
 use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::mixed::SoftwarePair;
@@ -47,8 +47,8 @@ fn column<'a>(list: &'a Value, name: &str) -> Vec<&'a str> {
 
 /// Plants `incident`, and waits until `menagerie top` and the console both name its cause. The detection times are only
 /// printed, so that a slow machine does not fail the test.
-fn check_incident(incident: Incident, kind: &str, title: &str, details: &[&str]) -> TestResult {
-    let mut scene = IncidentFixture::start()?;
+fn check_incident(incident: SlownessIncidentKind, kind: &str, title: &str, details: &[&str]) -> TestResult {
+    let mut scene = SlownessIncidentFixture::start()?;
     // Fill the activity report's five-second window with normal load, which the incident then has to outweigh.
     std::thread::sleep(Duration::from_secs(6));
     let healthy = top_json(scene.top()?)?;
@@ -79,22 +79,27 @@ fn check_incident(incident: Incident, kind: &str, title: &str, details: &[&str])
 
 #[test]
 fn polling_client_is_named() -> TestResult {
-    check_incident(Incident::PollingClient, "polling_client", "Polling client", &["digest:billing", " getData/s"])
+    check_incident(
+        SlownessIncidentKind::PollingClient,
+        "polling_client",
+        "Polling client",
+        &["digest:billing", " getData/s"],
+    )
 }
 
 #[test]
 fn watch_storm_is_named() -> TestResult {
-    check_incident(Incident::WatchStorm, "watch_storm", "Watch storm", &["digest:deploy", " watchers"])
+    check_incident(SlownessIncidentKind::WatchStorm, "watch_storm", "Watch storm", &["digest:deploy", " watchers"])
 }
 
 #[test]
 fn slow_disk_of_a_follower_is_named() -> TestResult {
-    check_incident(Incident::SlowDisk, "slow_disk", "Slow disk", &["per fsync, against "])
+    check_incident(SlownessIncidentKind::SlowDisk, "slow_disk", "Slow disk", &["per fsync, against "])
 }
 
 #[test]
 fn stuck_lock_holder_is_named() -> TestResult {
-    check_incident(Incident::StuckLock, "stuck_lock", "Stuck lock", &["digest:billing", "3 waiters"])
+    check_incident(SlownessIncidentKind::StuckLock, "stuck_lock", "Stuck lock", &["digest:billing", "3 waiters"])
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -10,7 +10,7 @@ use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVI
 use menagerie_integration::harness::process::KillOnDrop;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::wait;
 use menagerie_integration::{TestResult, workspace};
 use rustix::process::{Pid, Signal, kill_process_group};
@@ -370,7 +370,7 @@ fn worker_outage_that_the_session_survives_uses_no_attempt() -> TestResult {
 
 #[test]
 fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
     let properties = secured.authority.java_properties(Some("alice"))?;
     let script = format!("menagerie-run --client-configuration '{}' lock /x -- echo tls", properties.display());
     check_script(&secured.hosts(), &script, "tls\n")?;

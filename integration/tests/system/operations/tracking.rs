@@ -4,7 +4,9 @@
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, CreateOptions, Version};
-use menagerie_core::inspect::activity::{ClientVisibility, LatencySplit, MemberReport, PathActivity, WATCH_EVENT_OP};
+use menagerie_core::inspect::activity::{
+    LatencySplit, MemberReport, PathActivity, ReportRedactionPolicy, WATCH_EVENT_OP,
+};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
@@ -92,7 +94,7 @@ async fn report_and_metrics_hide_paths_and_clients_from_callers_without_permissi
     let json = String::from_utf8(anonymous.member_report(true).await?.to_vec())?;
     assert!(!["vault", "inner", "digest:ann"].iter().any(|secret| json.contains(secret)), "{json}");
     let open = MemberReport::from_json(json.as_bytes())?;
-    assert_eq!(open.visibility, ClientVisibility { addresses: true, sessions: true, identities: false });
+    assert_eq!(open.visibility, ReportRedactionPolicy { addresses: true, sessions: true, identities: false });
     assert_eq!((open.long.paths[0].path.as_str(), open.long.paths[0].is_subtree), ("/team", true));
     assert!(http.get("/metrics")?.sample(r#"read_per_namespace_count{key="team"}"#) >= Some(10.0));
     assert_eq!(http.get("/commands/report")?.status, 401);

@@ -14,7 +14,7 @@ use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::{four_letter, offline};
 use menagerie_integration::{TestResult, workspace};
 
@@ -63,7 +63,8 @@ async fn audit_log_lines_match_the_book() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_handshake_errors_match_the_book() -> TestResult {
-    let (secured, unknown_ca) = (TlsServer::start(ServerSoftware::menagerie()?, &[])?, CertificateAuthority::new()?);
+    let (secured, unknown_ca) =
+        (TlsTestServer::start(ServerSoftware::menagerie()?, &[])?, CertificateAuthority::new()?);
     let untrusted = secured.connect(TlsConfig::trusting(unknown_ca.trust_store()?)).await;
     let error =
         untrusted.err().ok_or("the client trusted the server unexpectedly")?.to_string().replace("localhost", "zk1");

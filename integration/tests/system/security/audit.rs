@@ -14,7 +14,7 @@ use menagerie_integration::harness::probe::ReplyComparisonScript;
 use menagerie_integration::harness::raw::{EmptyBody, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use serde_json::Value;
 
 /// Maximum time to wait for an audit entry to be written.
@@ -108,7 +108,7 @@ fn wrong_ensemble_name_is_audited_as_a_failed_login() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn present_and_missing_certificates_are_audited_as_logins() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("audit.enable", "true")])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("audit.enable", "true")])?;
     assert!(secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await.is_err());
     let _alice = secured.connect(secured.client_config("alice")?).await?;
     for login in ["identity=x509: result=failure error=AUTHFAILED", "identity=x509:CN=alice,O=Menagerie result=success"]

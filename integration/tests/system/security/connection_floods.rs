@@ -13,7 +13,7 @@ use menagerie_core::wire::{CreateMode, OpCode, frame};
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::http::AdminPort;
+use menagerie_integration::harness::http::AdminHttpClient;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::raw::{RawConnection, connect_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
@@ -252,7 +252,7 @@ impl FloodedEnsemble {
             assert_eq!(four_letter::send(self.ensemble.member(id).spec().client, "ruok")?, "imok");
             for port in self.http_ports[id as usize - 1] {
                 for path in ["/livez", "/readyz", "/metrics"] {
-                    assert_eq!(AdminPort(port).get(path)?.status, 200, "{path} of member {id}");
+                    assert_eq!(AdminHttpClient(port).get(path)?.status, 200, "{path} of member {id}");
                 }
             }
         }

@@ -2,9 +2,9 @@
 
 use std::io::{Read, Write};
 
-use menagerie_integration::harness::http::{self, AdminPort, SUPER_USER};
+use menagerie_integration::harness::http::{self, AdminHttpClient, SUPER_USER};
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::{TestResult, port};
 
 const ROOT_PAGE: &str = "/console/tree?path=/";
@@ -15,10 +15,10 @@ const ANONYMOUS: (&str, &str) = ("console.anonymous", "true");
 /// znodes to anyone.
 #[test]
 fn console_on_the_network_is_closed_if_the_client_ports_are() -> TestResult {
-    let http = AdminPort(port::free()?);
+    let http = AdminHttpClient(port::free()?);
     let port = http.0.to_string();
     let settings = [("admin.enableServer", "true"), ("admin.serverPort", port.as_str()), HTTP_ON_NETWORK, ANONYMOUS];
-    let _secured = TlsServer::start(ServerSoftware::menagerie()?, &settings)?;
+    let _secured = TlsTestServer::start(ServerSoftware::menagerie()?, &settings)?;
     http.wait("/livez", |response| response.status == 200)?;
     assert_eq!(http.get(ROOT_PAGE)?.status, 403);
     assert_eq!(http.get("/commands/wchp")?.status, 401);

@@ -8,7 +8,7 @@ use menagerie_core::security::tls::TlsConfig;
 use menagerie_core::wire::{Acl, CreateMode, Id, Perms};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
-use menagerie_integration::harness::http::{AdminPort, SUPER_USER};
+use menagerie_integration::harness::http::{AdminHttpClient, SUPER_USER};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{TestResult, port};
@@ -17,12 +17,12 @@ use tokio::task::block_in_place;
 
 /// A browser that has logged in to a console.
 struct ConsoleUser {
-    http: AdminPort,
+    http: AdminHttpClient,
     cookie: String,
 }
 
 impl ConsoleUser {
-    fn log_in(http: AdminPort, form: &str) -> TestResult<Self> {
+    fn log_in(http: AdminHttpClient, form: &str) -> TestResult<Self> {
         let mut user = ConsoleUser { http, cookie: String::new() };
         let response = user.send("POST", "login", form)?;
         let cookie = response.split_once("set-cookie: ").and_then(|(_, rest)| rest.split(';').next());
@@ -58,7 +58,7 @@ impl ConsoleUser {
 }
 
 /// Opens the HTTP port of member 1 only.
-fn with_console(builder: ProcessEnsembleBuilder, http: AdminPort) -> ProcessEnsembleBuilder {
+fn with_console(builder: ProcessEnsembleBuilder, http: AdminHttpClient) -> ProcessEnsembleBuilder {
     let builder = builder.set_for(1, "admin.enableServer", "true").set_for(1, "admin.serverPort", &http.0.to_string());
     builder.set_for(1, "DigestAuthenticationProvider.superDigest", &Id::digest(SUPER_USER).id)
 }
@@ -67,7 +67,7 @@ fn with_console(builder: ProcessEnsembleBuilder, http: AdminPort) -> ProcessEnse
 #[tokio::test(flavor = "multi_thread")]
 async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths() -> TestResult {
     let (authority, jaas) = (CertificateAuthority::new()?, JaasFile::new("bob", "bob-secret")?);
-    let (http, secure) = (AdminPort(port::free()?), [port::free()?, port::free()?, port::free()?]);
+    let (http, secure) = (AdminHttpClient(port::free()?), [port::free()?, port::free()?, port::free()?]);
     let (keys, trust) = (authority.key_store("member")?, authority.trust_store()?);
     let (keys_text, trust_text) = (keys.display().to_string(), trust.display().to_string());
     let mut builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&[
@@ -139,7 +139,7 @@ async fn console_shows_members_that_accept_only_tls_and_hides_unreadable_paths()
 #[test]
 fn console_asks_zookeeper_members_only_with_four_letter_words() -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
-    let (menagerie, http) = (ServerSoftware::menagerie()?, AdminPort(port::free()?));
+    let (menagerie, http) = (ServerSoftware::menagerie()?, AdminHttpClient(port::free()?));
     let builder = ProcessEnsembleBuilder::new(&[menagerie.clone(), zookeeper, menagerie])?.dynamic();
     let ensemble = with_console(builder, http).start()?;
     let visitor = ConsoleUser { http, cookie: String::new() };

@@ -16,7 +16,7 @@ use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::raw::{EmptyBody, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::writer::VerifyingWriter;
+use menagerie_integration::harness::writer::WriteVerifyingClient;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 use menagerie_integration::{LONG_SESSION, TestResult, workspace};
 use tokio::task::block_in_place;
@@ -236,10 +236,10 @@ async fn mixed_members_authenticate_each_other() -> TestResult {
 /// Checks that no write was lost.
 async fn rolling_reconfigure(
     ensemble: &mut ProcessEnsemble,
-    mut writer: VerifyingWriter,
+    mut writer: WriteVerifyingClient,
     round: usize,
     lines: &str,
-) -> TestResult<VerifyingWriter> {
+) -> TestResult<WriteVerifyingClient> {
     writer.begin_round(round).await?;
     let stop = Arc::new(AtomicBool::new(false));
     let stop_flag = Arc::clone(&stop);
@@ -283,14 +283,14 @@ async fn rolling_sasl_upgrade_from_the_book_works() -> TestResult {
     let other = ServerSoftware::zookeeper()?.unwrap_or_else(|| menagerie.clone());
     let mut ensemble = block_in_place(|| ProcessEnsembleBuilder::new(&[other, menagerie.clone(), menagerie])?.start())?;
     let hosts = ensemble.connect_string();
-    let mut plain = VerifyingWriter::connect(&hosts, "plain").await?;
+    let mut plain = WriteVerifyingClient::connect(&hosts, "plain").await?;
     let steps = std::iter::once(clients.as_str()).chain(members.split_inclusive('\n'));
     for (round, lines) in steps.enumerate() {
         plain = rolling_reconfigure(&mut ensemble, plain, round, lines).await?;
     }
     let builder = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION);
     let ann = builder.clone().sasl("ann", "ann-secret").connect().await?;
-    rolling_reconfigure(&mut ensemble, VerifyingWriter::with_client(ann, "known").await?, 0, required).await?;
+    rolling_reconfigure(&mut ensemble, WriteVerifyingClient::with_client(ann, "known").await?, 0, required).await?;
     let anonymous = builder.connect().await?;
     assert!(anonymous.exists("/").await.is_err());
     Ok(())

@@ -12,7 +12,7 @@ use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVI
 use menagerie_integration::harness::raw::{EmptyBody, RawConnection, connect_request, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::{LONG_SESSION, TestResult};
 
 pub(super) const TIMEOUT_MS: i32 = 60_000;
@@ -148,7 +148,7 @@ fn local_session_belongs_to_its_identity_before_and_after_its_upgrade() -> TestR
 /// Regression test: a session that was opened with a required certificate could be resumed on the plaintext port.
 #[tokio::test(flavor = "multi_thread")]
 async fn session_of_a_certificate_cannot_be_resumed_without_it() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
     let alice = secured.connect(secured.client_config("alice")?).await?;
     alice.create("/hers", "", CreateMode::Persistent).await?;
     let known = alice.session().ok_or("the client has no session")?;
@@ -228,7 +228,7 @@ fn client_cannot_create_the_parent_of_identity_records() -> TestResult {
 /// Regression test: tools that walk the whole tree failed with `NOAUTH` at `/zookeeper/sessions`.
 #[tokio::test(flavor = "multi_thread")]
 async fn identity_records_are_not_listed() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[LONG_SESSIONS])?;
     let alice = secured.connect(secured.client_config("alice")?).await?;
     // The server records the session's identity below `/zookeeper/sessions` before the session's first write.
     alice.create("/hers", "", CreateMode::Persistent).await?;

@@ -11,7 +11,7 @@ use menagerie_core::server::{Server, ServerConfig};
 use menagerie_integration::harness::certificates::{CertificateAndKey, CertificateAuthority, subject_params};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 use menagerie_integration::{TestResult, port, workspace};
 use rcgen::{
@@ -265,7 +265,7 @@ async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
 fn version_1_certificate_requires_its_private_key() -> TestResult {
     let v1_file = |name| workspace::root().join("core/tests/tls_stores/version1").join(name);
     let trust = v1_file("authority.crt").display().to_string();
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("ssl.trustStore.location", &trust)])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("ssl.trustStore.location", &trust)])?;
     for version in rustls::ALL_VERSIONS {
         for (key, is_served) in [(v1_file("leaf.key"), true), (secured.authority.key_store("other")?, false)] {
             let key = any_supported_type(&PrivateKeyDer::from_pem_file(key)?)?;

@@ -14,7 +14,7 @@ use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::four_letter;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::interop::frameworks::KazooInstall;
 use menagerie_recipes::Lock;
 use rcgen::{DnType, SanType};
@@ -41,7 +41,7 @@ async fn client_identity_is_the_certificate_subject_on_zookeeper() -> TestResult
 }
 
 async fn check_identities(software: ServerSoftware) -> TestResult {
-    let secured = TlsServer::start(software, &[("X509AuthenticationProvider.superUser", "CN=root,O=Menagerie")])?;
+    let secured = TlsTestServer::start(software, &[("X509AuthenticationProvider.superUser", "CN=root,O=Menagerie")])?;
     let alice = secured.connect(secured.client_config("alice")?).await?;
     assert_eq!(names(&alice).await?, ["ip:127.0.0.1", "x509:CN=alice,O=Menagerie"]);
     let own = CreateOptions::default().acl(Acl::creator_all());
@@ -70,7 +70,8 @@ async fn check_identities(software: ServerSoftware) -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_identity_can_be_the_certificate_uri() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("X509AuthenticationProvider.identity", "uri")])?;
+    let secured =
+        TlsTestServer::start(ServerSoftware::menagerie()?, &[("X509AuthenticationProvider.identity", "uri")])?;
     let id = "spiffe://example.org/app";
     let own = secured.authority.sign("app", |params| {
         params.subject_alt_names.extend(id.try_into().map(SanType::URI));
@@ -88,7 +89,7 @@ async fn client_identity_can_be_the_certificate_uri() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn client_certificate_is_optional_unless_required() -> TestResult {
     for client_auth in ["none", "want"] {
-        let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("ssl.clientAuth", client_auth)])?;
+        let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("ssl.clientAuth", client_auth)])?;
         let anonymous = secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await?;
         assert_eq!(names(&anonymous).await?, ["ip:127.0.0.1"]);
         let alice = secured.connect(secured.client_config("alice")?).await?;
@@ -101,7 +102,7 @@ async fn client_certificate_is_optional_unless_required() -> TestResult {
 async fn lock_works_with_tls_and_sasl() -> TestResult {
     let jaas = JaasFile::new("bob", "")?;
     let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")];
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &settings)?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &settings)?;
     let builder = Client::builder().hosts(secured.hosts()).tls(secured.client_config("alice")?);
     let ann = builder.clone().sasl("ann", "ann-secret").connect().await?;
     let guard = Lock::acquire("/lock").on(&ann).await?;
@@ -117,7 +118,7 @@ async fn lock_works_with_tls_and_sasl() -> TestResult {
 /// Sends and receives data that is much larger than one TLS record.
 #[tokio::test(flavor = "multi_thread")]
 async fn large_values_survive_tls() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
     let client = secured.connect(secured.client_config("alice")?).await?;
     let data: Vec<u8> = (0..1_000_000_u32).map(|n| (n % 251) as u8).collect();
     client.create("/long", data.clone(), CreateMode::Persistent).await?;
@@ -130,7 +131,7 @@ async fn large_values_survive_tls() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn port_unification_accepts_tls_and_plaintext() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("client.portUnification", "true")])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("client.portUnification", "true")])?;
     let (plain, hosts) = (secured.server.port(), secured.server.connect_string());
     assert!(block_in_place(|| four_letter::send(plain, "srvr"))?.contains("Mode: standalone"));
     let plaintext_client = Client::connect(&hosts).await?;
@@ -146,7 +147,7 @@ async fn port_unification_accepts_tls_and_plaintext() -> TestResult {
 /// Regression test: a server kept presenting its old certificate until it was restarted.
 #[tokio::test(flavor = "multi_thread")]
 async fn certificates_are_reloaded_without_a_restart() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
     let client = secured.connect(secured.client_config("alice")?).await?;
     client.create("/a", "", CreateMode::Persistent).await?;
     // Switch to a different CA one file at a time. While the files are invalid, the server keeps its previous
@@ -167,7 +168,7 @@ async fn certificates_are_reloaded_without_a_restart() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn kazoo_recipes_work_over_tls() -> TestResult {
     let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
     let (trust, own) = (secured.authority.trust_store()?, secured.authority.key_store("alice")?);
     let lines = block_in_place(|| kazoo.run_recipes_over_tls(&secured.hosts(), &[&trust, &own]))?;
     assert_eq!(lines.last().map(String::as_str), Some("closed"), "{lines:#?}");
@@ -193,7 +194,7 @@ impl Connect for SourceAddressConnector {
 /// Hundreds of stalled TLS handshakes from one IP address must not block a client at another address.
 #[tokio::test(flavor = "multi_thread")]
 async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("nio.sessionlessCnxnTimeout", "2000")])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("nio.sessionlessCnxnTimeout", "2000")])?;
     let address = secured.address();
     let mut stalled_connections = Vec::new();
     for number in 0..500 {
@@ -221,7 +222,7 @@ async fn stalled_handshakes_do_not_block_other_addresses() -> TestResult {
 /// Regression test: neither the client's error nor the server's log said which setting was wrong.
 #[tokio::test(flavor = "multi_thread")]
 async fn rejection_names_the_setting_on_both_ends() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("ssl.enabledProtocols", "TLSv1.3")])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("ssl.enabledProtocols", "TLSv1.3")])?;
     let stranger = CertificateAuthority::new()?;
     let trust_store = secured.authority.trust_store()?;
     let old =
@@ -271,7 +272,7 @@ async fn rejection_names_the_setting_on_both_ends() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn tls_version_without_cipher_suites_is_disabled() -> TestResult {
     let suites = [("ssl.ciphersuites", "TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256")];
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &suites)?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &suites)?;
     secured.connect(secured.client_config("alice")?).await?;
     assert!(secured.ruok(&secured.rustls_config(&rustls::version::TLS13)?).is_err());
     Ok(())
@@ -281,7 +282,7 @@ async fn tls_version_without_cipher_suites_is_disabled() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn client_hostname_verification_checks_the_certificate() -> TestResult {
     for settings in [&[][..], &[("ssl.clientHostnameVerification", "true")]] {
-        let secured = TlsServer::start(ServerSoftware::menagerie()?, settings)?;
+        let secured = TlsTestServer::start(ServerSoftware::menagerie()?, settings)?;
         let tls = secured.client_config("here")?;
         secured.connect(tls.clone()).await?;
         let far = secured
@@ -311,7 +312,7 @@ fn hostile_handshakes_do_not_disturb_clients() -> TestResult {
 #[test]
 fn fragmented_records_and_key_updates_are_handled() -> TestResult {
     use std::io::{Read, Write};
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[("nio.sessionlessCnxnTimeout", "120000")])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("nio.sessionlessCnxnTimeout", "120000")])?;
     for version in rustls::ALL_VERSIONS {
         let mut config = secured.rustls_config(version)?;
         Arc::make_mut(&mut config).max_fragment_size = Some(64);

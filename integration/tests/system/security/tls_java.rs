@@ -5,7 +5,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 
 #[test]
@@ -22,7 +22,7 @@ fn java_3_9_client_has_all_its_identities() -> TestResult {
 fn check_identities(java: &ZooKeeperInstall, version: &str) -> TestResult {
     let jaas = JaasFile::new("bob", "bob-secret")?;
     let path = jaas.path();
-    let secured = TlsServer::start(
+    let secured = TlsTestServer::start(
         ServerSoftware::menagerie()?,
         &[("ssl.clientAuth", "want"), (JAAS_CONFIG_KEY, path), SASL_PROVIDER],
     )?;

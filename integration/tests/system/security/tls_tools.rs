@@ -6,7 +6,7 @@ use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::tls_server::TlsServer;
+use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::{TestResult, port, workspace};
 
 /// Runs `menagerie <tool> --client-configuration <file> <args>` and returns its output.
@@ -18,7 +18,7 @@ fn run(tool: &str, authority: &CertificateAuthority, args: &[&str]) -> TestResul
 
 #[tokio::test(flavor = "multi_thread")]
 async fn shell_and_bench_connect_over_tls() -> TestResult {
-    let secured = TlsServer::start(ServerSoftware::menagerie()?, &[])?;
+    let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
     let printed = run("cli", &secured.authority, &["-server", &secured.hosts(), "whoami"])?;
     let page = workspace::read("book/src/operating/encryption.md")?;
     let shown = page.split("client.properties whoami\n").nth(1).and_then(|rest| rest.split("```").next());

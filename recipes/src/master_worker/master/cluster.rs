@@ -13,24 +13,24 @@ use menagerie_core::client::EventKind;
 use menagerie_core::wire::Stat;
 use tokio::time::Instant;
 
-use super::ready::{ReadyQueues, ReadyTaskSortKey, TaskCrashRisk, TaskWorkerOrKindName};
-use crate::master_worker::batch::BatchOp;
+use super::ready::{ReadyTaskQueues, ReadyTaskSortKey, TaskCrashRisk, TaskWorkerOrKindName};
+use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
-use crate::master_worker::transition::{TaskAssignment, TaskAssignmentEnd, is_finished};
+use crate::master_worker::transition::{TaskAssignment, TaskAssignmentEndWrite, is_finished};
 
 /// The tasks, workers and assignments of a cluster.
 #[derive(Debug)]
 pub(super) struct MasterSchedulingState {
     paths: Arc<MasterWorkerPaths>,
     default_result_ttl: Duration,
-    pub(super) tasks: BTreeMap<TaskWorkerOrKindName, TaskEntry>,
+    pub(super) tasks: BTreeMap<TaskWorkerOrKindName, MasterTaskState>,
     pub(super) workers: BTreeMap<TaskWorkerOrKindName, WorkerEntry>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<TaskWorkerOrKindName, Vec<TaskWorkerOrKindName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
     pub(super) risks: BTreeMap<TaskWorkerOrKindName, TaskCrashRisk>,
-    pub(super) ready: ReadyQueues,
+    pub(super) ready: ReadyTaskQueues,
     /// The times at which a task's delay ends or its result expires, each with the task's name.
     timers: BTreeSet<(Instant, TaskWorkerOrKindName)>,
     pub(super) stale_tasks: BTreeSet<TaskWorkerOrKindName>,
@@ -46,7 +46,7 @@ pub(super) struct MasterSchedulingState {
 }
 
 #[derive(Debug)]
-pub(super) struct TaskEntry {
+pub(super) struct MasterTaskState {
     kind: TaskWorkerOrKindName,
     rank: ReadyTaskSortKey,
     risk: TaskCrashRisk,
@@ -85,13 +85,13 @@ pub(super) enum TaskAssignmentState {
 /// A cleanup write for one task: it ends an obsolete or orphaned assignment, or deletes the expired task.
 #[derive(Debug)]
 pub(super) enum TaskRepairWrite {
-    EndAssignment(Box<TaskAssignmentEnd>),
+    EndAssignment(Box<TaskAssignmentEndWrite>),
     /// Deletes a task whose result has expired.
-    Expire(Vec<BatchOp>),
+    Expire(Vec<MasterWorkerMultiOp>),
 }
 
 impl TaskRepairWrite {
-    pub(super) fn ops(&self) -> &[BatchOp] {
+    pub(super) fn ops(&self) -> &[MasterWorkerMultiOp] {
         match self {
             TaskRepairWrite::EndAssignment(transition) => transition.ops(),
             TaskRepairWrite::Expire(ops) => ops,
@@ -115,7 +115,7 @@ impl MasterSchedulingState {
             workers: BTreeMap::new(),
             holders: BTreeMap::new(),
             risks: BTreeMap::new(),
-            ready: ReadyQueues::default(),
+            ready: ReadyTaskQueues::default(),
             timers: BTreeSet::new(),
             stale_tasks: BTreeSet::new(),
             unverified_tasks: BTreeSet::new(),
@@ -125,7 +125,8 @@ impl MasterSchedulingState {
         }
     }
 
-    /// Applies the event for a znode below one of the watched directories. Call [`MasterSchedulingState::settle`] afterwards.
+    /// Applies the event for a znode below one of the watched directories. Call [`MasterSchedulingState::settle`]
+    /// afterwards.
     pub(super) fn on_event(&mut self, kind: EventKind, path: &str) {
         if let Some(rest) = relative(path, &self.paths.tasks) {
             self.on_task_event(kind, rest);
@@ -249,7 +250,7 @@ impl MasterSchedulingState {
         };
         let (age, delay) = (elapsed(stat.mtime), record.options.delay);
         let result_ttl = record.options.result_ttl.unwrap_or(self.default_result_ttl);
-        let entry = TaskEntry {
+        let entry = MasterTaskState {
             kind: record.kind.as_str().into(),
             rank: ReadyTaskSortKey {
                 priority: Reverse(record.options.priority),
@@ -283,7 +284,7 @@ impl MasterSchedulingState {
 
     fn unassign(&mut self, task: &TaskWorkerOrKindName, holders: &[TaskWorkerOrKindName]) {
         if let Some(worker) = holders.first() {
-            let transition = TaskAssignmentEnd::unassign(&self.paths, worker, task);
+            let transition = TaskAssignmentEndWrite::unassign(&self.paths, worker, task);
             self.repairs.insert(Arc::clone(task), TaskRepairWrite::EndAssignment(Box::new(transition)));
         }
     }
@@ -293,7 +294,7 @@ impl MasterSchedulingState {
             return self.set_timer(task, now + remaining);
         }
         let paths = has_status.then(|| self.paths.status(task)).into_iter().chain([self.paths.task(task)]);
-        let ops = paths.map(BatchOp::Delete).collect();
+        let ops = paths.map(MasterWorkerMultiOp::Delete).collect();
         self.repairs.insert(Arc::clone(task), TaskRepairWrite::Expire(ops));
     }
 

@@ -26,7 +26,7 @@ use super::paths::MasterWorkerPaths;
 use super::record::{MAX_DURATION, check_word, default_name};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, RETRY_DELAY, until_answered};
-use crate::common::server_clock::ServerClock;
+use crate::common::server_clock::ServerTimeEstimator;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::flush;
 use crate::guard::held::HoldOptions;
@@ -191,7 +191,7 @@ impl Master {
     ) -> Result<(), Error> {
         let elected = shutdown.run_until_requested(read_election(client, paths, won)).await.transpose()?;
         let Some(stat) = elected.flatten() else { return Ok(()) };
-        let (epoch, clock) = (stat.version, ServerClock::default());
+        let (epoch, clock) = (stat.version, ServerTimeEstimator::default());
         clock.record_sample(&stat);
         let term = MasterTerm { client: client.clone(), paths: Arc::clone(paths), epoch, clock };
         info!(name = self.name, epoch, "elected master");

@@ -43,13 +43,13 @@ pub(super) struct ReadyTaskSortKey {
 }
 
 /// Maps each task to the time since which it has been ready.
-type ReadyQueue = BTreeMap<ReadyTaskSortKey, Instant>;
+type ReadyTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
 /// One queue for each kind and each [`TaskCrashRisk`].
 #[derive(Debug, Default)]
-pub(super) struct ReadyQueues(BTreeMap<TaskWorkerOrKindName, [ReadyQueue; 3]>);
+pub(super) struct ReadyTaskQueues(BTreeMap<TaskWorkerOrKindName, [ReadyTaskQueue; 3]>);
 
-impl ReadyQueues {
+impl ReadyTaskQueues {
     pub(super) fn insert(
         &mut self,
         kind: &TaskWorkerOrKindName,
@@ -73,7 +73,7 @@ impl ReadyQueues {
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
     }
 
-    /// Returns the kinds that had a ready task at the last [report](ReadyQueues::report) or have had one since.
+    /// Returns the kinds that had a ready task at the last [report](ReadyTaskQueues::report) or have had one since.
     pub(super) fn kinds(&self) -> impl Iterator<Item = &TaskWorkerOrKindName> {
         self.0.keys()
     }
@@ -99,7 +99,7 @@ impl ReadyQueues {
 }
 
 /// Returns the earliest ready time among the first tasks of each priority.
-fn oldest_head(queue: &ReadyQueue) -> Option<Instant> {
+fn oldest_head(queue: &ReadyTaskQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
         let priority = Reverse(rank.priority.0.checked_sub(1)?);
         queue

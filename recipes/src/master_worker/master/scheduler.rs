@@ -18,11 +18,12 @@ use super::dispatch::AssignmentPlan;
 use super::feed::MasterWatchFeed;
 use super::ready::TaskWorkerOrKindName;
 use super::term::MasterTerm;
-use super::unhandled::UnhandledKinds;
+use super::unhandled::TaskKindsWithoutWorker;
 use crate::common::error::is_session_over;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, NodeRead, is_conflict, optional,
+    AdaptiveMultiSender, BatchReader, MAX_READ_ITEMS, MasterWorkerMultiOp, NodeRead, TaskBatchMultiOutcome,
+    is_conflict, optional,
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
@@ -44,7 +45,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     feed: MasterWatchFeed,
     cluster: MasterSchedulingState,
     reader: BatchReader,
-    writer: BatchWriter,
+    writer: AdaptiveMultiSender,
     needs_listing: bool,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
@@ -52,7 +53,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     deferred: BTreeSet<TaskWorkerOrKindName>,
     /// The tasks that were deferred until the last tick. Their errors have already been logged.
     retried: BTreeSet<TaskWorkerOrKindName>,
-    unhandled: UnhandledKinds,
+    unhandled: TaskKindsWithoutWorker,
     next_tick: Instant,
     turn: u64,
 }
@@ -60,8 +61,8 @@ pub(super) struct MasterTaskScheduler<'a> {
 /// One item of the master's multi.
 enum PlannedMasterWrite {
     Repair(TaskWorkerOrKindName),
-    Assign { worker: TaskWorkerOrKindName, task: TaskWorkerOrKindName, ops: [BatchOp; 3] },
-    RemoveInbox { worker: TaskWorkerOrKindName, ops: [BatchOp; 1] },
+    Assign { worker: TaskWorkerOrKindName, task: TaskWorkerOrKindName, ops: [MasterWorkerMultiOp; 3] },
+    RemoveInbox { worker: TaskWorkerOrKindName, ops: [MasterWorkerMultiOp; 1] },
 }
 
 impl<'a> MasterTaskScheduler<'a> {
@@ -77,12 +78,12 @@ impl<'a> MasterTaskScheduler<'a> {
             feed: MasterWatchFeed::start(&term.client, [&paths.assign, &paths.workers, &paths.tasks]).await?,
             cluster: MasterSchedulingState::new(Arc::clone(paths), result_ttl),
             reader: BatchReader::new(),
-            writer: BatchWriter::new(),
+            writer: AdaptiveMultiSender::new(),
             needs_listing: true,
             tasks_czxid: None,
             deferred: BTreeSet::new(),
             retried: BTreeSet::new(),
-            unhandled: UnhandledKinds::default(),
+            unhandled: TaskKindsWithoutWorker::default(),
             next_tick: Instant::now() + TICK,
             turn: 0,
         };
@@ -289,7 +290,7 @@ impl<'a> MasterTaskScheduler<'a> {
         });
         changes.extend(departed.map(|(worker, _)| PlannedMasterWrite::RemoveInbox {
             worker: Arc::clone(worker),
-            ops: [BatchOp::Delete(paths.inbox(worker))],
+            ops: [MasterWorkerMultiOp::Delete(paths.inbox(worker))],
         }));
         let limit = limit.saturating_sub(changes.len());
         for (worker, task) in AssignmentPlan::plan(&mut self.cluster, &mut self.turn, now, limit) {
@@ -297,9 +298,9 @@ impl<'a> MasterTaskScheduler<'a> {
             let worker_version = registration.map_or(0, |(_, stat)| stat.version);
             let task_version = self.cluster.tasks.get(&task).map_or(0, |entry| entry.version);
             let ops = [
-                BatchOp::Check(paths.worker(&worker), Version::Is(worker_version)),
-                BatchOp::Check(paths.task(&task), Version::Is(task_version)),
-                BatchOp::Create(paths.assignment(&worker, &task), Bytes::new()),
+                MasterWorkerMultiOp::Check(paths.worker(&worker), Version::Is(worker_version)),
+                MasterWorkerMultiOp::Check(paths.task(&task), Version::Is(task_version)),
+                MasterWorkerMultiOp::Create(paths.assignment(&worker, &task), Bytes::new()),
             ];
             changes.push(PlannedMasterWrite::Assign { worker, task, ops });
         }
@@ -315,7 +316,7 @@ impl<'a> MasterTaskScheduler<'a> {
         }));
         let sent = batch.len();
         let outcome = self.writer.commit(&self.term.client, &self.term.fence(), &batch).await?;
-        let committed = if matches!(outcome, BatchOutcome::Committed(_)) { sent } else { 0 };
+        let committed = if matches!(outcome, TaskBatchMultiOutcome::Committed(_)) { sent } else { 0 };
         for (index, change) in changes.iter().enumerate() {
             match change {
                 PlannedMasterWrite::Repair(task) if index < committed => {
@@ -326,23 +327,23 @@ impl<'a> MasterTaskScheduler<'a> {
                 PlannedMasterWrite::Assign { worker, task, .. } if index >= committed => {
                     self.cluster.remove_assignment(worker, task);
                     self.cluster.make_ready(task);
-                    if matches!(outcome, BatchOutcome::Unknown(_)) {
+                    if matches!(outcome, TaskBatchMultiOutcome::Unknown(_)) {
                         // The worker may even have finished the task by now.
                         self.cluster.mark_stale(Arc::clone(task));
                     }
                 }
                 PlannedMasterWrite::RemoveInbox { worker, .. } => {
-                    self.cluster.stale_workers.extend([Arc::clone(worker)])
+                    self.cluster.stale_workers.extend([Arc::clone(worker)]);
                 }
                 _ => {}
             }
         }
         match outcome {
-            BatchOutcome::Committed(_) | BatchOutcome::Retry => {}
-            BatchOutcome::PrefixRejected { .. } => return Ok(Some(Deposed)),
-            BatchOutcome::Unknown(_) => self.needs_listing = true,
-            BatchOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
-            BatchOutcome::TooLarge(limit) => {
+            TaskBatchMultiOutcome::Committed(_) | TaskBatchMultiOutcome::Retry => {}
+            TaskBatchMultiOutcome::PrefixRejected { .. } => return Ok(Some(Deposed)),
+            TaskBatchMultiOutcome::Unknown(_) => self.needs_listing = true,
+            TaskBatchMultiOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
+            TaskBatchMultiOutcome::TooLarge(limit) => {
                 if let PlannedMasterWrite::Repair(task) = &changes[0]
                     && let Some(TaskRepairWrite::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
                 {

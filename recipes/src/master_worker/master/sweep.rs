@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use super::term::MasterTerm;
 use crate::common::retry::{children_or_empty, until_answered};
-use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter};
+use crate::master_worker::batch::{AdaptiveMultiSender, BatchReader, MasterWorkerMultiOp, TaskBatchMultiOutcome};
 
 const SWEEPS_PER_TTL: u32 = 10;
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -39,7 +39,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
             if let Ok(Some((_, stat))) = read
                 && Duration::from_millis(now_ms.saturating_sub(stat.ctime.unsigned_abs())) >= ttl
             {
-                expired.push([BatchOp::Delete(paths[next].clone())]);
+                expired.push([MasterWorkerMultiOp::Delete(paths[next].clone())]);
                 newest = newest.max(stat.czxid.0);
             }
             next += 1;
@@ -53,22 +53,24 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     let (data, _) = until_answered(|| term.client.get_data(directory)).await?;
     let newest = newest.max(String::from_utf8_lossy(&data).parse().unwrap_or(0));
     let mut prefix = term.fence();
-    prefix.push(BatchOp::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
+    prefix.push(MasterWorkerMultiOp::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
     info!(directory, znodes = expired.len(), "deleting expired znodes");
-    let (mut writer, mut rest) = (BatchWriter::new(), expired);
+    let (mut writer, mut rest) = (AdaptiveMultiSender::new(), expired);
     while !rest.is_empty() {
         let batch = writer.fit(rest.iter().rev().map(|item| &item[..]));
         let count = batch.len();
         match writer.commit(&term.client, &prefix, &batch).await? {
-            BatchOutcome::Committed(_) => rest.truncate(rest.len() - count),
-            BatchOutcome::Rejected { item, error, .. } if error.is_no_node() || error.is_not_empty() => {
+            TaskBatchMultiOutcome::Committed(_) => rest.truncate(rest.len() - count),
+            TaskBatchMultiOutcome::Rejected { item, error, .. } if error.is_no_node() || error.is_not_empty() => {
                 rest.swap_remove(rest.len() - 1 - item);
             }
-            BatchOutcome::Retry => {}
-            BatchOutcome::PrefixRejected { error, .. } | BatchOutcome::Rejected { error, .. } => return Err(error),
+            TaskBatchMultiOutcome::Retry => {}
+            TaskBatchMultiOutcome::PrefixRejected { error, .. } | TaskBatchMultiOutcome::Rejected { error, .. } => {
+                return Err(error);
+            }
             // The next sweep finds the znodes that remain.
-            BatchOutcome::Unknown(_) => break,
-            BatchOutcome::TooLarge(limit) => {
+            TaskBatchMultiOutcome::Unknown(_) => break,
+            TaskBatchMultiOutcome::TooLarge(limit) => {
                 warn!(directory, limit, "request to delete an expired znode is too large; retrying later");
                 break;
             }

@@ -5,8 +5,8 @@ use std::sync::Arc;
 use menagerie_core::client::{Client, Error, Version};
 
 use crate::common::retry::until_answered;
-use crate::common::server_clock::ServerClock;
-use crate::master_worker::batch::BatchOp;
+use crate::common::server_clock::ServerTimeEstimator;
+use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::MasterWorkerPaths;
 
 /// One term of a master, from its election until it is deposed.
@@ -16,16 +16,16 @@ pub(super) struct MasterTerm {
     pub(super) paths: Arc<MasterWorkerPaths>,
     /// The version of `/assign` that the election wrote.
     pub(super) epoch: i32,
-    pub(super) clock: ServerClock,
+    pub(super) clock: ServerTimeEstimator,
 }
 
 impl MasterTerm {
     /// Returns the checks that start each of the master's multis. They fail once it is deposed.
-    pub(super) fn fence(&self) -> Vec<BatchOp> {
+    pub(super) fn fence(&self) -> Vec<MasterWorkerMultiOp> {
         let paths = &self.paths;
         vec![
-            BatchOp::Check(paths.master.clone(), Version::Any),
-            BatchOp::Check(paths.assign.clone(), Version::Is(self.epoch)),
+            MasterWorkerMultiOp::Check(paths.master.clone(), Version::Any),
+            MasterWorkerMultiOp::Check(paths.assign.clone(), Version::Is(self.epoch)),
         ]
     }
 

@@ -15,9 +15,9 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The kinds that have ready tasks and no worker, each with the time of its next warning.
 #[derive(Debug, Default)]
-pub(super) struct UnhandledKinds(BTreeMap<TaskWorkerOrKindName, Instant>);
+pub(super) struct TaskKindsWithoutWorker(BTreeMap<TaskWorkerOrKindName, Instant>);
 
-impl UnhandledKinds {
+impl TaskKindsWithoutWorker {
     /// Returns the kinds for which a warning is due.
     pub(super) fn due(&mut self, cluster: &MasterSchedulingState, now: Instant) -> Vec<TaskWorkerOrKindName> {
         let (earlier, mut due) = (std::mem::take(&mut self.0), Vec::new());
@@ -57,7 +57,7 @@ mod tests {
             let read = TaskRead { data: kind.into(), stat: Stat::default(), status: None };
             cluster.on_task_read(&kind.into(), Some(read), start, None);
         }
-        let mut unhandled = UnhandledKinds::default();
+        let mut unhandled = TaskKindsWithoutWorker::default();
         for (seconds, is_due) in [(0, false), (9, false), (10, true), (11, false), (310, true)] {
             let due = unhandled.due(&cluster, start + Duration::from_secs(seconds));
             assert_eq!(due, Vec::from_iter(is_due.then(|| TaskWorkerOrKindName::from("rezise"))), "{seconds}");

@@ -9,7 +9,9 @@ use tracing::warn;
 
 use super::receipt::UsedSubmitReceipts;
 use crate::common::retry::until_answered;
-use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, MAX_WRITE_ITEMS};
+use crate::master_worker::batch::{
+    AdaptiveMultiSender, BatchReader, MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchMultiOutcome,
+};
 use crate::master_worker::paths::MasterWorkerPaths;
 
 pub(super) struct TaskOutcomeReadRequest {
@@ -46,12 +48,18 @@ pub(super) async fn delete_tasks(
     receipts: &UsedSubmitReceipts,
     mut requests: mpsc::UnboundedReceiver<TaskDeleteRequest>,
 ) {
-    let (mut writer, mut received) = (BatchWriter::new(), Vec::new());
+    let (mut writer, mut received) = (AdaptiveMultiSender::new(), Vec::new());
     while requests.recv_many(&mut received, MAX_WRITE_ITEMS).await > 0 {
         let with_ops = |request: TaskDeleteRequest| {
-            ([BatchOp::Delete(paths.status(&request.task)), BatchOp::Delete(paths.task(&request.task))], request)
+            (
+                [
+                    MasterWorkerMultiOp::Delete(paths.status(&request.task)),
+                    MasterWorkerMultiOp::Delete(paths.task(&request.task)),
+                ],
+                request,
+            )
         };
-        let mut queue: DeleteQueue = received.drain(..).map(with_ops).collect();
+        let mut queue: FinishedTaskDeleteQueue = received.drain(..).map(with_ops).collect();
         while !queue.is_empty() {
             if let Err(error) = delete_batch(client, paths, receipts, &mut writer, &mut queue).await {
                 warn!(tasks = queue.len(), %error, "cannot delete finished tasks; they remain until they expire");
@@ -61,32 +69,32 @@ pub(super) async fn delete_tasks(
     }
 }
 
-type DeleteQueue = VecDeque<([BatchOp; 2], TaskDeleteRequest)>;
+type FinishedTaskDeleteQueue = VecDeque<([MasterWorkerMultiOp; 2], TaskDeleteRequest)>;
 
 async fn delete_batch(
     client: &Client,
     paths: &MasterWorkerPaths,
     receipts: &UsedSubmitReceipts,
-    writer: &mut BatchWriter,
-    queue: &mut DeleteQueue,
+    writer: &mut AdaptiveMultiSender,
+    queue: &mut FinishedTaskDeleteQueue,
 ) -> Result<(), client::Error> {
     let batch = writer.fit(queue.iter().map(|(ops, _)| &ops[..]));
     let count = batch.len();
     match receipts.commit(writer, client, Vec::new(), &batch).await? {
-        BatchOutcome::Committed(_) => drop(queue.drain(..count)),
-        BatchOutcome::Retry | BatchOutcome::PrefixRejected { .. } => {}
-        BatchOutcome::TooLarge(limit) => {
+        TaskBatchMultiOutcome::Committed(_) => drop(queue.drain(..count)),
+        TaskBatchMultiOutcome::Retry | TaskBatchMultiOutcome::PrefixRejected { .. } => {}
+        TaskBatchMultiOutcome::TooLarge(limit) => {
             if let Some((_, TaskDeleteRequest { task, .. })) = &queue.pop_front() {
                 warn!(task, limit, "request to delete a finished task is too large; the task remains until it expires");
             }
         }
-        BatchOutcome::Rejected { item, error, .. } => {
+        TaskBatchMultiOutcome::Rejected { item, error, .. } => {
             // `NONODE` means that another handle or the master has deleted the task.
             if let Some((_, request)) = queue.remove(item).filter(|_| !error.is_no_node()) {
                 warn!(task = request.task, %error, "cannot delete a finished task; it remains until it expires");
             }
         }
-        BatchOutcome::Unknown(_) => {
+        TaskBatchMultiOutcome::Unknown(_) => {
             // The reply was lost. Check which tasks are gone, because resending an applied multi would cost one
             // rejection for each task.
             until_answered(|| client.sync(&paths.tasks)).await?;

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, MultiOutcome};
+use menagerie_core::client::{self, Client, MultiOpOutcome};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, sleep, timeout};
@@ -14,7 +14,7 @@ use super::receipt::{self, LostMultiOutcome, UsedSubmitReceipts};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{RETRY_DELAY, until_answered};
-use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchWriter, MAX_WRITE_ITEMS};
+use crate::master_worker::batch::{AdaptiveMultiSender, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchMultiOutcome};
 use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
 
@@ -50,7 +50,7 @@ pub(super) struct TaskCreator<'a> {
     paths: &'a MasterWorkerPaths,
     receipts: &'a UsedSubmitReceipts,
     queue: VecDeque<TaskCreateRequest>,
-    writer: BatchWriter,
+    writer: AdaptiveMultiSender,
     counter: Option<SequenceLowerBound>,
     /// The highest zxid that the client has seen in any session.
     last_zxid: Zxid,
@@ -69,7 +69,7 @@ struct SequenceLowerBound {
 
 impl<'a> TaskCreator<'a> {
     pub(super) fn new(client: &'a Client, paths: &'a MasterWorkerPaths, receipts: &'a UsedSubmitReceipts) -> Self {
-        let (queue, writer) = (VecDeque::new(), BatchWriter::new());
+        let (queue, writer) = (VecDeque::new(), AdaptiveMultiSender::new());
         TaskCreator {
             client,
             paths,
@@ -135,7 +135,7 @@ impl<'a> TaskCreator<'a> {
         let receipt = receipt::new_path(self.paths);
         // This read is sent just ahead of the multi, so it adds no round trip and gives a close lower bound.
         let reading = is_recent.then(|| self.client.exists(&self.paths.tasks));
-        let (prefix, before) = (vec![BatchOp::Create(receipt.clone(), padding)], self.last_zxid());
+        let (prefix, before) = (vec![MasterWorkerMultiOp::Create(receipt.clone(), padding)], self.last_zxid());
         let outcome = self.receipts.commit(&mut self.writer, self.client, prefix, &batch).await?;
         if let Some(reading) = reading
             && let Ok(Some(stat)) = reading.await
@@ -143,24 +143,25 @@ impl<'a> TaskCreator<'a> {
             self.record_counter(Some(&stat));
         }
         match outcome {
-            BatchOutcome::Committed(outcomes) => {
+            TaskBatchMultiOutcome::Committed(outcomes) => {
                 self.receipts.add(receipt);
                 // The first created znode is the receipt.
                 let mut names = outcomes.into_iter().filter_map(created_name).skip(1);
                 self.reply(items.len(), |_| Ok(names.next().unwrap_or_default()));
             }
-            BatchOutcome::Retry => self.counter = None,
-            BatchOutcome::Unknown(source) => self.resolve(receipt, items, before, source).await,
-            BatchOutcome::TooLarge(limit) => {
+            TaskBatchMultiOutcome::Retry => self.counter = None,
+            TaskBatchMultiOutcome::Unknown(source) => self.resolve(receipt, items, before, source).await,
+            TaskBatchMultiOutcome::TooLarge(limit) => {
                 self.reply(1, |request| Err(Error::TaskTooLarge { bytes: request.data.len(), limit: limit.clone() }));
             }
-            BatchOutcome::PrefixRejected { error, .. } | BatchOutcome::Rejected { op: 0, error, .. }
+            TaskBatchMultiOutcome::PrefixRejected { error, .. }
+            | TaskBatchMultiOutcome::Rejected { op: 0, error, .. }
                 if error.is_no_node() =>
             {
                 self.paths.ensure(self.client).await?;
             }
-            BatchOutcome::PrefixRejected { error, .. } => return Err(error.into()),
-            BatchOutcome::Rejected { item, error, .. } => self.on_rejection(item, error),
+            TaskBatchMultiOutcome::PrefixRejected { error, .. } => return Err(error.into()),
+            TaskBatchMultiOutcome::Rejected { item, error, .. } => self.on_rejection(item, error),
         }
         Ok(())
     }
@@ -177,7 +178,7 @@ impl<'a> TaskCreator<'a> {
 
     /// Returns the operations for the first queued requests. Stops before a repeated idempotency key, so that
     /// `NODEEXISTS` always refers to an existing task and not to an earlier create in the same multi.
-    async fn items(&mut self) -> Result<Vec<Vec<BatchOp>>, client::Error> {
+    async fn items(&mut self) -> Result<Vec<Vec<MasterWorkerMultiOp>>, client::Error> {
         if self.has_overflowed && self.own_numbers.end - self.own_numbers.start < MAX_WRITE_ITEMS as SequenceNumber {
             self.reserve_numbers().await?;
         }
@@ -186,13 +187,15 @@ impl<'a> TaskCreator<'a> {
             let data = request.data.clone();
             let create = match &request.name {
                 Some(name) if !keyed.insert(name) => break,
-                Some(name) => BatchOp::Create(self.paths.task(name), data),
+                Some(name) => MasterWorkerMultiOp::Create(self.paths.task(name), data),
                 None => match self.own_numbers.next() {
-                    Some(number) => BatchOp::Create(self.paths.task(&format!("{TASK_PREFIX}{number}")), data),
-                    None => BatchOp::CreateSequential(self.paths.task(TASK_PREFIX), data),
+                    Some(number) => {
+                        MasterWorkerMultiOp::Create(self.paths.task(&format!("{TASK_PREFIX}{number}")), data)
+                    }
+                    None => MasterWorkerMultiOp::CreateSequential(self.paths.task(TASK_PREFIX), data),
                 },
             };
-            items.push([create].into_iter().chain(request.replaces.clone().map(BatchOp::Delete)).collect());
+            items.push([create].into_iter().chain(request.replaces.clone().map(MasterWorkerMultiOp::Delete)).collect());
         }
         Ok(items)
     }
@@ -219,11 +222,18 @@ impl<'a> TaskCreator<'a> {
     }
 
     /// Answers the requests of a multi whose reply was lost, unless it turns out not to have been applied.
-    async fn resolve(&mut self, receipt: String, items: &[Vec<BatchOp>], before: Zxid, source: client::Error) {
+    async fn resolve(
+        &mut self,
+        receipt: String,
+        items: &[Vec<MasterWorkerMultiOp>],
+        before: Zxid,
+        source: client::Error,
+    ) {
         // The tasks outlive the session, so even a submitter that is bound to it checks in the next one.
         let (client, paths) = (self.client.unbound(), self.paths);
         let lowest = self.counter.take().map_or(0, |counter| counter.number);
-        let is_sequential = |item: &Vec<BatchOp>| matches!(item[0], BatchOp::CreateSequential(..));
+        let is_sequential =
+            |item: &Vec<MasterWorkerMultiOp>| matches!(item[0], MasterWorkerMultiOp::CreateSequential(..));
         let found = match receipt::resolve(&client, paths, &receipt, before).await {
             Ok(LostMultiOutcome::NotApplied) => return self.receipts.add(receipt),
             Ok(LostMultiOutcome::Applied(zxid)) if items.iter().any(is_sequential) => {
@@ -244,7 +254,7 @@ impl<'a> TaskCreator<'a> {
         let is_complete = found.len() == items.iter().filter(|item| is_sequential(item)).count();
         let mut creates = items.iter().map(|item| &item[0]);
         self.reply(items.len(), |request| {
-            if let Some(BatchOp::Create(path, _)) = creates.next() {
+            if let Some(MasterWorkerMultiOp::Create(path, _)) = creates.next() {
                 return Ok(path::name(path).to_owned());
             }
             // If some tasks have already finished and been deleted, the others are recognized by their content.
@@ -282,9 +292,9 @@ impl<'a> TaskCreator<'a> {
     }
 }
 
-fn created_name(outcome: MultiOutcome) -> Option<String> {
+fn created_name(outcome: MultiOpOutcome) -> Option<String> {
     match outcome {
-        MultiOutcome::Created { path, .. } => Some(path::name(&path).to_owned()),
+        MultiOpOutcome::Created { path, .. } => Some(path::name(&path).to_owned()),
         _ => None,
     }
 }

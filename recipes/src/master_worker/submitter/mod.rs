@@ -16,7 +16,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, Version};
 
 pub use self::dead_letter::DeadLetter;
-use self::driver::SubmitDriver;
+use self::driver::TaskSubmitterBatchHandle;
 pub use self::handle::{CompletedTask, TaskHandle};
 use self::handle::{DECODE_RAW, TaskOutputDecodeFn};
 pub use self::results::TaskResults;
@@ -55,7 +55,7 @@ pub struct TaskClient {
     client: Option<Client>,
     root: String,
     /// The driver that was used last. Keeping it alive lets later submits reuse its reading of the sequence counter.
-    driver: Arc<Mutex<Option<Arc<SubmitDriver>>>>,
+    driver: Arc<Mutex<Option<Arc<TaskSubmitterBatchHandle>>>>,
 }
 
 impl TaskClient {
@@ -223,8 +223,9 @@ impl TaskClient {
         Ok(TaskHandle::new(self.driver().await?, name, decode, None))
     }
 
-    async fn driver(&self) -> Result<Arc<SubmitDriver>, Error> {
-        let driver = SubmitDriver::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
+    async fn driver(&self) -> Result<Arc<TaskSubmitterBatchHandle>, Error> {
+        let driver =
+            TaskSubmitterBatchHandle::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
         // No code panics while holding this lock.
         *self.driver.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&driver));
         Ok(driver)

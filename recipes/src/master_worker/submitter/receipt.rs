@@ -13,7 +13,9 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid};
 
 use crate::common::random;
 use crate::common::retry::until_answered;
-use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, MAX_READ_ITEMS, optional};
+use crate::master_worker::batch::{
+    AdaptiveMultiSender, BatchReader, MAX_READ_ITEMS, MasterWorkerMultiOp, TaskBatchMultiOutcome, optional,
+};
 use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX, ensure_directory};
 
 /// The data of a receipt that a submitter creates after a lost reply. Occupying the receipt's path guarantees that the
@@ -40,22 +42,22 @@ impl UsedSubmitReceipts {
         self.paths().is_empty()
     }
 
-    /// Like [`BatchWriter::commit`], but also deletes the used receipts.
+    /// Like [`AdaptiveMultiSender::commit`], but also deletes the used receipts.
     pub(super) async fn commit(
         &self,
-        writer: &mut BatchWriter,
+        writer: &mut AdaptiveMultiSender,
         client: &Client,
-        mut prefix: Vec<BatchOp>,
-        items: &[&[BatchOp]],
-    ) -> Result<BatchOutcome, Error> {
+        mut prefix: Vec<MasterWorkerMultiOp>,
+        items: &[&[MasterWorkerMultiOp]],
+    ) -> Result<TaskBatchMultiOutcome, Error> {
         let (first, mut used) = (prefix.len(), std::mem::take(&mut *self.paths()));
-        prefix.extend(used.iter().cloned().map(BatchOp::Delete));
+        prefix.extend(used.iter().cloned().map(MasterWorkerMultiOp::Delete));
         let outcome = match writer.commit(client, &prefix, items).await? {
-            committed @ BatchOutcome::Committed(_) => return Ok(committed),
+            committed @ TaskBatchMultiOutcome::Committed(_) => return Ok(committed),
             // The receipt is gone, or it cannot be deleted and is left to the master.
-            BatchOutcome::PrefixRejected { op, .. } if op >= first => {
+            TaskBatchMultiOutcome::PrefixRejected { op, .. } if op >= first => {
                 used.swap_remove(op - first);
-                BatchOutcome::Retry
+                TaskBatchMultiOutcome::Retry
             }
             outcome => outcome,
         };

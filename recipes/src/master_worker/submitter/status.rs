@@ -10,7 +10,7 @@ use futures_util::{Stream, StreamExt, stream};
 use menagerie_core::client::{self, Client, OneshotWatch};
 use menagerie_core::wire::Zxid;
 
-use super::driver::SubmitDriver;
+use super::driver::TaskSubmitterBatchHandle;
 use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::master_worker::batch::{BatchReader, optional};
@@ -177,7 +177,7 @@ pub(super) async fn list(
 /// Returns a stream of one task's status changes, which ends after a final status or an error. `outcome` is the cache
 /// of the task's handle.
 pub(super) fn watch(
-    driver: Arc<SubmitDriver>,
+    driver: Arc<TaskSubmitterBatchHandle>,
     task: String,
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
 ) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<> {
@@ -192,7 +192,7 @@ pub(super) fn watch(
 }
 
 struct TaskStatusWatcher {
-    driver: Arc<SubmitDriver>,
+    driver: Arc<TaskSubmitterBatchHandle>,
     task: String,
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
     last: Option<TaskStatus>,

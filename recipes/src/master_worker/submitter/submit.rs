@@ -9,14 +9,14 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, ready};
 
 use super::TaskClient;
-use super::driver::SubmitDriver;
+use super::driver::TaskSubmitterBatchHandle;
 use super::handle::{TaskHandle, TaskOutputDecodeFn};
 use super::results::TaskResults;
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
 use crate::master_worker::batch::MAX_WRITE_ITEMS;
 use crate::master_worker::record::{TaskRecord, check_word, keyed_name};
-use crate::master_worker::span::SubmitSpan;
+use crate::master_worker::span::TaskSubmitTracingSpan;
 
 /// The maximum length of an idempotency key in bytes.
 const MAX_KEY_BYTES: usize = 256;
@@ -182,12 +182,12 @@ impl<O> SubmitTemplate<O> {
     }
 
     /// Validates the options, selects the client and opens the span.
-    async fn begin(&mut self) -> Result<(Arc<SubmitDriver>, Option<Arc<SubmitSpan>>), Error> {
+    async fn begin(&mut self) -> Result<(Arc<TaskSubmitterBatchHandle>, Option<Arc<TaskSubmitTracingSpan>>), Error> {
         check_word("task kind", &self.record.kind)?;
         if self.record.options.retry.max_attempts == 0 {
             return Err(Error::Invalid("max_attempts must be at least 1".to_owned()));
         }
-        let span = SubmitSpan::open(&self.record.kind);
+        let span = TaskSubmitTracingSpan::open(&self.record.kind);
         self.record.options.link = span.as_ref().map(|span| span.link);
         Ok((self.tasks.driver().await?, span))
     }

@@ -13,14 +13,14 @@ use crate::common::codec::CodecError;
 use crate::common::metrics;
 use crate::execution::attempt::run_attempt;
 use crate::execution::error::HandlerError;
-use crate::execution::slots::HandlerSlot;
+use crate::execution::slots::TaskHandlerPermit;
 use crate::master_worker::span::run_span;
 
 pub(super) type TaskHandlerResult = Result<Bytes, HandlerError>;
 
 /// A handler together with its codecs. It keeps the slot for as long as it runs.
 pub(super) type ErasedTaskHandler =
-    Arc<dyn Fn(Bytes, TaskContext, HandlerSlot) -> BoxFuture<'static, TaskHandlerResult> + Send + Sync>;
+    Arc<dyn Fn(Bytes, TaskContext, TaskHandlerPermit) -> BoxFuture<'static, TaskHandlerResult> + Send + Sync>;
 
 /// The functions that decode a handler's input and encode its output.
 pub(super) struct TaskHandlerCodecs<I, O> {
@@ -57,7 +57,7 @@ impl<I: Send + 'static, O: Send + 'static> TaskHandlerCodecs<I, O> {
         F: Fn(I, TaskContext) -> Result<O, HandlerError> + Send + Sync + 'static,
     {
         let (TaskHandlerCodecs { decode, encode }, handler) = (self, Arc::new(handler));
-        Arc::new(move |payload, context, slot: HandlerSlot| {
+        Arc::new(move |payload, context, slot: TaskHandlerPermit| {
             let handler = Arc::clone(&handler);
             let run = move || {
                 let input = decode(&payload).map_err(|error| codec_error("decode the input", &error))?;
@@ -76,7 +76,7 @@ fn codec_error(action: &str, error: &CodecError) -> HandlerError {
 pub(super) async fn execute(
     handler: Option<ErasedTaskHandler>,
     context: TaskContext,
-    slot: HandlerSlot,
+    slot: TaskHandlerPermit,
 ) -> TaskHandlerResult {
     let record = &context.0.assignment.record;
     if let Some(field) = record.invalid_fields.first() {

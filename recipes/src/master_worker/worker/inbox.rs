@@ -26,13 +26,15 @@ use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::execution::attempt::panic_error;
 use crate::execution::drain::DrainableJobConsumer;
-use crate::execution::slots::HandlerSlots;
-use crate::master_worker::batch::{BatchOp, BatchOutcome, BatchReader, BatchWriter, NodeRead, optional};
+use crate::execution::slots::TaskHandlerLimiter;
+use crate::master_worker::batch::{
+    AdaptiveMultiSender, BatchReader, MasterWorkerMultiOp, NodeRead, TaskBatchMultiOutcome, optional,
+};
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
 use crate::master_worker::transition::{
-    TaskAssignment, TaskAssignmentEnd, is_finished, is_obsolete, make_room_for_dead_letter,
+    TaskAssignment, TaskAssignmentEndWrite, is_finished, is_obsolete, make_room_for_dead_letter,
 };
 
 /// The minimum time between two writes of progress.
@@ -42,7 +44,7 @@ pub(super) struct AssignmentInbox<'a> {
     worker: &'a Worker,
     registration: Arc<WorkerRegistrationState>,
     path: String,
-    slots: &'a HandlerSlots,
+    slots: &'a TaskHandlerLimiter,
     abandoned: watch::Receiver<usize>,
     watch: Option<PersistentWatch>,
     needs_listing: bool,
@@ -61,7 +63,7 @@ pub(super) struct AssignmentInbox<'a> {
     is_draining: bool,
     next_progress: Instant,
     reader: BatchReader,
-    writer: BatchWriter,
+    writer: AdaptiveMultiSender,
 }
 
 /// An assignment in the inbox.
@@ -73,7 +75,7 @@ struct AssignmentInboxEntry {
 enum AssignmentInboxPhase {
     /// The handler is running or waiting for a slot.
     Active(ActiveTaskAttempt),
-    Ending(Box<TaskAssignmentEnd>),
+    Ending(Box<TaskAssignmentEndWrite>),
 }
 
 /// An attempt whose handler is running or waiting for a slot. Dropping it cancels the handler.
@@ -81,7 +83,7 @@ struct ActiveTaskAttempt {
     attempt: Arc<TaskAttempt>,
     handler: AbortHandle,
     /// The operations that write the latest progress, until they are committed.
-    progress: Option<[BatchOp; 2]>,
+    progress: Option<[MasterWorkerMultiOp; 2]>,
 }
 
 impl Drop for ActiveTaskAttempt {
@@ -92,7 +94,7 @@ impl Drop for ActiveTaskAttempt {
 }
 
 impl AssignmentInboxEntry {
-    fn pending_ops(&self) -> Option<&[BatchOp]> {
+    fn pending_ops(&self) -> Option<&[MasterWorkerMultiOp]> {
         match &self.phase {
             AssignmentInboxPhase::Active(active) => active.progress.as_ref().map(|ops| &ops[..]),
             AssignmentInboxPhase::Ending(transition) => Some(transition.ops()),
@@ -155,7 +157,7 @@ impl<'a> AssignmentInbox<'a> {
         worker: &'a Worker,
         registration: WorkerRegistrationState,
         record: &WorkerRecord,
-        slots: &'a HandlerSlots,
+        slots: &'a TaskHandlerLimiter,
     ) -> Self {
         AssignmentInbox {
             worker,
@@ -176,7 +178,7 @@ impl<'a> AssignmentInbox<'a> {
             is_draining: false,
             next_progress: Instant::now(),
             reader: BatchReader::new(),
-            writer: BatchWriter::new(),
+            writer: AdaptiveMultiSender::new(),
         }
     }
 
@@ -286,7 +288,7 @@ impl<'a> AssignmentInbox<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((data, stat)) = unfinished else {
-            let phase = AssignmentInboxPhase::Ending(Box::new(TaskAssignmentEnd::unassign(
+            let phase = AssignmentInboxPhase::Ending(Box::new(TaskAssignmentEndWrite::unassign(
                 &self.registration.paths,
                 &worker,
                 &task,
@@ -340,8 +342,12 @@ impl<'a> AssignmentInbox<'a> {
                 && let Some(fraction) = active.attempt.take_progress()
             {
                 active.progress = Some([
-                    BatchOp::Check(paths.task(task), Version::Is(active.attempt.assignment.version)),
-                    BatchOp::Set(paths.assignment(&self.worker.name, task), encode_progress(fraction), Version::Any),
+                    MasterWorkerMultiOp::Check(paths.task(task), Version::Is(active.attempt.assignment.version)),
+                    MasterWorkerMultiOp::Set(
+                        paths.assignment(&self.worker.name, task),
+                        encode_progress(fraction),
+                        Version::Any,
+                    ),
                 ]);
                 self.next_progress = now + PROGRESS_INTERVAL;
             }
@@ -383,7 +389,7 @@ impl<'a> AssignmentInbox<'a> {
         let mut prefix = Vec::new();
         if self.advertised != Some(wanted) {
             let record = self.worker.record(wanted.0, wanted.1);
-            prefix.push(BatchOp::Set(paths.worker(&self.worker.name), record.encode(), Version::Any));
+            prefix.push(MasterWorkerMultiOp::Set(paths.worker(&self.worker.name), record.encode(), Version::Any));
         }
         let writable = self.entries.iter().filter(|(task, _)| !self.deferred.contains(*task));
         let pending: Vec<_> = writable.filter_map(|(task, entry)| Some((task, entry.pending_ops()?))).collect();
@@ -393,25 +399,25 @@ impl<'a> AssignmentInbox<'a> {
         let batch = self.writer.fit(pending.iter().map(|(_, ops)| *ops));
         let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, _)| (*task).clone()).collect();
         match self.writer.commit(client, &prefix, &batch).await? {
-            BatchOutcome::Committed(_) => {
+            TaskBatchMultiOutcome::Committed(_) => {
                 self.advertised = Some(wanted);
                 for task in tasks {
                     self.on_committed(task);
                 }
             }
-            BatchOutcome::Retry => {}
-            BatchOutcome::Unknown(_) => {
+            TaskBatchMultiOutcome::Retry => {}
+            TaskBatchMultiOutcome::Unknown(_) => {
                 self.needs_listing = true;
                 self.advertised = self.advertised.filter(|_| prefix.is_empty());
             }
-            BatchOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
+            TaskBatchMultiOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
                 return Err(Error::lost(paths.worker(&self.worker.name), LossReason::NodeDeleted));
             }
-            BatchOutcome::PrefixRejected { error, .. } => {
+            TaskBatchMultiOutcome::PrefixRejected { error, .. } => {
                 warn!(%error, "cannot update the worker's registration; the master keeps the old slot count");
                 self.advertised = Some(wanted);
             }
-            BatchOutcome::Rejected { item, error, .. } => {
+            TaskBatchMultiOutcome::Rejected { item, error, .. } => {
                 let task = tasks.swap_remove(item);
                 if is_obsolete(paths, &error) {
                     self.drop_entry(&task);
@@ -422,11 +428,13 @@ impl<'a> AssignmentInbox<'a> {
                     self.defer(task, &error);
                 }
             }
-            BatchOutcome::TooLarge(limit) => match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
-                Some(AssignmentInboxPhase::Ending(transition)) => transition.shrink(paths, &limit),
-                Some(AssignmentInboxPhase::Active(active)) => active.progress = None,
-                None => {}
-            },
+            TaskBatchMultiOutcome::TooLarge(limit) => {
+                match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
+                    Some(AssignmentInboxPhase::Ending(transition)) => transition.shrink(paths, &limit),
+                    Some(AssignmentInboxPhase::Active(active)) => active.progress = None,
+                    None => {}
+                }
+            }
         }
         Ok(true)
     }

@@ -30,7 +30,7 @@ use crate::common::retry::Backoff;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, flush, run_and_drain};
 use crate::execution::error::HandlerError;
-use crate::execution::slots::HandlerSlots;
+use crate::execution::slots::TaskHandlerLimiter;
 use crate::guard::held::{HeldResource, HoldOptions};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
@@ -227,7 +227,7 @@ impl Worker {
         let Some(client) = selected.transpose()? else { return Ok(()) };
         let (mut session, paths) = (client.bind_session(), MasterWorkerPaths::new(&self.root));
         // A blocking handler can keep running after the registration is lost, so all registrations share the slots.
-        let slots = HandlerSlots::new(self.concurrency);
+        let slots = TaskHandlerLimiter::new(self.concurrency);
         while !shutdown.is_requested() {
             match self.work(&session, &paths, &slots, &shutdown).await {
                 Err(Error::SessionExpired) if shutdown.is_requested() => {}
@@ -244,7 +244,7 @@ impl Worker {
         &self,
         client: &Client,
         paths: &Arc<MasterWorkerPaths>,
-        slots: &HandlerSlots,
+        slots: &TaskHandlerLimiter,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
         let abandoned = *slots.abandoned().borrow();

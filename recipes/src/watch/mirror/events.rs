@@ -97,7 +97,7 @@ pub struct CacheEventStream<T> {
 }
 
 /// The state of one event stream: the last state it has seen, and the events not yet yielded.
-struct CacheEventReader<T> {
+struct CacheEventStreamState<T> {
     view: watch::Receiver<MirrorState<T>>,
     seen: MirrorState<T>,
     /// The position of `seen` in the change log.
@@ -109,8 +109,8 @@ impl<T: Send + Sync + 'static> CacheEventStream<T> {
     pub(super) fn new(mut view: watch::Receiver<MirrorState<T>>) -> Self {
         // Treat the current state as unseen, so that the stream starts with the existing znodes.
         view.mark_changed();
-        let reader = CacheEventReader { view, seen: MirrorState::default(), position: 0, queue: VecDeque::new() };
-        CacheEventStream { items: stream::unfold(reader, CacheEventReader::next).fuse().boxed() }
+        let reader = CacheEventStreamState { view, seen: MirrorState::default(), position: 0, queue: VecDeque::new() };
+        CacheEventStream { items: stream::unfold(reader, CacheEventStreamState::next).fuse().boxed() }
     }
 
     /// Waits for the next event. Returns `None` after a fatal error has been yielded.
@@ -135,7 +135,7 @@ impl<T> fmt::Debug for CacheEventStream<T> {
     }
 }
 
-impl<T> CacheEventReader<T> {
+impl<T> CacheEventStreamState<T> {
     async fn next(mut self) -> Option<(Result<CacheEvent<T>, Error>, Self)> {
         while self.queue.is_empty() {
             // `changed` fails only after the updater task has ended and its final state has been seen.

@@ -4,10 +4,10 @@ use menagerie_core::wire::ErrorCode;
 use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, RateLimit};
 use serde_json::json;
 
-use super::{CommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn action(
         &self,
         action: &OperatorAction,

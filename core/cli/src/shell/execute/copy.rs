@@ -8,7 +8,7 @@
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
 use menagerie_core::wire::{ErrorCode, Stat, path};
 
-use super::super::contents::{ContentWalk, WalkItem, ZnodeContents, is_system};
+use super::super::contents::{ContentWalk, ZnodeContents, ZnodeWalkItem, is_system};
 use super::ShellExecutionError;
 use crate::shell::error::ShellError;
 
@@ -64,8 +64,8 @@ impl CopyJob<'_> {
         let (mut walk, mut znodes, mut bytes) = (ContentWalk::new(self.client, self.from), Vec::new(), 0);
         while let Some(item) = walk.next().await? {
             let znode = match item {
-                WalkItem::Znode(znode) => znode,
-                WalkItem::Denied(path) => return Err(self.refused(&format!("this session may not read {path}"))),
+                ZnodeWalkItem::Znode(znode) => znode,
+                ZnodeWalkItem::Denied(path) => return Err(self.refused(&format!("this session may not read {path}"))),
             };
             let ZnodeContents { path, stat, acl, .. } = &znode;
             bytes += self.size(CopyMultiOp::Create(&znode)) + size_of::<ZnodeContents>();

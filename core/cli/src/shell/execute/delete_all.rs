@@ -4,7 +4,7 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::path;
 
 use super::super::command::ShellCommand;
-use super::{CommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 
 /// Maximum request size of one batch, in bytes. Well below the default `jute.maxbuffer`.
@@ -12,7 +12,7 @@ const MAX_BATCH_BYTES: usize = 512 << 10;
 /// Encoded size of one delete in a `multi`, excluding the path: the header, the path length and the version.
 const DELETE_OVERHEAD_BYTES: usize = 17;
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     /// Deletes the subtree bottom-up. Each batch is atomic, and the first failed batch stops the command.
     pub(super) async fn delete_all(
         &self,

@@ -6,12 +6,12 @@ use serde_json::json;
 
 use super::super::command::DiffArgs;
 use super::super::connect::connect_to;
-use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
-use super::{CommandRunner, ShellExecutionError};
+use super::super::contents::{ContentWalk, ZnodeContents, ZnodeWalkItem};
+use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn diff(&self, diff: &DiffArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let other = match &diff.to {
             None => None,
@@ -36,8 +36,8 @@ impl CommandRunner<'_> {
         right: &Client,
         out: OutputWriter<'_>,
     ) -> Result<u64, ShellExecutionError> {
-        let mut left = DiffCursor::new(self.client, &diff.left);
-        let mut right = DiffCursor::new(right, &diff.right);
+        let mut left = SubtreeDiffCursor::new(self.client, &diff.left);
+        let mut right = SubtreeDiffCursor::new(right, &diff.right);
         let mut found = 0;
         loop {
             let (a, b) = (left.peek().await?, right.peek().await?);
@@ -81,7 +81,7 @@ struct ZnodeDifference {
 }
 
 /// A peekable walk over one of the two subtrees.
-struct DiffCursor {
+struct SubtreeDiffCursor {
     contents: ContentWalk,
     root: String,
     next: Option<DiffNode>,
@@ -93,7 +93,7 @@ struct DiffNode {
     znode: Option<ZnodeContents>,
 }
 
-impl DiffCursor {
+impl SubtreeDiffCursor {
     fn new(client: &Client, root: &str) -> Self {
         Self { contents: ContentWalk::new(client, root), root: root.to_owned(), next: None }
     }
@@ -102,8 +102,10 @@ impl DiffCursor {
     async fn peek(&mut self) -> Result<Option<&str>, ShellExecutionError> {
         if self.next.is_none() {
             self.next = self.contents.next().await?.map(|content| match content {
-                WalkItem::Znode(znode) => DiffNode { path: relative_to(&self.root, &znode.path), znode: Some(znode) },
-                WalkItem::Denied(path) => DiffNode { path: relative_to(&self.root, &path), znode: None },
+                ZnodeWalkItem::Znode(znode) => {
+                    DiffNode { path: relative_to(&self.root, &znode.path), znode: Some(znode) }
+                }
+                ZnodeWalkItem::Denied(path) => DiffNode { path: relative_to(&self.root, &path), znode: None },
             });
         }
         Ok(self.next.as_ref().map(|found| found.path.as_str()))

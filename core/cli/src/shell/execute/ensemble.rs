@@ -7,7 +7,7 @@ use serde_json::json;
 use super::super::command::ReconfigArgs;
 use super::super::json::StatJson;
 use super::super::watches::WatchedChangeKind;
-use super::{CommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
@@ -16,7 +16,7 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 /// Maximum size of the file given to `reconfig -file`, in bytes.
 const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn config(
         &mut self,
         client: bool,

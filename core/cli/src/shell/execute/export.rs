@@ -9,10 +9,10 @@ use serde_json::json;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::super::command::ExportArgs;
-use super::super::contents::{ContentWalk, WalkItem, ZnodeContents};
+use super::super::contents::{ContentWalk, ZnodeContents, ZnodeWalkItem};
 use super::super::progress::{amount, show_totals};
-use super::super::record::{ExportEndMarker, ExportHeader, ZnodeRecord};
-use super::{CommandRunner, ShellExecutionError};
+use super::super::record::{ExportEndMarker, ExportHeader, ExportedZnode};
+use super::{ShellCommandRunner, ShellExecutionError};
 use crate::pipe::IgnoreBrokenPipe;
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
@@ -35,7 +35,7 @@ struct ExportFile {
     replacement: Option<(TempPath, PathBuf)>,
 }
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn export(&self, export: &ExportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let mut contents = ContentWalk::new(self.client, &export.path);
         // Fetch the root first, so that no file is created if it does not exist.
@@ -125,7 +125,7 @@ impl ExportFile {
 
 async fn write_all(
     root: &str,
-    first: Option<WalkItem>,
+    first: Option<ZnodeWalkItem>,
     mut contents: ContentWalk,
     out: &mut (dyn Write + Send),
 ) -> Result<ExportTotals, ShellExecutionError> {
@@ -135,11 +135,11 @@ async fn write_all(
     let mut next = first;
     while let Some(content) = next {
         match content {
-            WalkItem::Znode(znode) => {
-                ShellOutputSettings::json(out, &ZnodeRecord::from(&znode))?;
+            ZnodeWalkItem::Znode(znode) => {
+                ShellOutputSettings::json(out, &ExportedZnode::from(&znode))?;
                 totals.add(&znode);
             }
-            WalkItem::Denied(path) => {
+            ZnodeWalkItem::Denied(path) => {
                 progress.suspend(|| note!("warning: skipping {path}: permission denied"));
                 totals.denied += 1;
             }

@@ -2,15 +2,15 @@
 
 use menagerie_core::wire::Stat;
 
-use super::super::contents::{ContentWalk, WalkItem, denied_path};
+use super::super::contents::{ContentWalk, ZnodeWalkItem, denied_path};
 use super::super::find::FindFilter;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{CommandRunner, ShellExecutionError, tree};
+use super::{ShellCommandRunner, ShellExecutionError, tree};
 use crate::shell::output::OutputWriter;
 use crate::text::java_time;
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn find(
         &self,
         root: &str,
@@ -64,12 +64,12 @@ impl CommandRunner<'_> {
         let mut denied = 0;
         while let Some(content) = contents.next().await? {
             match content {
-                WalkItem::Znode(znode) => {
+                ZnodeWalkItem::Znode(znode) => {
                     if self.matches_filter(&znode.path, &znode.stat, filter) && filter.matches_data(&znode.data) {
                         self.print_found(&znode.path, &znode.stat, with_stat, out)?;
                     }
                 }
-                WalkItem::Denied(_) => denied += 1,
+                ZnodeWalkItem::Denied(_) => denied += 1,
             }
         }
         Ok(denied)

@@ -26,7 +26,7 @@ use super::watches::ShellWatches;
 use crate::pipe::IgnoreBrokenPipe;
 
 /// The client, watches and output settings that a command runs with.
-pub(super) struct CommandRunner<'a> {
+pub(super) struct ShellCommandRunner<'a> {
     pub(super) client: &'a Client,
     pub(super) watches: &'a mut ShellWatches,
     pub(super) options: &'a ShellOptions,
@@ -62,7 +62,7 @@ impl From<ShellError> for ShellExecutionError {
     }
 }
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     /// Runs a command. Commands that need no server are ignored here; `Shell` handles them.
     pub(super) async fn run(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellError> {
         let done = match command {

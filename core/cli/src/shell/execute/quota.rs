@@ -7,10 +7,10 @@ use menagerie_core::wire::{ErrorCode, path};
 
 use super::super::json::{QuotaJson, QuotaValuesJson};
 use super::super::quota::{self, QuotaLimitKind, QuotaLimits, limited_path, quota_path};
-use super::{CommandRunner, ShellExecutionError, create_if_missing};
+use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn list_quota(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let (tree, quota_path) = self.locate_quota(path);
         let (limits, stats) =

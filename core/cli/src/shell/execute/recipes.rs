@@ -6,13 +6,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::inspect::connections::addresses;
-use menagerie_core::inspect::recipes::{DetectedRecipe, RecipeEntry, RecipeKind, RecipeScanner, ZnodeSource};
+use menagerie_core::inspect::recipes::{
+    DetectedRecipe, DetectedRecipeZnode, RecipeKind, RecipeScanZnodeSource, RecipeScanner,
+};
 use menagerie_core::wire::{Stat, path};
 use serde::Serialize;
 
 use super::super::format;
 use super::super::json::DataJson;
-use super::{CommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 use crate::text::{hex, java_time};
 
@@ -40,7 +42,7 @@ struct RecipeEntryJson<'a> {
     data: DataJson,
 }
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn recipes(&self, root: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let scanner = RecipeScanner { znodes: &ClientZnodeSource(self.client), max_entries: MAX_ENTRIES, now_ms };
@@ -112,7 +114,7 @@ impl CommandRunner<'_> {
 /// Reads the znodes of a recipe through a client.
 struct ClientZnodeSource<'a>(&'a Client);
 
-impl ZnodeSource for ClientZnodeSource<'_> {
+impl RecipeScanZnodeSource for ClientZnodeSource<'_> {
     type Error = Error;
 
     async fn children(&self, path: &str) -> Result<Vec<String>, Error> {
@@ -152,7 +154,7 @@ async fn services(
 }
 
 /// Counts the entries by role, for example `, holds: 1, waits: 2`.
-fn summary(entries: &[RecipeEntry]) -> String {
+fn summary(entries: &[DetectedRecipeZnode]) -> String {
     let mut counts: Vec<(&str, usize)> = Vec::new();
     for entry in entries {
         let name = entry.role.name();
@@ -166,7 +168,7 @@ fn summary(entries: &[RecipeEntry]) -> String {
 }
 
 fn entry_json<'a>(
-    entry: &'a RecipeEntry,
+    entry: &'a DetectedRecipeZnode,
     recipe: RecipeKind,
     session: Option<i64>,
     address: Option<&'a str>,
@@ -183,7 +185,13 @@ fn entry_json<'a>(
     }
 }
 
-fn entry_line(entry: &RecipeEntry, root: &str, session: Option<i64>, address: Option<&str>, now: i64) -> String {
+fn entry_line(
+    entry: &DetectedRecipeZnode,
+    root: &str,
+    session: Option<i64>,
+    address: Option<&str>,
+    now: i64,
+) -> String {
     // Some queue layouts keep their locks beside the queue, not below it.
     let below = entry.path.strip_prefix(root).filter(|rest| root == "/" || rest.starts_with('/'));
     let name = below.map_or(entry.path.as_str(), |rest| rest.trim_start_matches('/'));

@@ -6,10 +6,10 @@ use menagerie_core::wire::{Stat, path};
 use super::super::contents::denied_path;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
-use super::{CommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::OutputWriter;
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn tree(
         &self,
         root: &str,

@@ -9,10 +9,10 @@ use super::super::command::{DataFormat, ShellCommand};
 use super::super::format;
 use super::super::json::{self, DataJson, StatJson, ZnodeJson};
 use super::super::watches::WatchedChangeKind;
-use super::{CommandRunner, ShellExecutionError};
+use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn read(
         &mut self,
         command: &ShellCommand,
@@ -186,7 +186,7 @@ pub(super) fn print_json(
     Ok(ShellOutputSettings::json(out, &znode)?)
 }
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn write(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Set { path, data, stat, version } => {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::harness::SessionHarness;
 use crate::client::State;
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::wire::proto::xid;
 use crate::wire::{ErrorCode, OpCode};
 
@@ -17,7 +17,7 @@ fn replies_complete_calls_in_order() {
     harness.reply(1, 3, 0);
     assert!(read.is_ok() && write.is_waiting());
     harness.reply(2, 4, -103);
-    assert!(matches!(write.cause(), ErrorCause::Code { code: ErrorCode::BadVersion, write: true }));
+    assert!(matches!(write.cause(), ClientErrorCause::Code { code: ErrorCode::BadVersion, write: true }));
 }
 
 #[test]
@@ -119,8 +119,8 @@ fn refused_credentials_end_the_session() {
     harness.sent();
     harness.reply(xid::AUTH, 0, -115);
     assert_eq!(harness.log(), ["AuthFailed", "disconnect"]);
-    assert!(matches!(auth.cause(), ErrorCause::AuthFailed));
-    assert!(matches!(read.cause(), ErrorCause::AuthFailed));
+    assert!(matches!(auth.cause(), ClientErrorCause::AuthFailed));
+    assert!(matches!(read.cause(), ClientErrorCause::AuthFailed));
     assert!(write.is_outcome_unknown(), "the outcome of a sent write is unknown");
 }
 

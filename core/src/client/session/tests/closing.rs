@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::harness::{ID, SessionHarness, TIMEOUT};
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::event::EventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::client::{SessionCredentials, State};
@@ -16,7 +16,7 @@ fn close_completes_earlier_calls_and_rejects_later_ones() {
     let close = harness.close();
     let again = harness.close();
     let after = harness.read();
-    assert!(matches!(after.cause(), ErrorCause::Closed));
+    assert!(matches!(after.cause(), ClientErrorCause::Closed));
     assert_eq!(harness.ops(), [OpCode::GetData, OpCode::CloseSession]);
     harness.reply(1, 1, 0);
     assert!(before.is_ok() && close.is_waiting());
@@ -43,7 +43,7 @@ fn close_while_disconnected_returns_after_one_round() {
     assert_eq!(harness.state(), State::Closed);
     assert_eq!(harness.valid_until(), None);
     assert!(harness.close().is_ok(), "closing again succeeds");
-    assert!(matches!(harness.read().cause(), ErrorCause::Closed));
+    assert!(matches!(harness.read().cause(), ClientErrorCause::Closed));
 }
 
 /// Regression test: a server that was restarting when its client was dropped never got the close request, and kept the
@@ -147,7 +147,7 @@ fn close_before_connecting_succeeds_immediately() {
     let mut harness = SessionHarness::new(1);
     let call = harness.read();
     assert!(harness.close().is_ok());
-    assert!(matches!(call.cause(), ErrorCause::Closed));
+    assert!(matches!(call.cause(), ClientErrorCause::Closed));
 }
 
 #[test]
@@ -204,10 +204,10 @@ fn detach_fails_while_closing() {
     let mut harness = SessionHarness::connected(1);
     let close = harness.close();
     let detach = harness.detach();
-    assert!(matches!(detach.cause(), ErrorCause::Closed), "detach fails while closing");
+    assert!(matches!(detach.cause(), ClientErrorCause::Closed), "detach fails while closing");
     assert!(close.is_waiting(), "the close continues");
     assert_eq!(harness.ops(), [OpCode::CloseSession]);
     harness.reply(1, 5, 0);
     assert!(close.is_ok());
-    assert!(matches!(harness.detach().cause(), ErrorCause::Closed));
+    assert!(matches!(harness.detach().cause(), ClientErrorCause::Closed));
 }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::harness::{ID, SessionHarness, TIMEOUT};
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::{ConnectFailure, SessionCredentials, State};
 use crate::wire::proto::xid;
 use crate::wire::{OpCode, Zxid};
@@ -101,7 +101,7 @@ fn different_session_id_in_response_means_expiry() {
     let call = harness.read();
     harness.accept();
     assert_eq!(harness.log()[1..], ["Expired", "disconnect"]);
-    assert!(matches!(call.cause(), ErrorCause::SessionExpired));
+    assert!(matches!(call.cause(), ClientErrorCause::SessionExpired));
     assert_eq!((harness.credentials().unwrap().id, harness.valid_until()), (ID + 1, None));
 }
 
@@ -118,8 +118,8 @@ fn only_a_server_expires_a_session() {
     harness.open();
     harness.grant(Duration::ZERO, false);
     assert_eq!(harness.state(), State::Expired);
-    assert!(matches!(call.cause(), ErrorCause::SessionExpired));
-    assert!(matches!(harness.read().cause(), ErrorCause::SessionExpired));
+    assert!(matches!(call.cause(), ClientErrorCause::SessionExpired));
+    assert!(matches!(harness.read().cause(), ClientErrorCause::SessionExpired));
     assert_eq!(harness.valid_until(), None);
     assert!(harness.session.poll_timeout().is_none() && harness.session.is_ended());
 }

@@ -8,13 +8,13 @@ use std::time::Duration;
 use bytes::{Bytes, BytesMut};
 
 use super::super::{ClientSession, ConnectionState, SessionConfig, SessionOutput};
-use crate::client::error::ErrorCause;
+use crate::client::error::ClientErrorCause;
 use crate::client::event::{EventKind, WatchedEvent};
 use crate::client::net::four_letter::ServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::{
-    CallResponder, EmptyRecord, QueuedRequest, RawResult, SessionCommand, SessionTime, WatchId, WatchKind,
+    CallResponder, ClientSessionElapsedTime, EmptyRecord, RawResult, SessionCommand, UnsentRequest, WatchId, WatchKind,
     WatchRequest, WatchSink,
 };
 use crate::client::{HostFailure, SessionCredentials, State};
@@ -45,16 +45,16 @@ impl TestCall {
         matches!(*self.result.borrow(), Some(Ok(_)))
     }
 
-    pub(super) fn cause(&self) -> ErrorCause {
+    pub(super) fn cause(&self) -> ClientErrorCause {
         self.result.borrow().clone().unwrap().unwrap_err()
     }
 
     pub(super) fn is_connection_loss(&self) -> bool {
-        matches!(self.cause(), ErrorCause::ConnectionLoss { may_have_applied: false, .. })
+        matches!(self.cause(), ClientErrorCause::ConnectionLoss { may_have_applied: false, .. })
     }
 
     pub(super) fn is_outcome_unknown(&self) -> bool {
-        matches!(self.cause(), ErrorCause::ConnectionLoss { may_have_applied: true, .. })
+        matches!(self.cause(), ClientErrorCause::ConnectionLoss { may_have_applied: true, .. })
     }
 }
 
@@ -106,7 +106,7 @@ pub(super) struct SentRequest {
 
 pub(super) struct SessionHarness {
     pub(super) session: ClientSession<TestCall, TestWatch>,
-    pub(super) now: SessionTime,
+    pub(super) now: ClientSessionElapsedTime,
     /// Creates the SASL exchange for each connection.
     pub(super) new_sasl_exchange: fn() -> Option<Box<dyn SaslExchange>>,
     /// State changes, connects, disconnects and `isro` probes since the log was last taken.
@@ -137,8 +137,8 @@ impl SessionHarness {
         };
         change(&mut config);
         let mut harness = SessionHarness {
-            session: ClientSession::new(config, SessionTime::ZERO),
-            now: SessionTime::ZERO,
+            session: ClientSession::new(config, ClientSessionElapsedTime::ZERO),
+            now: ClientSessionElapsedTime::ZERO,
             new_sasl_exchange: || None,
             log: Vec::new(),
             outage_log: Vec::new(),
@@ -311,7 +311,7 @@ impl SessionHarness {
         self.drain_outputs();
     }
 
-    fn submit(&mut self, mut request: QueuedRequest<TestCall, TestWatch>) -> TestCall {
+    fn submit(&mut self, mut request: UnsentRequest<TestCall, TestWatch>) -> TestCall {
         let call = TestCall::default();
         request.responder = Some(call.clone());
         self.command(SessionCommand::Submit(request));
@@ -319,15 +319,15 @@ impl SessionHarness {
     }
 
     pub(super) fn read(&mut self) -> TestCall {
-        self.submit(QueuedRequest::new(OpCode::GetData, false, None, &EmptyRecord))
+        self.submit(UnsentRequest::new(OpCode::GetData, false, None, &EmptyRecord))
     }
 
     pub(super) fn write(&mut self) -> TestCall {
-        self.submit(QueuedRequest::new(OpCode::SetData, true, None, &EmptyRecord))
+        self.submit(UnsentRequest::new(OpCode::SetData, true, None, &EmptyRecord))
     }
 
     pub(super) fn auth(&mut self) -> TestCall {
-        self.submit(QueuedRequest::new(
+        self.submit(UnsentRequest::new(
             OpCode::Auth,
             false,
             Some(crate::client::session::request::SessionControlRequestKind::Auth),
@@ -345,7 +345,7 @@ impl SessionHarness {
         self.serial += 1;
         let id = WatchId { path: path.into(), kind, serial: self.serial };
         let watched = TestWatch::default();
-        let mut request = QueuedRequest::new(OpCode::GetData, false, None, &EmptyRecord);
+        let mut request = UnsentRequest::new(OpCode::GetData, false, None, &EmptyRecord);
         request.watch = Some(WatchRequest { id: id.clone(), watcher: watched.clone() });
         (self.submit(request), watched, id)
     }
@@ -362,7 +362,7 @@ impl SessionHarness {
         call
     }
 
-    pub(super) fn valid_until(&self) -> Option<SessionTime> {
+    pub(super) fn valid_until(&self) -> Option<ClientSessionElapsedTime> {
         self.session.snapshot().valid_until
     }
 

@@ -14,9 +14,13 @@ use crate::wire::ErrorCode;
 use crate::wire::proto::OperatorAction;
 
 /// Builds an action from the query parameters of a request.
-pub(super) type ActionParser = fn(&HttpRequest) -> Result<OperatorAction, AdminError>;
+pub(super) type OperatorActionHttpParser = fn(&HttpRequest) -> Result<OperatorAction, AdminError>;
 
-pub(super) async fn handle(context: &Arc<ServerContext>, request: &HttpRequest, parse: ActionParser) -> AdminResult {
+pub(super) async fn handle(
+    context: &Arc<ServerContext>,
+    request: &HttpRequest,
+    parse: OperatorActionHttpParser,
+) -> AdminResult {
     let action = parse(request)?;
     let ids = access::identities(context, request).unwrap_or_default();
     let denied = if ids.is_empty() { StatusCode::UNAUTHORIZED } else { StatusCode::FORBIDDEN };

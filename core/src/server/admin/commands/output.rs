@@ -72,14 +72,14 @@ pub(super) fn merged(mut first: Value, second: Value) -> Value {
 
 pub(super) fn json(command: &str, fields: &Value, error: Option<&str>) -> Vec<u8> {
     #[derive(Serialize)]
-    struct JsonEnvelope<'a> {
+    struct AdminResponseEnvelope<'a> {
         #[serde(flatten)]
         fields: &'a Value,
         command: &'a str,
         error: Option<&'a str>,
     }
     let mut json = Serializer::with_formatter(Vec::new(), ZooKeeperJsonFormatter::default());
-    let written = JsonEnvelope { fields, command, error }.serialize(&mut json);
+    let written = AdminResponseEnvelope { fields, command, error }.serialize(&mut json);
     debug_assert!(written.is_ok(), "the fields are a JSON object, and writing to a Vec cannot fail");
     json.into_inner()
 }

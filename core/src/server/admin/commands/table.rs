@@ -32,7 +32,7 @@ pub(super) enum AdminCommandHandler {
     /// A handler whose cost grows with the number of clients. Only one such handler runs at a time.
     List(fn(&ServerContext) -> AdminResult),
     /// An operator action, built from the query parameters. Needs `POST`.
-    Action(actions::ActionParser),
+    Action(actions::OperatorActionHttpParser),
     RateLimits,
     SetTraceMask,
     Snapshot,

@@ -8,7 +8,7 @@ use hyper::header::{HeaderValue, SET_COOKIE};
 use super::context::ConsoleRequest;
 use super::error::ConsoleError;
 use super::pages::{self, redirect};
-use super::params::{RequestParams, check_path, link};
+use super::params::{ConsoleRequestParams, check_path, link};
 use super::write::write;
 use crate::inspect::acl;
 use crate::server::admin::response::HttpResponse;
@@ -167,7 +167,7 @@ async fn apply_change(request: &ConsoleRequest) -> Result<String, ConsoleError> 
     write(request, op, body).await.map(|()| next_path)
 }
 
-fn data(params: &RequestParams) -> Result<Bytes, ConsoleError> {
+fn data(params: &ConsoleRequestParams) -> Result<Bytes, ConsoleError> {
     let input = params.text("data");
     if params.text("encoding") == "base64" {
         let decoded = STANDARD.decode(input.split_whitespace().collect::<String>());
@@ -180,7 +180,7 @@ fn data(params: &RequestParams) -> Result<Bytes, ConsoleError> {
 }
 
 /// Parses the ACL field. Entries are separated by line breaks, because certificate subjects contain commas.
-fn parse_acl(params: &RequestParams) -> Result<Vec<Acl>, ConsoleError> {
+fn parse_acl(params: &ConsoleRequestParams) -> Result<Vec<Acl>, ConsoleError> {
     let lines = params.text("acl").lines().map(str::trim).filter(|line| !line.is_empty());
     lines.map(|line| acl::entry(line).map_err(ConsoleError::Invalid)).collect()
 }

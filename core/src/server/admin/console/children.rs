@@ -6,7 +6,7 @@ use bytes::Bytes;
 
 use super::context::ConsoleRequest;
 use super::error::ConsoleError;
-use crate::inspect::recipes::ZnodeSource;
+use crate::inspect::recipes::RecipeScanZnodeSource;
 use crate::wire::Stat;
 
 /// Rows per page of a list.
@@ -18,7 +18,7 @@ const MAX_DATA_BYTES: usize = 16 << 10;
 
 /// Selects a page of the sorted child names.
 #[derive(Clone, Copy)]
-pub(super) enum PageAnchor<'a> {
+pub(super) enum ChildListPageCursor<'a> {
     After(&'a str),
     Before(&'a str),
     End,
@@ -38,15 +38,15 @@ pub(super) fn page(
     request: &ConsoleRequest,
     path: &str,
     filter: &str,
-    anchor: PageAnchor<'_>,
+    anchor: ChildListPageCursor<'_>,
 ) -> Result<ChildPage, ConsoleError> {
-    let is_forward = matches!(anchor, PageAnchor::After(_));
+    let is_forward = matches!(anchor, ChildListPageCursor::After(_));
     let nearest = |a: &str, b: &str| if is_forward { a.cmp(b) } else { b.cmp(a) };
     let (mut listing, mut beyond) = (ChildPage::default(), 0);
     for_each_batch(request, path, |mut names| {
         names.retain(|name| name.contains(filter));
         listing.matching += names.len();
-        if let PageAnchor::After(from) | PageAnchor::Before(from) = anchor {
+        if let ChildListPageCursor::After(from) | ChildListPageCursor::Before(from) = anchor {
             names.retain(|name| nearest(name, from).is_gt());
         }
         beyond += names.len();
@@ -99,7 +99,7 @@ impl AclFilteredTree<'_> {
     }
 }
 
-impl ZnodeSource for AclFilteredTree<'_> {
+impl RecipeScanZnodeSource for AclFilteredTree<'_> {
     type Error = ConsoleError;
 
     async fn children(&self, path: &str) -> Result<Vec<String>, ConsoleError> {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use super::WebConsole;
 use super::error::ConsoleError;
 use super::logins::ConsoleLoginSession;
-use super::params::{MAX_PATH_BYTES, RequestParams};
+use super::params::{ConsoleRequestParams, MAX_PATH_BYTES};
 use crate::server::ServerContext;
 use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::config::exposure;
@@ -22,7 +22,7 @@ pub(super) struct ConsoleRequest {
     pub(super) peer: Arc<HttpPeer>,
     /// The part of the URL path after `/console/`.
     pub(super) page: String,
-    pub(super) params: RequestParams,
+    pub(super) params: ConsoleRequestParams,
     /// The request's path and query, for redirecting back after a login.
     pub(super) current_url: String,
     pub(super) login: Option<Arc<ConsoleLoginSession>>,
@@ -45,7 +45,7 @@ impl ConsoleRequest {
         let mut cookies = request.header("cookie").unwrap_or_default().split(';');
         let cookie = cookies.find_map(|cookie| cookie.trim().strip_prefix(&cookie_name)?.strip_prefix('='));
         let login = cookie.and_then(|cookie| console.logins.find(cookie, now.monotonic_ms));
-        let params = RequestParams::parse(request.head.uri.query().unwrap_or_default().as_bytes());
+        let params = ConsoleRequestParams::parse(request.head.uri.query().unwrap_or_default().as_bytes());
         ConsoleRequest {
             console: Arc::clone(console),
             context: Arc::clone(&console.context),

@@ -1,8 +1,8 @@
 //! Queries the other members for their activity and their clients, and answers their queries.
 //!
-//! Menagerie members are asked through [`PeerDiagnosticsExchange`]. ZooKeeper members, and members for which that exchange
-//! fails without a timeout, are sent four-letter words on their plaintext client port. All users share the cached
-//! results, so these ignore ACLs and each page must filter them.
+//! Menagerie members are asked through [`PeerDiagnosticsExchange`]. ZooKeeper members, and members for which that
+//! exchange fails without a timeout, are sent four-letter words on their plaintext client port. All users share the
+//! cached results, so these ignore ACLs and each page must filter them.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -52,13 +52,13 @@ pub(super) enum MemberStatus {
 /// The client connections of all members at one time.
 #[derive(Default)]
 pub(super) struct SessionSamples {
-    pub(super) by_session: BTreeMap<i64, SessionSample>,
+    pub(super) by_session: BTreeMap<i64, SessionPacketRateSample>,
     /// The monotonic time of the sample, in milliseconds.
     at_ms: u64,
     has_rates: bool,
 }
 
-pub(super) struct SessionSample {
+pub(super) struct SessionPacketRateSample {
     /// The member that the client is connected to. `None` for this member.
     pub(super) remote_member: Option<ServerId>,
     pub(super) address: String,
@@ -151,7 +151,7 @@ impl MemberQueryCache {
                 let earlier = previous.by_session.get(&session).filter(|earlier| earlier.address == address)?;
                 Some(received.checked_sub(earlier.received)? as f64 * 1000.0 / (at_ms - previous.at_ms) as f64)
             });
-            (session, SessionSample { remote_member, address, received, per_second })
+            (session, SessionPacketRateSample { remote_member, address, received, per_second })
         };
         let mut by_session = BTreeMap::new();
         for handle in context.registry.all() {

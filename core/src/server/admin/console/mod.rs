@@ -32,7 +32,7 @@ use super::request::HttpRequest;
 use super::response::{HttpResponse, method_not_allowed, response, text};
 use crate::server::ServerContext;
 use crate::server::quorum::PeerDiagnosticsExchange;
-use params::RequestParams;
+use params::ConsoleRequestParams;
 
 /// Maximum number of concurrent renders, and separately of concurrent znode writes. Further requests wait.
 const MAX_CONCURRENCY: usize = 2;
@@ -109,7 +109,7 @@ impl WebConsole {
         // Percent-encoding takes up to three bytes per data byte.
         let max_data_bytes = if permit.is_some() { self.context.config.jute_maxbuffer.saturating_mul(3) } else { 0 };
         console_request.params =
-            RequestParams::from_form(&mut request, max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES)).await?;
+            ConsoleRequestParams::from_form(&mut request, max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES)).await?;
         // A login is not spawned, so that disconnecting during its delay cancels it.
         if console_request.page == "login" {
             let done = actions::handle_form(&console_request).await;

@@ -11,11 +11,11 @@ pub(super) const MAX_PATH_BYTES: usize = 4096;
 /// Maximum number of parameters parsed. No page uses more.
 const MAX_PARAMS: usize = 16;
 
-pub(super) struct RequestParams(BTreeMap<String, String>);
+pub(super) struct ConsoleRequestParams(BTreeMap<String, String>);
 
-impl RequestParams {
+impl ConsoleRequestParams {
     pub(super) fn parse(encoded: &[u8]) -> Self {
-        RequestParams(form_urlencoded::parse(encoded).into_owned().take(MAX_PARAMS).collect())
+        ConsoleRequestParams(form_urlencoded::parse(encoded).into_owned().take(MAX_PARAMS).collect())
     }
 
     pub(super) async fn from_form(request: &mut HttpRequest, max_bytes: usize) -> Result<Self, ConsoleError> {

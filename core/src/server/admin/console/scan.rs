@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::params::MAX_PATH_BYTES;
 use crate::inspect::recipes::{
-    ChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, detect_by_contents, detect_by_names, is_kazoo_lease,
-    is_schedule_status, kazoo_semaphore_path,
+    KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChild, RecipeKind, RecipeLibrary, detect_by_contents, detect_by_names,
+    is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
 };
 use crate::server::ServerContext;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotTraversalStatus};
@@ -64,7 +64,7 @@ impl TreeScanCache {
 /// Scans the tree. Returns `None` if a snapshot from the leader replaced the tree during the scan. The result is
 /// incomplete if the server stops meanwhile.
 fn walk(context: &ServerContext) -> Option<TreeScanResult> {
-    let mut scanner = TreeScanner::default();
+    let mut scanner = ConsoleTreeScanner::default();
     scanner.scan.at_ms = context.clock.now().wall_ms;
     let mut cursor = SnapshotCursor::new(&context.shared.tree());
     while !context.stop.is_cancelled() {
@@ -84,7 +84,7 @@ fn walk(context: &ServerContext) -> Option<TreeScanResult> {
 }
 
 #[derive(Default)]
-struct TreeScanner {
+struct ConsoleTreeScanner {
     scan: TreeScanResult,
     /// Path of the most recently visited znode; empty for the root.
     path: String,
@@ -99,7 +99,7 @@ struct SubtreeAccumulator {
     recipe: Option<RecipeKind>,
 }
 
-impl TreeScanner {
+impl ConsoleTreeScanner {
     fn enter(&mut self, tree: &DataTree, path: &str, node: NodeRef<'_>) {
         self.leave(path.rfind('/').map_or(0, |slash| slash + 1));
         path.clone_into(&mut self.path);
@@ -182,6 +182,6 @@ pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> O
             |name| tree.node(&path::join(path, name)).filter(|child| matches!(child.kind(), NodeKind::Ephemeral(_)));
         let data = ephemeral(first)?.data().filter(|data| data.len() <= MAX_SAMPLE_BYTES).unwrap_or_default();
         let all_ephemeral = node.children().take(SAMPLE_CHILDREN).all(|name| ephemeral(name).is_some());
-        detect_by_contents(&[], &[ChildZnode { name: first, is_ephemeral: all_ephemeral, data }])
+        detect_by_contents(&[], &[RecipeDetectionChild { name: first, is_ephemeral: all_ephemeral, data }])
     })
 }

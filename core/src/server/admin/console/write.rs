@@ -10,7 +10,7 @@ use bytes::Bytes;
 use super::context::ConsoleRequest;
 use super::error::ConsoleError;
 use crate::replica::{ConnId, ReplicaRequest};
-use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
+use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::mailbox::LoopEvent;
 use crate::server::telemetry::audit::{AuditRecord, AuditedRequest};
 use crate::wire::jute::Decode;
@@ -81,7 +81,7 @@ impl<'a> InProcessConnection<'a> {
             read_only: None,
         };
         match self.round_trip(LoopEvent::Connect { conn: self.conn, request }).await? {
-            OutgoingMessage::Connected(response) if response.timeout_ms > 0 => Some(response.session_id),
+            ConnectionOutboxMessage::Connected(response) if response.timeout_ms > 0 => Some(response.session_id),
             _ => None,
         }
     }
@@ -99,12 +99,12 @@ impl<'a> InProcessConnection<'a> {
         }];
         context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
         match self.round_trip(LoopEvent::Requests { requests, sent_ms: context.clock.monotonic_ms() }).await? {
-            OutgoingMessage::Reply { frames, .. } => Some(frames.slice(LENGTH_PREFIX_BYTES..)),
+            ConnectionOutboxMessage::Reply { frames, .. } => Some(frames.slice(LENGTH_PREFIX_BYTES..)),
             _ => None,
         }
     }
 
-    async fn round_trip(&self, event: LoopEvent) -> Option<OutgoingMessage> {
+    async fn round_trip(&self, event: LoopEvent) -> Option<ConnectionOutboxMessage> {
         self.console_request.context.events.send(event).ok()?;
         tokio::select! {
             biased;

@@ -11,7 +11,7 @@ use hyper::StatusCode;
 
 use super::replica_query;
 use super::response::{HttpResponse, response};
-use crate::server::telemetry::metrics::{Histogram, ServerMetrics, TrackedOperation};
+use crate::server::telemetry::metrics::{Histogram, OpCodeMetricGroup, ServerMetrics};
 use crate::server::{ServerContext, ZabRole, monitor};
 use text::PrometheusEncoder;
 use window::QuantileWindow;
@@ -97,7 +97,7 @@ impl PrometheusExporter {
 /// Writes the counters and gauges by operation, namespace and learner.
 fn labelled_metrics(text: &mut PrometheusEncoder, context: &ServerContext) {
     let tracker = &context.metrics.activity;
-    let ops = || TrackedOperation::ALL.iter().copied().filter(|op| *op != TrackedOperation::WatchEvent);
+    let ops = || OpCodeMetricGroup::ALL.iter().copied().filter(|op| *op != OpCodeMetricGroup::WatchEvent);
     text.labelled(
         ("menagerie_requests_total", "counter", "op"),
         "Requests answered.",

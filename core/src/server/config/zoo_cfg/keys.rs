@@ -165,7 +165,7 @@ const NO_METRICS_HTTPS: &str = "this key to be absent, because the metrics port 
     /metrics from the HTTP port with admin.forceHttps=true";
 
 /// The value type of an ignored key. Values are validated anyway, so that a typo is caught before the key is supported.
-enum IgnoredKeyKind {
+enum IgnoredConfigValueType {
     /// A flag for a feature that Menagerie lacks.
     Boolean,
     /// A flag for behaviour that is always on in Menagerie, so only `false` causes a warning.
@@ -197,30 +197,30 @@ const GROUP_COMMIT: &str = "accepted, but has no effect: pending writes always s
 
 /// Keys that are accepted but ignored, with their warning. A trailing `*` matches any suffix.
 #[rustfmt::skip]
-const IGNORED_KEYS: &[(&[&str], IgnoredKeyKind, &str)] = &[
+const IGNORED_KEYS: &[(&[&str], IgnoredConfigValueType, &str)] = &[
     (&["quorum.cnxn.threads.size", "multiAddress.reachabilityCheckTimeoutMs", "leader.ackLoggingFrequency",
         "leaderConnectDelayDuringRetryMs", "observer.reconnectDelayMs", "observer.election.DelayMs", "observerMaster.sizeLimit",
-        "quorumCnxnTimeoutMs", "leader.maxTimeToWaitForEpoch"], IgnoredKeyKind::Number, ENSEMBLE_TUNING),
-    (&["syncEnabled", "observer.syncEnabled"], IgnoredKeyKind::AlwaysOn, ENSEMBLE_TUNING),
-    (&["multiAddress.reachabilityCheckEnabled"], IgnoredKeyKind::Boolean, ENSEMBLE_TUNING),
-    (&["IPAuthenticationProvider.usexforwardedfor"], IgnoredKeyKind::Boolean, NO_HTTP_IP_LOGIN),
-    (&["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"], IgnoredKeyKind::Number, GROUP_COMMIT),
-    (&["request_throttle_stall_time"], IgnoredKeyKind::Number, NO_POLLING),
-    (&["request_stale_connection_check"], IgnoredKeyKind::AlwaysOn, ALWAYS_DROPS_STALE),
-    (&["metricsProvider.ssl.*", "admin.*"], IgnoredKeyKind::Text, NOT_IMPLEMENTED),
-    (&["metricsProvider.*"], IgnoredKeyKind::Text, JAVA_ONLY),
-    (&["audit.impl.class"], IgnoredKeyKind::Text, NO_CLASS),
-    (&["requireClientAuthScheme"], IgnoredKeyKind::Text, NOT_A_ZOOKEEPER_KEY),
-    (&["jaasLoginRenew"], IgnoredKeyKind::Number, JAVA_ONLY),
+        "quorumCnxnTimeoutMs", "leader.maxTimeToWaitForEpoch"], IgnoredConfigValueType::Number, ENSEMBLE_TUNING),
+    (&["syncEnabled", "observer.syncEnabled"], IgnoredConfigValueType::AlwaysOn, ENSEMBLE_TUNING),
+    (&["multiAddress.reachabilityCheckEnabled"], IgnoredConfigValueType::Boolean, ENSEMBLE_TUNING),
+    (&["IPAuthenticationProvider.usexforwardedfor"], IgnoredConfigValueType::Boolean, NO_HTTP_IP_LOGIN),
+    (&["flushDelay", "maxWriteQueuePollTime", "maxBatchSize"], IgnoredConfigValueType::Number, GROUP_COMMIT),
+    (&["request_throttle_stall_time"], IgnoredConfigValueType::Number, NO_POLLING),
+    (&["request_stale_connection_check"], IgnoredConfigValueType::AlwaysOn, ALWAYS_DROPS_STALE),
+    (&["metricsProvider.ssl.*", "admin.*"], IgnoredConfigValueType::Text, NOT_IMPLEMENTED),
+    (&["metricsProvider.*"], IgnoredConfigValueType::Text, JAVA_ONLY),
+    (&["audit.impl.class"], IgnoredConfigValueType::Text, NO_CLASS),
+    (&["requireClientAuthScheme"], IgnoredConfigValueType::Text, NOT_A_ZOOKEEPER_KEY),
+    (&["jaasLoginRenew"], IgnoredConfigValueType::Number, JAVA_ONLY),
     (&["jvm.pause.*", "maxResponseCacheSize", "maxGetChildrenResponseCacheSize", "watchManagerName", "watcherCleanThreadsNum",
         "watcherCleanThreshold", "watcherCleanIntervalInSeconds", "maxInProcessingDeadWatchers", "bitHashCacheSize",
         "serverCnxnFactory", "nio.*", "commitProcessor.*", "netty.*", "messageTracker.*", "leader.closeSocketAsync",
         "learner.closeSocketAsync", "learner.asyncSending", "follower.skipLearnerRequestToNextProcessor",
         "forward_learner_requests_to_commit_processor_disabled", "fips-mode", "request_throttler.shutdownTimeout",
-        "intBufferStartingSizeBytes", "pathStats.*"], IgnoredKeyKind::Text, JAVA_ONLY),
+        "intBufferStartingSizeBytes", "pathStats.*"], IgnoredConfigValueType::Text, JAVA_ONLY),
 ];
 
-impl IgnoredKeyKind {
+impl IgnoredConfigValueType {
     /// Returns true if the value requests behaviour that differs from Menagerie's.
     fn requests_change(&self, value: RawConfigValue<'_>) -> Result<bool, InvalidConfigValue> {
         match self {

@@ -13,7 +13,7 @@ use crate::replica::rate_limits::{LIMITS_PATH, MAX_LIMITS};
 use crate::replica::{ConnId, ReplicaRequest};
 use crate::server::config::directories::disk;
 use crate::server::context::ServerContext;
-use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
+use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::mailbox::{LogRollRequest, LoopEvent};
 use crate::storage;
 use crate::wire::jute::{Decode, Encode};
@@ -231,7 +231,7 @@ async fn submit(
         _ = roles.changed() => None,
     };
     context.registry.remove(conn);
-    let Some(OutgoingMessage::Reply { frames, .. }) = reply else { return Err(ErrorCode::OperationTimeout) };
+    let Some(ConnectionOutboxMessage::Reply { frames, .. }) = reply else { return Err(ErrorCode::OperationTimeout) };
     let header = ReplyHeader::from_bytes(&frames.slice(size_of::<i32>()..)).or(Err(ErrorCode::MarshallingError))?;
     if header.err == 0 { Ok(()) } else { Err(ErrorCode::from_i32(header.err)) }
 }

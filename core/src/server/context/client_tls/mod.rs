@@ -16,7 +16,7 @@ pub(crate) use on::{TLS_HANDSHAKE_BYTE, ids};
 
 use bytes::BytesMut;
 
-use super::socket::ClientSocket;
+use super::socket::AcceptedClientSocket;
 use crate::wire::Id;
 
 /// The protocols that a client port accepts.
@@ -32,7 +32,7 @@ pub(crate) enum TlsMode {
 
 /// A connection that has finished any TLS handshake and is ready for the connect request.
 pub(crate) struct AcceptedConnection {
-    pub(crate) socket: ClientSocket,
+    pub(crate) socket: AcceptedClientSocket,
     /// Application data that was already received during the handshake.
     pub(crate) input: BytesMut,
     /// The identities from the client's certificate.

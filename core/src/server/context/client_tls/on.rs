@@ -15,7 +15,7 @@ use crate::security::tls::{
     ReloadingAcceptor, TlsHandshakeFailureReason, certificate_identity, certificate_matches_peer,
 };
 use crate::server::config::CertificateIdField;
-use crate::server::context::socket::ClientSocket;
+use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::telemetry::audit::{self, AuditRecord};
 use crate::server::{ServerConfig, ServerContext, ServerError};
 use crate::wire::{ErrorCode, Id};
@@ -114,7 +114,7 @@ impl ClientTlsAcceptor {
             timeout_at(deadline, starts_with_tls(&stream)).await.map_err(|_| TlsHandshakeError::Abandoned)??;
         if tls_mode == TlsMode::Unified && !starts_with_tls {
             return Ok(AcceptedConnection {
-                socket: ClientSocket::Plain(stream),
+                socket: AcceptedClientSocket::Plain(stream),
                 input: BytesMut::new(),
                 ids: Vec::new(),
             });
@@ -150,7 +150,7 @@ impl ClientTlsAcceptor {
         }
         Ok(AcceptedConnection {
             ids: ids(context, socket.peer_certificate()),
-            socket: ClientSocket::Tls(socket),
+            socket: AcceptedClientSocket::Tls(socket),
             input,
         })
     }

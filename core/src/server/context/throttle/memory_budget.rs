@@ -6,21 +6,21 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A shared byte counter with a soft limit.
 #[derive(Debug)]
-pub(crate) struct MemoryBudget {
+pub(crate) struct ClientBufferBudget {
     limit: usize,
     used: AtomicUsize,
 }
 
-/// One owner's share of a `MemoryBudget`, released on drop.
+/// One owner's share of a `ClientBufferBudget`, released on drop.
 #[derive(Debug)]
 pub(crate) struct MemoryReservation {
-    budget: Arc<MemoryBudget>,
+    budget: Arc<ClientBufferBudget>,
     bytes: usize,
 }
 
-impl MemoryBudget {
+impl ClientBufferBudget {
     pub(crate) fn new(limit: usize) -> Arc<Self> {
-        Arc::new(MemoryBudget { limit, used: AtomicUsize::new(0) })
+        Arc::new(ClientBufferBudget { limit, used: AtomicUsize::new(0) })
     }
 
     /// Returns whether usage exceeds the limit.
@@ -66,7 +66,7 @@ mod tests {
 
     #[test]
     fn reservations_are_counted_once_and_released_on_drop() {
-        let budget = MemoryBudget::new(100);
+        let budget = ClientBufferBudget::new(100);
         let (mut first, mut second) = (budget.reservation(), budget.reservation());
         first.set(60);
         second.set(40);

@@ -20,11 +20,11 @@ pub(crate) enum ConnectKind {
 #[derive(Debug)]
 pub(crate) struct NewSessionThrottle {
     config: NewSessionThrottleConfig,
-    state: Mutex<TokenBucketState>,
+    state: Mutex<NewSessionTokenBucket>,
 }
 
 #[derive(Debug)]
-struct TokenBucketState {
+struct NewSessionTokenBucket {
     tokens: u64,
     last_refill_ms: u64,
     drop_probability: f64,
@@ -35,7 +35,7 @@ impl NewSessionThrottle {
     /// Creates a throttle with a full bucket.
     pub(crate) fn new(config: NewSessionThrottleConfig) -> Self {
         let tokens = config.tokens.map_or(0, u64::from);
-        let state = TokenBucketState { tokens, last_refill_ms: 0, drop_probability: 0.0, last_adjusted_ms: 0 };
+        let state = NewSessionTokenBucket { tokens, last_refill_ms: 0, drop_probability: 0.0, last_adjusted_ms: 0 };
         NewSessionThrottle { config, state: Mutex::new(state) }
     }
 
@@ -78,7 +78,7 @@ impl NewSessionThrottle {
         }
     }
 
-    fn fill(&self, state: &mut TokenBucketState, capacity: u64, now_ms: u64) {
+    fn fill(&self, state: &mut NewSessionTokenBucket, capacity: u64, now_ms: u64) {
         let interval_ms = u64::from(self.config.fill_time_ms.max(1));
         let refills = now_ms.saturating_sub(state.last_refill_ms) / interval_ms;
         state.tokens = state.tokens.saturating_add(refills.saturating_mul(self.config.fill_count.into())).min(capacity);
@@ -86,7 +86,7 @@ impl NewSessionThrottle {
         state.last_refill_ms += refills * interval_ms;
     }
 
-    fn adjust(&self, state: &mut TokenBucketState, capacity: u64, now_ms: u64, freeze_ms: u64) {
+    fn adjust(&self, state: &mut NewSessionTokenBucket, capacity: u64, now_ms: u64, freeze_ms: u64) {
         if now_ms.saturating_sub(state.last_adjusted_ms) <= freeze_ms {
             return;
         }
@@ -100,7 +100,7 @@ impl NewSessionThrottle {
         state.last_adjusted_ms = now_ms;
     }
 
-    fn lock(&self) -> MutexGuard<'_, TokenBucketState> {
+    fn lock(&self) -> MutexGuard<'_, NewSessionTokenBucket> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 
-use super::memory_budget::{MemoryBudget, MemoryReservation};
+use super::memory_budget::{ClientBufferBudget, MemoryReservation};
 
 /// The total cost of the reads that may hold a permit. A read that costs more runs alone.
 const MAX_ADMITTED_COST: usize = 2 << 20;
@@ -29,7 +29,7 @@ pub(crate) struct ExpensiveReadGate {
     permits: Arc<Semaphore>,
     /// Held by the oldest waiting large read until it has its permit. Other large reads queue here.
     first_large: Semaphore,
-    unsent: Arc<MemoryBudget>,
+    unsent: Arc<ClientBufferBudget>,
     waiting: AtomicUsize,
 }
 
@@ -38,7 +38,7 @@ impl Default for ExpensiveReadGate {
         ExpensiveReadGate {
             permits: Arc::new(Semaphore::new(MAX_ADMITTED_COST)),
             first_large: Semaphore::new(1),
-            unsent: MemoryBudget::new(MAX_UNSENT_BYTES),
+            unsent: ClientBufferBudget::new(MAX_UNSENT_BYTES),
             waiting: AtomicUsize::new(0),
         }
     }

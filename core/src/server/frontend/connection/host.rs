@@ -5,22 +5,22 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::scheduler::{RequestScheduler, ScheduledClient};
+use super::scheduler::{RequestScheduler, RequestSchedulingContext};
 use super::{LENGTH_BYTES, buffers};
 use crate::replica::fairness::WriteWindow;
 use crate::replica::pipeline::{
-    PipelineHost, PipelinedRequest, REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, WriteAdmission,
+    PipelineHost, REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, UnansweredClientRequest, WriteAdmission,
 };
-use crate::replica::read::ReadContext;
+use crate::replica::read::ReadRequestCaller;
 use crate::replica::{ConnId, RequestRoute, route};
 use crate::server::ServerContext;
-use crate::server::context::connection_stats::{CompletedRequest, OP_NONE, op_abbreviation};
-use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
+use crate::server::context::connection_stats::{CompletedRequestStats, OP_NONE, op_abbreviation};
+use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::throttle::{LargeRequestPermit, QueuedWriteDecision, WritePermit, WritePermitWaiter};
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
-    ActivitySampleClient, ConnectionActivityCounts, MetricsBatch, TrackedClientMessage, TrackedOperation,
+    ConnectionActivityCounts, MetricsBatch, OpCodeMetricGroup, RequestOrWatchEventSample, SampledClientIdentity,
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -84,7 +84,7 @@ pub(super) struct ConnectionPipelineHost {
     /// Monotonic start time of this iteration, in milliseconds. The clock is read per iteration, not per request.
     pub(super) now_ms: u64,
     /// A message that the task took from the queue while waiting. It precedes the messages that are still queued.
-    first_message: Option<OutgoingMessage>,
+    first_message: Option<ConnectionOutboxMessage>,
     /// The permits of the current batch of replies, merged so that they are released in one operation.
     finished_permits: WritePermit,
     /// Shared allocation for the small request bodies that this iteration copies out of `input`.
@@ -123,7 +123,7 @@ impl ConnectionPipelineHost {
         }
     }
 
-    pub(super) fn begin_iteration(&mut self, first_message: Option<OutgoingMessage>) {
+    pub(super) fn begin_iteration(&mut self, first_message: Option<ConnectionOutboxMessage>) {
         self.now_ms = self.context.clock.monotonic_ms();
         if first_message.is_some() {
             self.first_message = first_message;
@@ -145,9 +145,9 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn scheduler_and_client(&mut self) -> (&mut RequestScheduler, ScheduledClient<'_>) {
+    fn scheduler_and_client(&mut self) -> (&mut RequestScheduler, RequestSchedulingContext<'_>) {
         let ConnectionPipelineHost { context, handle, session, now_ms, scheduler, .. } = self;
-        (scheduler, ScheduledClient { context, handle, session: *session, now_ms: *now_ms })
+        (scheduler, RequestSchedulingContext { context, handle, session: *session, now_ms: *now_ms })
     }
 
     fn count_packet(&mut self) {
@@ -157,11 +157,11 @@ impl ConnectionPipelineHost {
 
     /// Passes a request and its reply, or a watch event, to the activity tracker. `record` is the request's record or
     /// the event's frame, and `bytes` is the total size on the wire.
-    fn track(&mut self, op: TrackedOperation, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
+    fn track(&mut self, op: OpCodeMetricGroup, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
         let tracker = &self.context.metrics.activity;
         if tracker.is_enabled() {
-            let message = TrackedClientMessage { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
-            let client = || ActivitySampleClient {
+            let message = RequestOrWatchEventSample { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
+            let client = || SampledClientIdentity {
                 session: self.session,
                 remote: self.handle.remote,
                 ids: Arc::clone(&self.ids),
@@ -170,7 +170,7 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn count_reply(&mut self, request: &PipelinedRequest<RequestMetadata>, frame: &[u8]) {
+    fn count_reply(&mut self, request: &UnansweredClientRequest<RequestMetadata>, frame: &[u8]) {
         let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
         self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
         let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
@@ -181,11 +181,11 @@ impl ConnectionPipelineHost {
         }
         let mut header = frame.get(ZXID_OFFSET..).unwrap_or_default();
         let (zxid, failed) = (Zxid(header.try_get_i64().unwrap_or(-1)), header.try_get_i32() != Ok(0));
-        let (op, body) = (request.op.map_or(TrackedOperation::Other, TrackedOperation::from), &request.tag.body);
+        let (op, body) = (request.op.map_or(OpCodeMetricGroup::Other, OpCodeMetricGroup::from), &request.tag.body);
         self.track(op, body, REQUEST_PREFIX_BYTES + body.len() + frame.len(), zxid, request.tag.received_ms);
         let mut stats = self.handle.stats();
         stats.sent += 1;
-        stats.record_reply(CompletedRequest {
+        stats.record_reply(CompletedRequestStats {
             op: request.op.filter(|_| !is_update || !failed).map_or(OP_NONE, op_abbreviation),
             xid: request.xid,
             zxid,
@@ -225,8 +225,8 @@ impl ConnectionPipelineHost {
 impl PipelineHost for ConnectionPipelineHost {
     type Tag = RequestMetadata;
 
-    fn caller(&self) -> ReadContext<'_> {
-        ReadContext { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
+    fn caller(&self) -> ReadRequestCaller<'_> {
+        ReadRequestCaller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
     }
 
     fn ids(&self) -> &Arc<[Id]> {
@@ -239,13 +239,13 @@ impl PipelineHost for ConnectionPipelineHost {
 
     fn next_message(&mut self) -> Option<ReplicaToConnectionMessage> {
         Some(match self.first_message.take().or_else(|| self.handle.try_recv())? {
-            OutgoingMessage::Event(frame) => ReplicaToConnectionMessage::Event(frame),
-            OutgoingMessage::Reply { frames, close } => ReplicaToConnectionMessage::Replies { frames, close },
-            OutgoingMessage::SharedReply(parts) => {
+            ConnectionOutboxMessage::Event(frame) => ReplicaToConnectionMessage::Event(frame),
+            ConnectionOutboxMessage::Reply { frames, close } => ReplicaToConnectionMessage::Replies { frames, close },
+            ConnectionOutboxMessage::SharedReply(parts) => {
                 ReplicaToConnectionMessage::Replies { frames: parts.concat().into(), close: false }
             }
             // The session is already established, so a second connect response is a protocol error.
-            OutgoingMessage::Connected(_) => ReplicaToConnectionMessage::Abort,
+            ConnectionOutboxMessage::Connected(_) => ReplicaToConnectionMessage::Abort,
         })
     }
 
@@ -348,11 +348,11 @@ impl PipelineHost for ConnectionPipelineHost {
     }
 
     fn on_event(&mut self, frame: &[u8]) {
-        self.track(TrackedOperation::WatchEvent, frame, frame.len(), Zxid::ZERO, self.now_ms);
+        self.track(OpCodeMetricGroup::WatchEvent, frame, frame.len(), Zxid::ZERO, self.now_ms);
         self.count_packet();
     }
 
-    fn on_reply(&mut self, request: PipelinedRequest<RequestMetadata>, frame: &[u8]) {
+    fn on_reply(&mut self, request: UnansweredClientRequest<RequestMetadata>, frame: &[u8]) {
         self.count_reply(&request, frame);
         if let Some(write) = &request.tag.audit {
             let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());
@@ -384,7 +384,7 @@ impl PipelineHost for ConnectionPipelineHost {
         self.metrics.read(&self.context.metrics, self.now_ms.saturating_sub(received_ms));
         let mut stats = self.handle.stats();
         stats.sent += packets;
-        stats.record_reply(CompletedRequest {
+        stats.record_reply(CompletedRequestStats {
             op: op_abbreviation(op),
             xid,
             zxid,

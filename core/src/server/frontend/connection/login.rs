@@ -21,7 +21,7 @@ const MAX_SASL_ATTEMPTS: u8 = 8;
 /// The SASL state of one connection.
 #[derive(Debug, Default)]
 pub(super) struct SaslLoginState {
-    step: Option<Box<SaslStep>>,
+    step: Option<Box<SaslHandshakeStage>>,
     /// Number of exchanges started since the last successful one.
     attempts: u8,
     /// The time in milliseconds to hold back the reply to the latest login, of any scheme, because of failed logins.
@@ -29,7 +29,7 @@ pub(super) struct SaslLoginState {
 }
 
 #[derive(Debug)]
-enum SaslStep {
+enum SaslHandshakeStage {
     /// Waiting for the response to a DIGEST-MD5 challenge.
     AwaitingDigest(DigestMd5Challenge),
     /// Waiting for the client's next Kerberos token.
@@ -42,7 +42,7 @@ impl SaslLoginState {
     /// Returns true if a Kerberos token is waiting to be verified, or the reply to a login is delayed. No requests are
     /// taken and no output is sent until [`ClientConnection::finish_login_step`] has run.
     pub(super) fn is_waiting(&self) -> bool {
-        self.delay_ms > 0 || matches!(self.step.as_deref(), Some(SaslStep::VerifyingKerberos { .. }))
+        self.delay_ms > 0 || matches!(self.step.as_deref(), Some(SaslHandshakeStage::VerifyingKerberos { .. }))
     }
 }
 
@@ -65,9 +65,9 @@ impl ClientConnection {
             return self.reply_with_token(xid, None);
         };
         match self.login.step.take().map(|step| *step) {
-            Some(SaslStep::AwaitingDigest(challenge)) => self.verify_digest(xid, challenge, &token),
-            Some(SaslStep::AwaitingKerberos(acceptor)) => {
-                self.set_sasl_step(SaslStep::VerifyingKerberos { xid, token, acceptor: Some(acceptor) });
+            Some(SaslHandshakeStage::AwaitingDigest(challenge)) => self.verify_digest(xid, challenge, &token),
+            Some(SaslHandshakeStage::AwaitingKerberos(acceptor)) => {
+                self.set_sasl_step(SaslHandshakeStage::VerifyingKerberos { xid, token, acceptor: Some(acceptor) });
             }
             _ if self.login.attempts == MAX_SASL_ATTEMPTS => {
                 self.fail_login(xid, "the client started too many SASL exchanges without completing one");
@@ -75,7 +75,7 @@ impl ClientConnection {
             _ => {
                 self.login.attempts += 1;
                 if config.kerberos.is_some() {
-                    self.set_sasl_step(SaslStep::VerifyingKerberos { xid, token, acceptor: None });
+                    self.set_sasl_step(SaslHandshakeStage::VerifyingKerberos { xid, token, acceptor: None });
                 } else {
                     self.send_challenge(xid);
                 }
@@ -103,7 +103,8 @@ impl ClientConnection {
 
     /// Verifies and answers the pending Kerberos token. GSSAPI reads files, so this runs between iterations.
     async fn verify_kerberos_token(&mut self) {
-        let Some(SaslStep::VerifyingKerberos { xid, token, acceptor }) = self.login.step.take().map(|step| *step)
+        let Some(SaslHandshakeStage::VerifyingKerberos { xid, token, acceptor }) =
+            self.login.step.take().map(|step| *step)
         else {
             return;
         };
@@ -118,7 +119,7 @@ impl ClientConnection {
         match checked.await {
             Ok(GssAcceptStep::Continue(acceptor, token)) => {
                 self.reply_with_token(xid, Some(token));
-                self.set_sasl_step(SaslStep::AwaitingKerberos(acceptor));
+                self.set_sasl_step(SaslHandshakeStage::AwaitingKerberos(acceptor));
             }
             Ok(GssAcceptStep::Authenticated { principal, default_realm }) => {
                 self.complete_login(xid, &principal_mapping.id(&principal, default_realm.as_deref()), None);
@@ -127,7 +128,7 @@ impl ClientConnection {
         }
     }
 
-    fn set_sasl_step(&mut self, step: SaslStep) {
+    fn set_sasl_step(&mut self, step: SaslHandshakeStage) {
         self.login.step = Some(Box::new(step));
     }
 
@@ -136,7 +137,7 @@ impl ClientConnection {
             Ok(nonce) => {
                 let challenge = DigestMd5Challenge::new(SaslServiceKind::Clients, nonce);
                 self.reply_with_token(xid, Some(challenge.token()));
-                self.set_sasl_step(SaslStep::AwaitingDigest(challenge));
+                self.set_sasl_step(SaslHandshakeStage::AwaitingDigest(challenge));
             }
             Err(error) => self.fail_login(xid, &format!("cannot generate a random nonce: {error}")),
         }

@@ -21,13 +21,13 @@ use bytes::{Buf, Bytes, BytesMut};
 use crate::replica::ConnId;
 use crate::replica::pipeline::{LazyTreeGuard, PipelineSubmitOutcome, RequestPipeline};
 use crate::server::ServerContext;
-use crate::server::context::registry::{ConnectionHandle, OutgoingMessage};
-use crate::server::context::socket::ClientSocket;
+use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
+use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::MemoryReservation;
 use crate::server::mailbox::LoopEvent;
 use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
-use gate::RequestGate;
+use gate::ConnectionRateLimitGate;
 use host::{ConnectionPipelineHost, RequestMetadata};
 use login::SaslLoginState;
 pub(super) use resume::{ResumeIdentityDecision, catch_up_for_resume, check_resume};
@@ -43,7 +43,7 @@ pub(super) struct ClientConnection {
     pipeline: RequestPipeline<RequestMetadata>,
     host: ConnectionPipelineHost,
     login: SaslLoginState,
-    gate: RequestGate,
+    gate: ConnectionRateLimitGate,
     /// True once the client has stopped sending. Its earlier requests are still served.
     is_eof: bool,
     /// This connection's share of the server-wide limit on received bytes: its pending requests and its input buffer.
@@ -93,7 +93,7 @@ impl ClientConnection {
             memory: context.registry.received.reservation(),
             host: ConnectionPipelineHost::new(context, conn, session, handle, input),
             login: SaslLoginState::default(),
-            gate: RequestGate::default(),
+            gate: ConnectionRateLimitGate::default(),
             is_eof: false,
         }
     }
@@ -102,7 +102,11 @@ impl ClientConnection {
     ///
     /// If a write to the client fails, this calls `on_disconnect` and still executes the client's remaining requests in
     /// order. A program that exits typically sends `closeSession` and does not wait for the reply.
-    pub(super) async fn run(mut self: Box<Self>, stream: &mut ClientSocket, on_disconnect: impl Fn()) -> ClosedBy {
+    pub(super) async fn run(
+        mut self: Box<Self>,
+        stream: &mut AcceptedClientSocket,
+        on_disconnect: impl Fn(),
+    ) -> ClosedBy {
         loop {
             if self.is_idle() {
                 let parked = self.park();
@@ -132,7 +136,7 @@ impl ClientConnection {
     }
 
     /// Runs iterations until the connection closes. Returns `None` if it becomes idle first.
-    async fn serve(&mut self, stream: &mut ClientSocket, on_disconnect: &impl Fn()) -> Option<ClosedBy> {
+    async fn serve(&mut self, stream: &mut AcceptedClientSocket, on_disconnect: &impl Fn()) -> Option<ClosedBy> {
         let handle = Arc::clone(&self.host.handle);
         // After a disconnect, only a limited amount of further input is read. A long backlog would otherwise keep the
         // connection counted against the connection limits.
@@ -202,7 +206,7 @@ impl ClientConnection {
     }
 
     /// Sends the replies that were queued before the close, as far as the socket accepts them without blocking.
-    fn flush_before_close(&mut self, stream: &mut ClientSocket) {
+    fn flush_before_close(&mut self, stream: &mut AcceptedClientSocket) {
         let shared = Arc::clone(&self.host.context.shared);
         self.pipeline.drain_messages(&mut self.host, &mut LazyTreeGuard::new(&shared));
         // Unwritten bytes are lost, like any data in flight when a connection closes.
@@ -210,7 +214,7 @@ impl ClientConnection {
     }
 
     /// Runs one pipeline iteration. `message` has already been taken from the head of the replica's message queue.
-    fn iterate(&mut self, message: Option<OutgoingMessage>) {
+    fn iterate(&mut self, message: Option<ConnectionOutboxMessage>) {
         let ClientConnection { pipeline, host, gate, .. } = self;
         let has_work = message.is_some() || host.input.len() >= LENGTH_BYTES || !host.handle.is_idle();
         if !has_work && pipeline.pending_count() == 0 && !pipeline.must_yield() {

@@ -15,8 +15,8 @@ use crate::replica::session_identity::HashedSessionIdentity;
 use crate::replica::{ReplicaRequest, accept_response};
 use crate::security::tls::ClientAuth;
 use crate::server::ServerContext;
-use crate::server::context::registry::OutgoingMessage;
-use crate::server::context::socket::ClientSocket;
+use crate::server::context::registry::ConnectionOutboxMessage;
+use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::mailbox::LoopEvent;
 use crate::wire::jute::Decode;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, RequestHeader};
@@ -171,7 +171,7 @@ impl ClientConnection {
     /// provisional response. The error gives the side that closed the connection.
     pub(in crate::server::frontend) async fn establish(
         &mut self,
-        stream: &mut ClientSocket,
+        stream: &mut AcceptedClientSocket,
         deferred: Option<ConnectRequest>,
     ) -> Result<(), ClosedBy> {
         if let Some(request) = deferred {
@@ -204,7 +204,7 @@ impl ClientConnection {
     }
 
     /// Serves only authentication requests, until the client has the session's identity.
-    async fn await_identity(&mut self, stream: &mut ClientSocket) -> Result<(), ClosedBy> {
+    async fn await_identity(&mut self, stream: &mut AcceptedClientSocket) -> Result<(), ClosedBy> {
         loop {
             while self.login.is_waiting() {
                 self.finish_login_step().await;
@@ -278,7 +278,7 @@ impl ClientConnection {
             message = handle.recv() => message,
             () = handle.closed() => return Err(ClosedBy::Server),
         };
-        let OutgoingMessage::Connected(response) = message else { return Err(ClosedBy::Server) };
+        let ConnectionOutboxMessage::Connected(response) = message else { return Err(ClosedBy::Server) };
         if response.timeout_ms <= 0 || response.password != issued {
             return Err(ClosedBy::Server);
         }

@@ -8,7 +8,7 @@ use bytes::Buf;
 use tokio::time::Instant;
 
 use super::{ClientConnection, ClosedBy, buffers};
-use crate::server::context::socket::ClientSocket;
+use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::WritePermit;
 use crate::wire::frame;
 
@@ -26,7 +26,7 @@ const PERMIT_RELEASE_INTERVAL: Duration = Duration::from_millis(50);
 impl ClientConnection {
     /// Reads the available bytes, which count as a session heartbeat. Returns false if the client has closed the socket
     /// or the read failed.
-    pub(super) fn read_input(&mut self, stream: &mut ClientSocket) -> bool {
+    pub(super) fn read_input(&mut self, stream: &mut AcceptedClientSocket) -> bool {
         // Reserve space for the whole frame up front. A buffer that grows by doubling could end up twice as large, and
         // the tree keeps it alive for as long as it stores the data.
         let missing = if self.is_paused() {
@@ -59,7 +59,7 @@ impl ClientConnection {
     ///
     /// While the socket is blocked, both incoming bytes and write progress count as heartbeats. A client that shows
     /// neither for its session timeout loses its session, which closes the connection.
-    pub(super) async fn write_output(&mut self, stream: &mut ClientSocket) -> Result<(), ClosedBy> {
+    pub(super) async fn write_output(&mut self, stream: &mut AcceptedClientSocket) -> Result<(), ClosedBy> {
         let output_bytes = self.pipeline.output().len();
         let (mut waited, mut unsent_reply, mut deadline) = (false, None, None);
         let mut release_at = None;

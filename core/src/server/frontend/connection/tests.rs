@@ -12,7 +12,7 @@ use tokio_util::task::TaskTracker;
 
 use super::*;
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
-use crate::replica::{ClientEventSink, SharedReplicaState};
+use crate::replica::{ReplyAndWatchEventSink, SharedReplicaState};
 use crate::server::ServerConfig;
 use crate::server::config::ThrottleConfig;
 use crate::server::context::registry::ConnectionRegistry;
@@ -29,7 +29,7 @@ use crate::wire::{Acl, OpCode, WatchEventType};
 
 struct NullSink;
 
-impl ClientEventSink for NullSink {
+impl ReplyAndWatchEventSink for NullSink {
     fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
@@ -77,8 +77,8 @@ fn reply_frame(xid: i32) -> Bytes {
     frame::encode(&ReplyHeader { xid, zxid: Zxid::ZERO, err: 0 })
 }
 
-fn reply(xid: i32) -> OutgoingMessage {
-    OutgoingMessage::Reply { frames: reply_frame(xid), close: false }
+fn reply(xid: i32) -> ConnectionOutboxMessage {
+    ConnectionOutboxMessage::Reply { frames: reply_frame(xid), close: false }
 }
 
 /// Removes the frames from the output and returns their xids.
@@ -109,10 +109,10 @@ fn default_connection() -> (ClientConnection, Arc<ConnectionHandle>, std::sync::
 }
 
 /// Returns the client's and the server's end of a new TCP connection.
-pub(in crate::server::frontend) async fn socket_pair() -> (TcpStream, ClientSocket) {
+pub(in crate::server::frontend) async fn socket_pair() -> (TcpStream, AcceptedClientSocket) {
     let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
     let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
-    (client, ClientSocket::Plain(listener.accept().await.unwrap().0))
+    (client, AcceptedClientSocket::Plain(listener.accept().await.unwrap().0))
 }
 
 fn is_closed(handle: &ConnectionHandle) -> bool {
@@ -153,7 +153,7 @@ fn queued_read_waits_for_queued_watch_events() {
         connection.host.input.extend_from_slice(&read_request(2));
         connection.iterate(None);
         handle.queue(reply(1));
-        handle.queue(OutgoingMessage::Event(reply_frame(-1)));
+        handle.queue(ConnectionOutboxMessage::Event(reply_frame(-1)));
         let first = if reply_was_taken { handle.try_recv() } else { None };
         connection.iterate(first);
         assert_eq!(output_xids(&mut connection), [1, -1, 2]);
@@ -219,7 +219,7 @@ fn shared_reply_bodies_do_not_count_towards_the_queue_limit() {
     let (mut connection, handle, _events) = default_connection();
     let whole = request(7, OpCode::GetData, &vec![0; 1 << 20]);
     for _ in 0..100 {
-        handle.queue(OutgoingMessage::SharedReply(Box::new([whole.slice(..20), whole.slice(20..)])));
+        handle.queue(ConnectionOutboxMessage::SharedReply(Box::new([whole.slice(..20), whole.slice(20..)])));
     }
     connection.iterate(None);
     assert!(!is_closed(&handle) && connection.pipeline.output()[..] == whole[..]);
@@ -302,7 +302,7 @@ async fn client_that_stops_reading_leaves_the_gate() {
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     client.write_all(&expensive_read(1)).await.unwrap();
     wait_until(|| gate.waiting() == 1).await;
-    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
     wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
     assert_eq!(gate.waiting(), 0);
@@ -480,7 +480,7 @@ fn requests_update_connection_stats_and_metrics() {
     connection.host.input.extend_from_slice(&write_request(7));
     connection.iterate(None);
     let refused = frame::encode(&ReplyHeader { xid: 7, zxid: Zxid(9), err: ErrorCode::NoNode.code() });
-    handle.queue(OutgoingMessage::Reply { frames: refused, close: false });
+    handle.queue(ConnectionOutboxMessage::Reply { frames: refused, close: false });
     connection.iterate(None);
     let stats = handle.stats().clone();
     assert_eq!((stats.last_op, stats.last_cxid, stats.last_zxid), ("NA", 7, Zxid(9)));
@@ -559,7 +559,7 @@ async fn wait_until(condition: impl Fn() -> bool) {
 fn nothing_is_sent_after_a_dropped_event() {
     let (mut connection, handle, _events) = default_connection();
     for event in [reply_frame(-1), vec![0; 16 << 20].into(), reply_frame(-1)] {
-        handle.queue(OutgoingMessage::Event(event));
+        handle.queue(ConnectionOutboxMessage::Event(event));
     }
     connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
     connection.iterate(None);
@@ -587,7 +587,7 @@ async fn parked_connection_wakes_on_request_event_and_close() {
     let is_parked = || Arc::strong_count(&context.outstanding) == 1;
     let mut sent = [0; 20];
     wait_until(is_parked).await;
-    handle.queue(OutgoingMessage::Event(reply_frame(-1)));
+    handle.queue(ConnectionOutboxMessage::Event(reply_frame(-1)));
     handle.wake();
     client.read_exact(&mut sent).await.unwrap();
     assert_eq!((&sent[..], is_parked()), (&reply_frame(-1)[..], false));
@@ -608,7 +608,10 @@ fn batched_replies_each_complete_a_request_and_release_its_permit() {
     (1..=5).for_each(|xid| connection.host.input.extend_from_slice(&write_request(xid)));
     connection.iterate(None);
     assert_eq!(forwarded(&events), [1, 2]);
-    handle.queue(OutgoingMessage::Reply { frames: [reply_frame(1), reply_frame(2)].concat().into(), close: false });
+    handle.queue(ConnectionOutboxMessage::Reply {
+        frames: [reply_frame(1), reply_frame(2)].concat().into(),
+        close: false,
+    });
     connection.iterate(None);
     assert_eq!((output_xids(&mut connection), forwarded(&events), handle.stats().sent), (vec![1, 2], vec![3, 4], 2));
 }
@@ -631,7 +634,7 @@ async fn pings_are_read_while_requests_are_paused() {
 async fn pings_are_read_while_output_is_blocked() {
     let (context, _events) = context(&ThrottleConfig::default());
     let (mut client, handle, serving) = spawn_connection(context).await;
-    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
     wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
@@ -668,7 +671,7 @@ async fn blocked_output_does_not_keep_a_paused_session_alive() {
     wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= 64 << 10).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
     wait_until(|| handle.last_activity_ms() > 0).await;
-    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
     wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
@@ -684,7 +687,7 @@ async fn blocked_output_releases_the_permits_of_answered_writes() {
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     client.write_all(&[write_request(1), write_request(2), write_request(3)].concat()).await.unwrap();
     wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 3).await;
-    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
     wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
     handle.queue(reply(1));
@@ -717,7 +720,7 @@ async fn requests_sent_before_eof_are_executed_in_order() {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
         done.extend(forwarded(&events));
     }
-    handle.queue(OutgoingMessage::Reply { frames: reply_frame(2), close: true });
+    handle.queue(ConnectionOutboxMessage::Reply { frames: reply_frame(2), close: true });
     handle.wake();
     assert_eq!(serving.await.unwrap(), ClosedBy::Server);
     assert_eq!(done, [1, 2]);
@@ -735,7 +738,7 @@ async fn close_session_is_executed_after_the_client_disconnects() {
         wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 1).await;
         if is_output_blocked {
             // Closing a socket with unread data resets the connection.
-            handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
+            handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
             handle.wake();
             wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
         }
@@ -749,7 +752,7 @@ async fn close_session_is_executed_after_the_client_disconnects() {
                 tokio::time::sleep(std::time::Duration::from_millis(1)).await;
                 done.extend(forwarded(&events));
             }
-            handle.queue(OutgoingMessage::Reply { frames: reply_frame(xid), close });
+            handle.queue(ConnectionOutboxMessage::Reply { frames: reply_frame(xid), close });
             handle.wake();
         }
         assert_eq!(serving.await.unwrap(), ClosedBy::Server);
@@ -763,7 +766,7 @@ async fn close_session_is_executed_after_the_client_disconnects() {
 async fn backlog_of_a_disconnected_client_is_truncated() {
     let (context, events) = context(&ThrottleConfig::default());
     let (client, handle, serving) = spawn_connection(context).await;
-    handle.queue(OutgoingMessage::Event(vec![0; 15 << 20].into()));
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
     wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
     let backlog = write_request(1).repeat(1000);
@@ -810,7 +813,7 @@ fn pending_request_does_not_retain_the_input_buffer() {
 fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
     let (context, _events) = context(&ThrottleConfig::default());
     let handles: Vec<Arc<ConnectionHandle>> = (0..6).map(|_| connection(Arc::clone(&context)).1).collect();
-    let event = |bytes: usize| OutgoingMessage::Event(vec![0; bytes].into());
+    let event = |bytes: usize| ConnectionOutboxMessage::Event(vec![0; bytes].into());
     for handle in &handles[..5] {
         handle.queue(event(15 << 20));
     }

@@ -9,15 +9,15 @@ use std::net::SocketAddr;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use super::namespaces::NamespaceTable;
-use super::operation::{ActivitySamplingClass, TrackedOperation, TrackedPath};
+use super::namespaces::NamespaceMetricsTable;
+use super::operation::{ActivitySamplingClass, OpCodeMetricGroup, TrackedPath};
 use super::timeline::WriteTimeline;
-use super::values::AtomicCounter;
+use super::values::CounterMetric;
 use crate::inspect::activity::{ClientDetails, MemberReport};
 use crate::state::auth;
 use crate::wire::{Id, Zxid};
 
-const OPERATIONS: usize = TrackedOperation::ALL.len();
+const OPERATIONS: usize = OpCodeMetricGroup::ALL.len();
 const CLASSES: usize = ActivitySamplingClass::Trigger as usize + 1;
 /// The number of samples per second and class that the sampling rate aims not to exceed.
 const TARGET_SAMPLES: u64 = 512;
@@ -40,10 +40,10 @@ const MAX_NAME_CHARS: usize = 128;
 pub(crate) struct ActivityTracker {
     settings: ActivitySamplingSettings,
     buffer: Mutex<ActivitySampleBuffer>,
-    counts: [AtomicCounter; OPERATIONS],
-    latencies_ms: [AtomicCounter; OPERATIONS],
-    pub(crate) slow_requests: AtomicCounter,
-    pub(crate) namespaces: NamespaceTable,
+    counts: [CounterMetric; OPERATIONS],
+    latencies_ms: [CounterMetric; OPERATIONS],
+    pub(crate) slow_requests: CounterMetric,
+    pub(crate) namespaces: NamespaceMetricsTable,
     pub(crate) timeline: WriteTimeline,
     /// The parts of the report that are computed once per second, without any restriction by ACLs.
     published: Mutex<Arc<MemberReport>>,
@@ -66,7 +66,7 @@ struct ActivitySamplingSettings {
 /// The samples since the last call to [`ActivityTracker::take_samples`].
 #[derive(Debug, Default)]
 pub(crate) struct ActivitySampleBuffer {
-    pub(crate) messages: Vec<ClientMessageSample>,
+    pub(crate) messages: Vec<SampledClientMessage>,
     pub(crate) triggers: Vec<WatchTriggerSample>,
     pub(crate) slowest: Option<SlowSample>,
     /// For each class, the number of samples, and an estimate of their number if every message were sampled.
@@ -75,9 +75,9 @@ pub(crate) struct ActivitySampleBuffer {
 
 /// A sampled request with its reply, or a sampled watch event.
 #[derive(Debug)]
-pub(crate) struct ClientMessageSample {
-    pub(crate) client: ActivitySampleClient,
-    pub(crate) op: TrackedOperation,
+pub(crate) struct SampledClientMessage {
+    pub(crate) client: SampledClientIdentity,
+    pub(crate) op: OpCodeMetricGroup,
     pub(crate) path: Option<TrackedPath>,
     pub(crate) bytes: u64,
     /// The number of messages that the sample stands for.
@@ -97,7 +97,7 @@ pub(crate) struct WatchTriggerSample {
 /// A slow request, with monotonic times in milliseconds.
 #[derive(Debug)]
 pub(crate) struct SlowSample {
-    pub(crate) request: ClientMessageSample,
+    pub(crate) request: SampledClientMessage,
     /// The zxid in the reply.
     pub(crate) zxid: Zxid,
     pub(crate) received_ms: u64,
@@ -105,13 +105,13 @@ pub(crate) struct SlowSample {
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct ActivitySampleClient {
+pub(crate) struct SampledClientIdentity {
     pub(crate) session: i64,
     pub(crate) remote: SocketAddr,
     pub(crate) ids: Arc<[Id]>,
 }
 
-impl ActivitySampleClient {
+impl SampledClientIdentity {
     pub(crate) fn details(&self) -> ClientDetails {
         let identity = match self.ids.iter().find(|id| !matches!(id.scheme.as_str(), "ip" | "super")) {
             Some(id) => format!("{}:{:.MAX_NAME_CHARS$}", id.scheme, auth::loggable_name(id)),
@@ -140,13 +140,13 @@ impl ActivityTracker {
     }
 
     /// Returns the number of messages of `op`.
-    pub(crate) fn count(&self, op: TrackedOperation) -> u64 {
+    pub(crate) fn count(&self, op: OpCodeMetricGroup) -> u64 {
         self.counts[op as usize].get()
     }
 
     /// Returns the total latency of the requests of `op`, in milliseconds.
     #[cfg(feature = "admin")]
-    pub(crate) fn latency_ms(&self, op: TrackedOperation) -> u64 {
+    pub(crate) fn latency_ms(&self, op: OpCodeMetricGroup) -> u64 {
         self.latencies_ms[op as usize].get()
     }
 
@@ -190,7 +190,7 @@ impl ActivityTracker {
     }
 
     pub(super) fn reset(&self) {
-        self.counts.iter().chain(&self.latencies_ms).chain([&self.slow_requests]).for_each(AtomicCounter::reset);
+        self.counts.iter().chain(&self.latencies_ms).chain([&self.slow_requests]).for_each(CounterMetric::reset);
         self.namespaces.reset();
         self.timeline.reset_metrics();
     }
@@ -225,8 +225,8 @@ impl ActivityTracker {
     fn record_sample(
         &self,
         class: ActivitySamplingClass,
-        message: &TrackedClientMessage<'_>,
-        client: ActivitySampleClient,
+        message: &RequestOrWatchEventSample<'_>,
+        client: SampledClientIdentity,
         weight: u64,
     ) {
         let sample = message.sample(client, weight);
@@ -236,8 +236,8 @@ impl ActivityTracker {
     }
 
     #[cold]
-    fn record_slowest(&self, message: &TrackedClientMessage<'_>, client: ActivitySampleClient, latency_ms: u64) {
-        let TrackedClientMessage { zxid, received_ms, replied_ms, .. } = *message;
+    fn record_slowest(&self, message: &RequestOrWatchEventSample<'_>, client: SampledClientIdentity, latency_ms: u64) {
+        let RequestOrWatchEventSample { zxid, received_ms, replied_ms, .. } = *message;
         let sample = SlowSample { request: message.sample(client, 1), zxid, received_ms, replied_ms };
         let mut buffer = self.buffer();
         if self.settings.slowest_ms.fetch_max(latency_ms, Ordering::Relaxed) < latency_ms {
@@ -252,8 +252,8 @@ impl ActivityTracker {
 
 /// An answered request or a watch event. Times are monotonic, in milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct TrackedClientMessage<'a> {
-    pub(crate) op: TrackedOperation,
+pub(crate) struct RequestOrWatchEventSample<'a> {
+    pub(crate) op: OpCodeMetricGroup,
     /// The request without its header, or the frame of the event.
     pub(crate) record: &'a [u8],
     /// The size of the request and the reply, or of the event.
@@ -264,9 +264,9 @@ pub(crate) struct TrackedClientMessage<'a> {
     pub(crate) replied_ms: u64,
 }
 
-impl TrackedClientMessage<'_> {
-    fn sample(&self, client: ActivitySampleClient, weight: u64) -> ClientMessageSample {
-        ClientMessageSample {
+impl RequestOrWatchEventSample<'_> {
+    fn sample(&self, client: SampledClientIdentity, weight: u64) -> SampledClientMessage {
+        SampledClientMessage {
             client,
             op: self.op,
             path: self.op.path_in(self.record),
@@ -298,8 +298,8 @@ impl ConnectionActivityCounts {
     pub(crate) fn record(
         &mut self,
         tracker: &ActivityTracker,
-        message: &TrackedClientMessage<'_>,
-        client: impl Fn() -> ActivitySampleClient,
+        message: &RequestOrWatchEventSample<'_>,
+        client: impl Fn() -> SampledClientIdentity,
     ) {
         let latency_ms = message.replied_ms.saturating_sub(message.received_ms);
         let (count, total_ms) = &mut self.counts[message.op as usize];
@@ -339,12 +339,12 @@ impl ConnectionActivityCounts {
 mod tests {
     use super::*;
 
-    fn client() -> ActivitySampleClient {
-        ActivitySampleClient { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
+    fn client() -> SampledClientIdentity {
+        SampledClientIdentity { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
     }
 
-    fn message(op: TrackedOperation, bytes: usize, latency_ms: u64) -> TrackedClientMessage<'static> {
-        TrackedClientMessage { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
+    fn message(op: OpCodeMetricGroup, bytes: usize, latency_ms: u64) -> RequestOrWatchEventSample<'static> {
+        RequestOrWatchEventSample { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
     }
 
     fn seeded() -> ConnectionActivityCounts {
@@ -352,7 +352,7 @@ mod tests {
     }
 
     /// Returns the number of samples of `op`, and their total weight.
-    fn totals(samples: &ActivitySampleBuffer, op: TrackedOperation) -> (usize, u64) {
+    fn totals(samples: &ActivitySampleBuffer, op: OpCodeMetricGroup) -> (usize, u64) {
         let of_op = || samples.messages.iter().filter(|sample| sample.op == op);
         (of_op().count(), of_op().map(|sample| sample.weight).sum())
     }
@@ -362,30 +362,30 @@ mod tests {
         let (tracker, mut batch) = (ActivityTracker::new(true, 0), seeded());
         for max_samples in [4 * BURST_SAMPLES, 600, 600] {
             for read in 0..200_000 {
-                batch.record(&tracker, &message(TrackedOperation::GetData, 100, 0), client);
+                batch.record(&tracker, &message(OpCodeMetricGroup::GetData, 100, 0), client);
                 if read % 2_000 == 0 {
-                    batch.record(&tracker, &message(TrackedOperation::SetData, 100, 0), client);
-                    batch.record(&tracker, &message(TrackedOperation::GetChildren, 1 << 20, 0), client);
+                    batch.record(&tracker, &message(OpCodeMetricGroup::SetData, 100, 0), client);
+                    batch.record(&tracker, &message(OpCodeMetricGroup::GetChildren, 1 << 20, 0), client);
                 }
             }
             let samples = tracker.take_samples();
-            let (count, weight) = totals(&samples, TrackedOperation::GetData);
+            let (count, weight) = totals(&samples, OpCodeMetricGroup::GetData);
             assert!(count <= max_samples && weight.abs_diff(200_000) < 40_000, "{count} samples weigh {weight}");
             assert_eq!(
-                [TrackedOperation::SetData, TrackedOperation::GetChildren].map(|op| totals(&samples, op)),
+                [OpCodeMetricGroup::SetData, OpCodeMetricGroup::GetChildren].map(|op| totals(&samples, op)),
                 [(100, 100); 2]
             );
         }
         batch.flush(&tracker);
         assert_eq!(
-            (tracker.count(TrackedOperation::GetData), tracker.count(TrackedOperation::SetData)),
+            (tracker.count(OpCodeMetricGroup::GetData), tracker.count(OpCodeMetricGroup::SetData)),
             (600_000, 300)
         );
 
         tracker.take_samples();
-        (0..500).for_each(|_| batch.record(&tracker, &message(TrackedOperation::GetData, 100, 0), client));
+        (0..500).for_each(|_| batch.record(&tracker, &message(OpCodeMetricGroup::GetData, 100, 0), client));
         assert_eq!(
-            totals(&tracker.take_samples(), TrackedOperation::GetData),
+            totals(&tracker.take_samples(), OpCodeMetricGroup::GetData),
             (500, 500),
             "exact again after a quiet second"
         );
@@ -396,10 +396,10 @@ mod tests {
         let tracker = ActivityTracker::new(true, 0);
         tracker.settings.shifts[ActivitySamplingClass::Read as usize].store(7, Ordering::Relaxed);
         for _ in 0..100_000 {
-            ConnectionActivityCounts::default().record(&tracker, &message(TrackedOperation::Exists, 10, 0), client);
+            ConnectionActivityCounts::default().record(&tracker, &message(OpCodeMetricGroup::Exists, 10, 0), client);
         }
         // The tolerance is more than eight standard deviations.
-        let (_, weight) = totals(&tracker.take_samples(), TrackedOperation::Exists);
+        let (_, weight) = totals(&tracker.take_samples(), OpCodeMetricGroup::Exists);
         assert!(weight.abs_diff(100_000) < 30_000, "{weight}");
     }
 
@@ -407,10 +407,10 @@ mod tests {
     fn all_slow_requests_are_counted_and_the_slowest_is_kept() {
         let (tracker, mut batch) = (ActivityTracker::new(true, 100), seeded());
         for (op, latency_ms) in [
-            (TrackedOperation::Create, 99),
-            (TrackedOperation::Delete, 300),
-            (TrackedOperation::Create, 100),
-            (TrackedOperation::Ping, 400),
+            (OpCodeMetricGroup::Create, 99),
+            (OpCodeMetricGroup::Delete, 300),
+            (OpCodeMetricGroup::Create, 100),
+            (OpCodeMetricGroup::Ping, 400),
         ] {
             batch.record(&tracker, &message(op, 10, latency_ms), client);
         }
@@ -418,14 +418,14 @@ mod tests {
         let slowest = || tracker.take_samples().slowest.map(|slow| (slow.request.op, slow.replied_ms));
         assert_eq!(
             (tracker.slow_requests.get(), slowest(), slowest()),
-            (2, Some((TrackedOperation::Delete, 300)), None)
+            (2, Some((OpCodeMetricGroup::Delete, 300)), None)
         );
     }
 
     #[test]
     fn identity_is_the_first_login_without_its_secret() {
         let identity =
-            |ids: &[Id]| ActivitySampleClient { ids: ids.into(), ..client() }.details().identity.unwrap_or_default();
+            |ids: &[Id]| SampledClientIdentity { ids: ids.into(), ..client() }.details().identity.unwrap_or_default();
         let ip = Id::new("ip", "10.0.0.1");
         assert_eq!(identity(std::slice::from_ref(&ip)), "ip:10.0.0.1");
         assert_eq!(identity(&[ip, Id::new("digest", "app:hash"), Id::new("sasl", "b")]), "digest:app");

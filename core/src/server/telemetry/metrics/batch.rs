@@ -5,12 +5,12 @@ use super::{Histogram, ServerMetrics};
 
 /// A run of equal latency samples, stored as a value and a count.
 #[derive(Debug, Default)]
-struct LatencySampleRun {
+struct RepeatedLatencySample {
     value: u64,
     times: u64,
 }
 
-impl LatencySampleRun {
+impl RepeatedLatencySample {
     fn add(&mut self, value: u64, metrics: &ServerMetrics, into: &Histogram) {
         if value != self.value {
             self.flush(metrics, into);
@@ -31,8 +31,8 @@ impl LatencySampleRun {
 /// Metrics for one batch of replies on a connection.
 #[derive(Debug, Default)]
 pub(crate) struct MetricsBatch {
-    reads: LatencySampleRun,
-    updates: LatencySampleRun,
+    reads: RepeatedLatencySample,
+    updates: RepeatedLatencySample,
     sent: u64,
     response_bytes: u64,
     /// The last, minimum and maximum reply size.

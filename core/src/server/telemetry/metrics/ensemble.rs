@@ -4,7 +4,7 @@
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicU64, Ordering};
 
-use super::values::{AtomicCounter, Histogram};
+use super::values::{CounterMetric, Histogram};
 use crate::wire::Zxid;
 use crate::wire::jute::{Decode, JuteReader};
 use crate::wire::quorum::{ServerState, ZabPacket};
@@ -14,7 +14,7 @@ use crate::zab::{self, ZabPeer, ZabRole};
 /// Election and replication metrics. Times are in milliseconds.
 #[derive(Debug, Default)]
 pub(crate) struct EnsembleMetrics {
-    pub(crate) elections_begun: AtomicCounter,
+    pub(crate) elections_begun: CounterMetric,
     /// Time from the first vote to the election result.
     pub(crate) election_time: Histogram,
     /// Duration of the most recent election.
@@ -27,10 +27,10 @@ pub(crate) struct EnsembleMetrics {
     pub(crate) unavailable_time: Histogram,
     pub(crate) leader_unavailable_time: Histogram,
     /// Transactions proposed and committed as leader. The `*_received` counters are the learner's equivalents.
-    pub(crate) proposals: AtomicCounter,
-    pub(crate) commits: AtomicCounter,
-    pub(crate) proposals_received: AtomicCounter,
-    pub(crate) commits_received: AtomicCounter,
+    pub(crate) proposals: CounterMetric,
+    pub(crate) commits: CounterMetric,
+    pub(crate) proposals_received: CounterMetric,
+    pub(crate) commits_received: CounterMetric,
     /// Time on the leader from a proposal until it is durable on a quorum.
     pub(crate) commit_time: Histogram,
     /// Wall-clock time from the leader's proposal to its arrival here, sampled once per batch.
@@ -221,6 +221,6 @@ mod tests {
         assert_eq!((read(&metrics.unavailable_time), read(&metrics.leader_unavailable_time)), ((2, 300), (1, 230)));
         assert_eq!((read(&metrics.follower_sync_time), read(&metrics.commit_time)), ((1, 20), (5, 2 + 3 * 10 + 8)));
         let counters = [&metrics.proposals, &metrics.commits, &metrics.proposals_received, &metrics.commits_received];
-        assert_eq!(counters.map(AtomicCounter::get), [6, 5, 2, 1]);
+        assert_eq!(counters.map(CounterMetric::get), [6, 5, 2, 1]);
     }
 }

@@ -13,16 +13,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ActivitySampleBuffer, ActivitySampleClient, ActivityTracker, ClientMessageSample, ConnectionActivityCounts,
-    SlowSample, TrackedClientMessage,
+    ActivitySampleBuffer, ActivityTracker, ConnectionActivityCounts, RequestOrWatchEventSample, SampledClientIdentity,
+    SampledClientMessage, SlowSample,
 };
 pub(crate) use batch::MetricsBatch;
 pub(crate) use ensemble::{EnsembleMetrics, EnsembleMetricsRecorder, ZabProgress};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
-pub(crate) use operation::{ActivitySamplingClass, TrackedOperation, TrackedPath};
+pub(crate) use operation::{ActivitySamplingClass, OpCodeMetricGroup, TrackedPath};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
-pub(crate) use values::{AtomicCounter, AtomicSummary, BusyTimer, Histogram, SummaryValues, nth_sample};
+pub(crate) use values::{AtomicSummary, BusyTimer, CounterMetric, Histogram, SummaryValues, nth_sample};
 
 /// The server's counters, measurements and gauges. `srst` resets them, with the exceptions listed at `reset`.
 ///
@@ -30,43 +30,43 @@ pub(crate) use values::{AtomicCounter, AtomicSummary, BusyTimer, Histogram, Summ
 #[derive(Debug, Default)]
 pub(crate) struct ServerMetrics {
     /// Requests, connect requests and four-letter words received.
-    pub(crate) packets_received: AtomicCounter,
+    pub(crate) packets_received: CounterMetric,
     /// Replies, watch events and four-letter word responses sent.
-    pub(crate) packets_sent: AtomicCounter,
-    pub(crate) bytes_received: AtomicCounter,
+    pub(crate) packets_sent: CounterMetric,
+    pub(crate) bytes_received: CounterMetric,
     /// Bytes of replies, excluding length prefixes and ping replies.
-    pub(crate) response_bytes: AtomicCounter,
+    pub(crate) response_bytes: CounterMetric,
     /// Bytes of watch events, excluding length prefixes.
-    pub(crate) watch_bytes: AtomicCounter,
-    pub(crate) connection_requests: AtomicCounter,
-    pub(crate) connections_rejected: AtomicCounter,
+    pub(crate) watch_bytes: CounterMetric,
+    pub(crate) connection_requests: CounterMetric,
+    pub(crate) connections_rejected: CounterMetric,
     /// Connections that the client dropped without closing its session.
-    pub(crate) connections_dropped: AtomicCounter,
-    pub(crate) sessionless_expired: AtomicCounter,
-    pub(crate) auth_failed: AtomicCounter,
+    pub(crate) connections_dropped: CounterMetric,
+    pub(crate) sessionless_expired: CounterMetric,
+    pub(crate) auth_failed: CounterMetric,
     /// Results of `ensemble` authentication: the name matched, did not match, or was not checked.
-    pub(crate) ensemble_auth_success: AtomicCounter,
-    pub(crate) ensemble_auth_fail: AtomicCounter,
-    pub(crate) ensemble_auth_skip: AtomicCounter,
-    pub(crate) throttled_ops: AtomicCounter,
-    pub(crate) throttle_waits: AtomicCounter,
-    pub(crate) stale_requests: AtomicCounter,
-    pub(crate) stale_requests_dropped: AtomicCounter,
+    pub(crate) ensemble_auth_success: CounterMetric,
+    pub(crate) ensemble_auth_fail: CounterMetric,
+    pub(crate) ensemble_auth_skip: CounterMetric,
+    pub(crate) throttled_ops: CounterMetric,
+    pub(crate) throttle_waits: CounterMetric,
+    pub(crate) stale_requests: CounterMetric,
+    pub(crate) stale_requests_dropped: CounterMetric,
     /// Replies to connections that were already closed.
-    pub(crate) stale_replies: AtomicCounter,
-    pub(crate) large_requests_rejected: AtomicCounter,
-    pub(crate) replica_requests: AtomicCounter,
-    pub(crate) disk_entries: AtomicCounter,
+    pub(crate) stale_replies: CounterMetric,
+    pub(crate) large_requests_rejected: CounterMetric,
+    pub(crate) replica_requests: CounterMetric,
+    pub(crate) disk_entries: CounterMetric,
     /// Proposals that this member, as leader, held for a group commit past the end of their event-loop iteration.
-    pub(crate) held_proposals: AtomicCounter,
+    pub(crate) held_proposals: CounterMetric,
     /// Learner syncs by DIFF or TRUNC, and by SNAP.
-    pub(crate) diffs_sent: AtomicCounter,
-    pub(crate) snapshots_sent: AtomicCounter,
+    pub(crate) diffs_sent: CounterMetric,
+    pub(crate) snapshots_sent: CounterMetric,
     /// Connections closed because the client did not read its queued output.
-    pub(crate) slow_readers_closed: AtomicCounter,
+    pub(crate) slow_readers_closed: CounterMetric,
     /// Client TLS handshakes that failed, and ones that were aborted by the concurrency limit.
-    pub(crate) tls_handshakes_failed: AtomicCounter,
-    pub(crate) tls_handshakes_exceeded: AtomicCounter,
+    pub(crate) tls_handshakes_failed: CounterMetric,
+    pub(crate) tls_handshakes_exceeded: CounterMetric,
     pub(crate) response_sizes: MessageSizeStats,
     /// Sizes of the proposals that this member made as leader.
     pub(crate) proposal_sizes: MessageSizeStats,
@@ -93,9 +93,9 @@ pub(crate) struct ServerMetrics {
     pub(crate) fsync_time: Histogram,
     pub(crate) fsync_time_us: Histogram,
     /// Number of fsyncs slower than `fsync.warningthresholdms`.
-    pub(crate) slow_syncs: AtomicCounter,
+    pub(crate) slow_syncs: CounterMetric,
     /// 1 once a failure of the disk or of a thread is stopping the server. Never reset.
-    pub(crate) unrecoverable_errors: AtomicCounter,
+    pub(crate) unrecoverable_errors: CounterMetric,
     pub(crate) activity: ActivityTracker,
     pub(crate) ensemble: EnsembleMetrics,
     pub(crate) backups: BackupMetrics,
@@ -116,7 +116,7 @@ pub(crate) struct ServerMetrics {
     /// The earliest expiry of the certificates in use, in seconds since the Unix epoch. 0 without TLS.
     pub(crate) certificate_expiry_s: AtomicU64,
     /// Number of times that files were purged because disk space was low.
-    pub(crate) low_space_purges: AtomicCounter,
+    pub(crate) low_space_purges: CounterMetric,
     /// Gauge of the log entries queued for the disk thread.
     pub(crate) disk_queue: AtomicUsize,
     /// Stall timers for the current event-loop iteration and the current log write.
@@ -128,10 +128,10 @@ pub(crate) struct ServerMetrics {
 #[derive(Debug, Default)]
 pub(crate) struct ScrubMetrics {
     /// Completed passes over the data files that left no damage unrepaired.
-    pub(crate) passes: AtomicCounter,
-    pub(crate) bytes: AtomicCounter,
-    pub(crate) damage_found: AtomicCounter,
-    pub(crate) repairs: AtomicCounter,
+    pub(crate) passes: CounterMetric,
+    pub(crate) bytes: CounterMetric,
+    pub(crate) damage_found: CounterMetric,
+    pub(crate) repairs: CounterMetric,
     /// Whether damage has been found and not yet repaired.
     pub(crate) is_damaged: AtomicBool,
 }
@@ -160,7 +160,7 @@ impl ServerMetrics {
         self.proposal_sizes.reset();
     }
 
-    fn counters(&self) -> [&AtomicCounter; 33] {
+    fn counters(&self) -> [&CounterMetric; 33] {
         [
             &self.packets_received,
             &self.packets_sent,
@@ -233,10 +233,10 @@ impl ServerMetrics {
 /// Counts of HTTP snapshot and restore requests that failed or were rate limited.
 #[derive(Debug, Default)]
 pub(crate) struct BackupMetrics {
-    pub(crate) snapshots_failed: AtomicCounter,
-    pub(crate) snapshots_limited: AtomicCounter,
-    pub(crate) restores_failed: AtomicCounter,
-    pub(crate) restores_limited: AtomicCounter,
+    pub(crate) snapshots_failed: CounterMetric,
+    pub(crate) snapshots_limited: CounterMetric,
+    pub(crate) restores_failed: CounterMetric,
+    pub(crate) restores_limited: CounterMetric,
 }
 
 /// The number of watchers notified per event, by event type.

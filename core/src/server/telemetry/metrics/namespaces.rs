@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::operation::ActivitySamplingClass;
-use super::values::{AtomicCounter, Histogram};
+use super::values::{CounterMetric, Histogram};
 
 /// The name under which all namespaces without their own entry are counted.
 pub(crate) const OTHER_NAMESPACES: &str = "_other";
@@ -19,16 +19,16 @@ const IDLE_TIMEOUT_MS: u64 = 10 * 60_000;
 pub(crate) struct NamespaceMetrics {
     pub(crate) reads: Histogram,
     pub(crate) writes: Histogram,
-    pub(crate) watch_events: AtomicCounter,
+    pub(crate) watch_events: CounterMetric,
 }
 
 /// The metrics of each namespace, with the monotonic time of its last traffic in milliseconds.
 type NamespaceMetricsMap = BTreeMap<String, (Arc<NamespaceMetrics>, u64)>;
 
 #[derive(Debug, Default)]
-pub(crate) struct NamespaceTable(Mutex<NamespaceMetricsMap>);
+pub(crate) struct NamespaceMetricsTable(Mutex<NamespaceMetricsMap>);
 
-impl NamespaceTable {
+impl NamespaceMetricsTable {
     /// Records `weight` messages of `bytes` bytes in the namespace `name`. A new namespace gets its own entry if the
     /// table has room and `may_name` returns true. Otherwise it is counted under `OTHER_NAMESPACES`.
     pub(crate) fn record(
@@ -87,7 +87,7 @@ mod tests {
 
     #[test]
     fn namespaces_beyond_the_limit_share_an_entry_until_others_expire() {
-        let table = NamespaceTable::default();
+        let table = NamespaceMetricsTable::default();
         let reads =
             |wanted: &str| table.all().iter().find(|(name, _)| name == wanted).map(|(_, it)| it.reads.read().count);
         table.record("hidden", (ActivitySamplingClass::Read, 10, 2), 0, |_| false);

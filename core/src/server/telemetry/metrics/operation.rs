@@ -27,11 +27,11 @@ macro_rules! operations {
     ($($variant:ident = $name:expr, $class:expr, $path_offset:expr;)*) => {
         /// A group of opcodes that differ only in options or in the form of the reply, or a watch event.
         #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-        pub(crate) enum TrackedOperation { $($variant,)* }
+        pub(crate) enum OpCodeMetricGroup { $($variant,)* }
 
-        impl TrackedOperation {
+        impl OpCodeMetricGroup {
             /// All operations, in the order of their discriminants.
-            pub(crate) const ALL: &[TrackedOperation] = &[$(TrackedOperation::$variant,)*];
+            pub(crate) const ALL: &[OpCodeMetricGroup] = &[$(OpCodeMetricGroup::$variant,)*];
 
             pub(crate) fn name(self) -> &'static str {
                 [$($name,)*][self as usize]
@@ -78,41 +78,41 @@ operations! {
     WatchEvent = WATCH_EVENT_OP, Some(ActivitySamplingClass::Event), Some(EVENT_PATH_OFFSET);
 }
 
-impl From<OpCode> for TrackedOperation {
+impl From<OpCode> for OpCodeMetricGroup {
     fn from(op: OpCode) -> Self {
         match op {
-            OpCode::Exists => TrackedOperation::Exists,
-            OpCode::GetData => TrackedOperation::GetData,
+            OpCode::Exists => OpCodeMetricGroup::Exists,
+            OpCode::GetData => OpCodeMetricGroup::GetData,
             OpCode::GetChildren | OpCode::GetChildren2 | OpCode::FilteredList | OpCode::GetChildrenPage => {
-                TrackedOperation::GetChildren
+                OpCodeMetricGroup::GetChildren
             }
-            OpCode::GetAcl => TrackedOperation::GetAcl,
-            OpCode::GetAllChildrenNumber => TrackedOperation::GetAllChildrenNumber,
-            OpCode::GetEphemerals => TrackedOperation::GetEphemerals,
-            OpCode::MultiRead => TrackedOperation::MultiRead,
-            OpCode::AddWatch => TrackedOperation::AddWatch,
-            OpCode::RemoveWatches => TrackedOperation::RemoveWatches,
-            OpCode::SetWatches | OpCode::SetWatches2 => TrackedOperation::SetWatches,
-            OpCode::Sync => TrackedOperation::Sync,
+            OpCode::GetAcl => OpCodeMetricGroup::GetAcl,
+            OpCode::GetAllChildrenNumber => OpCodeMetricGroup::GetAllChildrenNumber,
+            OpCode::GetEphemerals => OpCodeMetricGroup::GetEphemerals,
+            OpCode::MultiRead => OpCodeMetricGroup::MultiRead,
+            OpCode::AddWatch => OpCodeMetricGroup::AddWatch,
+            OpCode::RemoveWatches => OpCodeMetricGroup::RemoveWatches,
+            OpCode::SetWatches | OpCode::SetWatches2 => OpCodeMetricGroup::SetWatches,
+            OpCode::Sync => OpCodeMetricGroup::Sync,
             OpCode::Create
             | OpCode::Create2
             | OpCode::CreateContainer
             | OpCode::CreateTtl
-            | OpCode::CreateIfNotExists => TrackedOperation::Create,
-            OpCode::Delete | OpCode::RemoveRecursive => TrackedOperation::Delete,
-            OpCode::SetData => TrackedOperation::SetData,
-            OpCode::SetAcl => TrackedOperation::SetAcl,
-            OpCode::Multi => TrackedOperation::Multi,
-            OpCode::Reconfig => TrackedOperation::Reconfig,
-            OpCode::CloseSession => TrackedOperation::CloseSession,
-            OpCode::Ping => TrackedOperation::Ping,
-            OpCode::MemberReport => TrackedOperation::MemberReport,
-            _ => TrackedOperation::Other,
+            | OpCode::CreateIfNotExists => OpCodeMetricGroup::Create,
+            OpCode::Delete | OpCode::RemoveRecursive => OpCodeMetricGroup::Delete,
+            OpCode::SetData => OpCodeMetricGroup::SetData,
+            OpCode::SetAcl => OpCodeMetricGroup::SetAcl,
+            OpCode::Multi => OpCodeMetricGroup::Multi,
+            OpCode::Reconfig => OpCodeMetricGroup::Reconfig,
+            OpCode::CloseSession => OpCodeMetricGroup::CloseSession,
+            OpCode::Ping => OpCodeMetricGroup::Ping,
+            OpCode::MemberReport => OpCodeMetricGroup::MemberReport,
+            _ => OpCodeMetricGroup::Other,
         }
     }
 }
 
-impl TrackedOperation {
+impl OpCodeMetricGroup {
     /// Returns the path in `record`, which is a request without its header, or a watch event frame. For a multi, that
     /// is its first path. Returns `None` if the operation has no tracked path, the record is malformed, or the path
     /// starts with `EXTENSIONS_PATH`.
@@ -173,13 +173,13 @@ mod tests {
 
     #[test]
     fn path_is_found_in_a_request_and_in_a_multi() {
-        let path = |op: TrackedOperation, record: &[u8]| op.path_in(record).map(|found| found.path);
+        let path = |op: OpCodeMetricGroup, record: &[u8]| op.path_in(record).map(|found| found.path);
         let read = PathRequest { path: "/a".into(), watch: false }.to_bytes();
         let multi = MultiRequest { ops: vec![MultiOp::Delete(PathVersionRequest { path: "/b".into(), version: -1 })] };
-        assert_eq!(path(TrackedOperation::GetData, &read), Some("/a".into()));
-        assert_eq!(path(TrackedOperation::Multi, &multi.to_bytes()), Some("/b".into()));
+        assert_eq!(path(OpCodeMetricGroup::GetData, &read), Some("/a".into()));
+        assert_eq!(path(OpCodeMetricGroup::Multi, &multi.to_bytes()), Some("/b".into()));
         assert_eq!(
-            (path(TrackedOperation::GetData, &read[..5]), path(TrackedOperation::GetData, &[0xff; 5])),
+            (path(OpCodeMetricGroup::GetData, &read[..5]), path(OpCodeMetricGroup::GetData, &[0xff; 5])),
             (None, None)
         );
     }

@@ -12,9 +12,9 @@ const DOUBLINGS: usize = 24;
 
 /// An atomic event counter.
 #[derive(Debug, Default)]
-pub(crate) struct AtomicCounter(AtomicU64);
+pub(crate) struct CounterMetric(AtomicU64);
 
-impl AtomicCounter {
+impl CounterMetric {
     pub(crate) fn add(&self, more: u64) {
         self.0.fetch_add(more, Ordering::Relaxed);
     }

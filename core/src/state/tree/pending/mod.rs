@@ -14,7 +14,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use super::acl_table::AclTableIndex;
-use super::effect::{self, LocatedNode, NewNode, OpEffect, TxnApplyTarget, internal_path};
+use super::effect::{self, NewNode, NodeHandleWithPath, OpEffect, TxnApplyTarget, internal_path};
 use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
@@ -307,7 +307,7 @@ enum PendingTreeNodeHandle {
 impl PendingTreeWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
-    fn entry_for_update(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>) -> Option<usize> {
+    fn entry_for_update(&mut self, at: NodeHandleWithPath<'_, PendingTreeNodeHandle>) -> Option<usize> {
         let found = match at.handle {
             PendingTreeNodeHandle::Changed(key) => Some(key),
             PendingTreeNodeHandle::Applied(_) => self.pending.find(at.path),
@@ -328,7 +328,11 @@ impl PendingTreeWriter<'_> {
         Some(key)
     }
 
-    fn change(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>, change: impl FnOnce(&mut PendingNodeWithDigest)) {
+    fn change(
+        &mut self,
+        at: NodeHandleWithPath<'_, PendingTreeNodeHandle>,
+        change: impl FnOnce(&mut PendingNodeWithDigest),
+    ) {
         let Some(entry) = self.entry_for_update(at).and_then(|key| self.pending.entries.get_mut(key)) else { return };
         let Some(node) = &mut entry.node else { return };
         let before = node.digest;
@@ -337,7 +341,7 @@ impl PendingTreeWriter<'_> {
         self.pending.digest = self.pending.digest.wrapping_sub(before).wrapping_add(node.digest);
     }
 
-    fn remove(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>) {
+    fn remove(&mut self, at: NodeHandleWithPath<'_, PendingTreeNodeHandle>) {
         let Some(key) = self.entry_for_update(at) else { return };
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
@@ -347,7 +351,7 @@ impl PendingTreeWriter<'_> {
         if let Some((path, _)) = path::split(at.path)
             && let Some(handle) = self.find(path)
         {
-            self.count_children(LocatedNode { handle, path }, |children| children.saturating_sub(1));
+            self.count_children(NodeHandleWithPath { handle, path }, |children| children.saturating_sub(1));
         }
     }
 
@@ -362,7 +366,11 @@ impl PendingTreeWriter<'_> {
     }
 
     /// Updates a parent's child count. The count is not part of the digest.
-    fn count_children(&mut self, parent: LocatedNode<'_, PendingTreeNodeHandle>, count: impl FnOnce(u32) -> u32) {
+    fn count_children(
+        &mut self,
+        parent: NodeHandleWithPath<'_, PendingTreeNodeHandle>,
+        count: impl FnOnce(u32) -> u32,
+    ) {
         if let Some(parent) = self.entry_for_update(parent)
             && let Some(PendingTreeEntry { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
@@ -384,7 +392,7 @@ impl TxnApplyTarget for PendingTreeWriter<'_> {
     fn insert(&mut self, new: NewNode<'_, PendingTreeNodeHandle>) -> PendingTreeNodeHandle {
         let NewNode { path, parent, data, acl, stat } = new;
         let parent_path = path::split(path).map_or("", |(parent, _)| parent);
-        self.count_children(LocatedNode { handle: parent, path: parent_path }, |children| children + 1);
+        self.count_children(NodeHandleWithPath { handle: parent, path: parent_path }, |children| children + 1);
         let key = match self.pending.find(path) {
             Some(key) => {
                 self.pending.touch(key, self.zxid);
@@ -404,13 +412,17 @@ impl TxnApplyTarget for PendingTreeWriter<'_> {
         PendingTreeNodeHandle::Changed(key)
     }
 
-    fn update_stat(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>, change: impl FnOnce(&mut StatPersisted)) {
+    fn update_stat(
+        &mut self,
+        at: NodeHandleWithPath<'_, PendingTreeNodeHandle>,
+        change: impl FnOnce(&mut StatPersisted),
+    ) {
         self.change(at, |node| change(&mut node.state.stat));
     }
 
     fn set_data(
         &mut self,
-        at: LocatedNode<'_, PendingTreeNodeHandle>,
+        at: NodeHandleWithPath<'_, PendingTreeNodeHandle>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -425,7 +437,7 @@ impl TxnApplyTarget for PendingTreeWriter<'_> {
         self.count_data_change(at.path, before, data);
     }
 
-    fn set_acl(&mut self, at: LocatedNode<'_, PendingTreeNodeHandle>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: NodeHandleWithPath<'_, PendingTreeNodeHandle>, acl: &[Acl]) {
         self.change(at, |node| node.state.acl = acl.into());
     }
 }

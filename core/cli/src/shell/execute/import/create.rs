@@ -8,7 +8,7 @@ use menagerie_core::client::{Call, CreateOptions, CreatedNode, Error, Version};
 use menagerie_core::wire::{ErrorCode, Stat};
 
 use super::super::super::progress::show_totals;
-use super::super::super::record::ZnodeRecord;
+use super::super::super::record::ExportedZnode;
 use super::{ImportJob, ShellExecutionError};
 use crate::shell::error::ShellError;
 
@@ -21,10 +21,10 @@ const MAX_INFLIGHT_BYTES: usize = 4 * 1024 * 1024;
 struct PendingZnodeImport {
     path: String,
     data: Vec<u8>,
-    request: ImportRequest,
+    request: InFlightZnodeImport,
 }
 
-enum ImportRequest {
+enum InFlightZnodeImport {
     Create(Call<CreatedNode>),
     /// Reads a znode that may already exist. Holds the error of the failed create, if one was attempted.
     Compare(Call<(Bytes, Stat)>, Option<Error>),
@@ -46,7 +46,7 @@ impl ImportJob<'_> {
             let data = record.data().map_err(ShellError::refused)?;
             bytes += data.len();
             let request = if self.options.dry_run {
-                ImportRequest::Compare(self.client.get_data(&path), None)
+                InFlightZnodeImport::Compare(self.client.get_data(&path), None)
             } else {
                 self.create(&record, &path, &data)?
             };
@@ -59,7 +59,7 @@ impl ImportJob<'_> {
         Ok(())
     }
 
-    fn create(&self, record: &ZnodeRecord, path: &str, data: &[u8]) -> Result<ImportRequest, ShellError> {
+    fn create(&self, record: &ExportedZnode, path: &str, data: &[u8]) -> Result<InFlightZnodeImport, ShellError> {
         let acl = record.acl().map_err(ShellError::refused)?;
         let mut options = CreateOptions::new(record.mode());
         if let Some(ttl) = record.ttl {
@@ -68,7 +68,7 @@ impl ImportJob<'_> {
         if acl != menagerie_core::wire::Acl::open() {
             options = options.acl(self.interim_acl.clone().unwrap_or(acl));
         }
-        Ok(ImportRequest::Create(self.client.create(path, data.to_vec(), options)))
+        Ok(InFlightZnodeImport::Create(self.client.create(path, data.to_vec(), options)))
     }
 
     /// Waits for the oldest request in flight. Returns the znode's data length, or 0 if a follow-up request was queued.
@@ -79,17 +79,17 @@ impl ImportJob<'_> {
         let Some(PendingZnodeImport { path, data, request }) = inflight.pop_front() else { return Ok(0) };
         let length = data.len();
         match request {
-            ImportRequest::Create(call) => match call.await {
+            InFlightZnodeImport::Create(call) => match call.await {
                 Ok(_) => self.count_created(length),
                 // The server checks the parent's ACL before existence, so `NOAUTH` can also mean that the znode exists.
                 Err(error) if error.is_node_exists() || error.code() == Some(ErrorCode::NoAuth) => {
-                    let request = ImportRequest::Compare(self.client.get_data(&path), Some(error));
+                    let request = InFlightZnodeImport::Compare(self.client.get_data(&path), Some(error));
                     inflight.push_back(PendingZnodeImport { path, data, request });
                     return Ok(0);
                 }
                 Err(error) => self.record_failure(error)?,
             },
-            ImportRequest::Compare(call, create_error) => match (call.await, create_error) {
+            InFlightZnodeImport::Compare(call, create_error) => match (call.await, create_error) {
                 (Ok((existing, stat)), _) => self.compare(&path, data, &existing, &stat).await?,
                 (Err(error), None) if error.is_no_node() => self.count_created(length),
                 (Err(error), Some(create_error)) if error.is_no_node() => self.record_failure(create_error)?,

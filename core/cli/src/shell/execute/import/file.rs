@@ -2,7 +2,7 @@
 
 use std::io::{BufRead, BufReader, Read};
 
-use super::super::super::record::{ExportLine, ZnodeRecord};
+use super::super::super::record::{ExportLine, ExportedZnode};
 use crate::shell::error::ShellError;
 
 /// Maximum line length in bytes. Comfortably fits a maximum-size znode whose data is entirely escaped.
@@ -63,14 +63,14 @@ impl ValidatedExportFile {
         ExportReader::open(&self.name, "the file has changed since it was checked")
     }
 
-    fn add(&mut self, record: &ZnodeRecord, reader: &ExportReader) -> Result<(), ShellError> {
+    fn add(&mut self, record: &ExportedZnode, reader: &ExportReader) -> Result<(), ShellError> {
         let rest = record.path.strip_prefix(self.root.as_str());
         let is_below = self.root == "/" || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         if !is_below {
             return Err(reader.error_at_line(format_args!("{} is not below the root {}", record.path, self.root)));
         }
         self.has_acls |= record.acl().is_ok_and(|acl| acl != menagerie_core::wire::Acl::open());
-        self.ephemerals += u64::from(record.kind == super::ZnodeKind::Ephemeral);
+        self.ephemerals += u64::from(record.kind == super::ExportedZnodeKind::Ephemeral);
         Ok(())
     }
 }
@@ -97,7 +97,7 @@ impl ExportReader {
     }
 
     /// Returns the next znode record, or `None` at the end marker.
-    pub(super) fn next_znode(&mut self) -> Result<Option<ZnodeRecord>, ShellError> {
+    pub(super) fn next_znode(&mut self) -> Result<Option<ExportedZnode>, ShellError> {
         loop {
             match self.next_line()? {
                 Some(ExportLine::Znode(record)) => return Ok(Some(record)),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use menagerie_core::client::{Call, CreateOptions, Error, Version};
 use menagerie_core::wire::{Acl, Stat};
 
-use super::super::super::record::{ZnodeRecord, counter};
+use super::super::super::record::{ExportedZnode, counter};
 use super::super::diff::is_same_acl;
 use super::{ImportJob, ShellExecutionError, scratch_child};
 use crate::shell::error::ShellError;
@@ -19,7 +19,7 @@ const COUNTER_BATCH: u32 = 100;
 const MAX_COUNTER_ADVANCE: u32 = 1_000_000;
 
 struct PendingAclRead {
-    record: ZnodeRecord,
+    record: ExportedZnode,
     path: String,
     call: Call<(Vec<Acl>, Stat)>,
 }

@@ -14,8 +14,8 @@ use serde_json::json;
 
 use super::super::command::ImportArgs;
 use super::super::progress::amount;
-use super::super::record::{ZnodeKind, ZnodeRecord};
-use super::{CommandRunner, ShellExecutionError, create_if_missing};
+use super::super::record::{ExportedZnode, ExportedZnodeKind};
+use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 use file::{ExportReader, ValidatedExportFile};
 
@@ -44,7 +44,7 @@ struct ImportTotals {
     bytes: u64,
 }
 
-impl CommandRunner<'_> {
+impl ShellCommandRunner<'_> {
     pub(super) async fn import(&self, import: &ImportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let file = ValidatedExportFile::check(&import.file)?;
         let mut job = ImportJob {
@@ -132,9 +132,9 @@ impl ImportJob<'_> {
     }
 
     /// Returns the next record to import and its destination path. Skips ephemeral znodes unless `-e` is set.
-    fn next_record(&self, reader: &mut ExportReader) -> Result<Option<(ZnodeRecord, String)>, ShellExecutionError> {
+    fn next_record(&self, reader: &mut ExportReader) -> Result<Option<(ExportedZnode, String)>, ShellExecutionError> {
         while let Some(record) = reader.next_znode()? {
-            if record.kind != ZnodeKind::Ephemeral || self.options.ephemerals {
+            if record.kind != ExportedZnodeKind::Ephemeral || self.options.ephemerals {
                 let path = self.target(&record.path);
                 return Ok(Some((record, path)));
             }

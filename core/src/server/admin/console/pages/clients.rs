@@ -8,7 +8,7 @@ use maud::{Markup, html};
 
 use crate::replica::ConnId;
 use crate::server::admin::console::context::ConsoleRequest;
-use crate::server::admin::console::members::{SessionSample, SessionSamples};
+use crate::server::admin::console::members::{SessionPacketRateSample, SessionSamples};
 use crate::server::context::registry::ConnectionHandle;
 
 pub(super) struct ClientLocations {
@@ -37,7 +37,7 @@ impl ClientLocations {
         ClientLocations { local, samples, is_standalone: !context.config.is_distributed() }
     }
 
-    pub(super) fn sample(&self, session: i64) -> Option<&SessionSample> {
+    pub(super) fn sample(&self, session: i64) -> Option<&SessionPacketRateSample> {
         self.samples.by_session.get(&session)
     }
 
@@ -51,7 +51,7 @@ impl ClientLocations {
         html! {
             @if let Some((_, handle)) = self.local.get(&session) {
                 span.id { (handle.remote) }
-            } @else if let Some(SessionSample { remote_member: Some(member), address, .. }) = self.sample(session) {
+            } @else if let Some(SessionPacketRateSample { remote_member: Some(member), address, .. }) = self.sample(session) {
                 span.id { (address) } " " small.time { "at member " (member) }
             } @else if self.is_standalone {
                 span.badge.warn { "disconnected" }

@@ -12,7 +12,7 @@ use super::components::{
     ago, badge, breadcrumbs, choice, fact, filter, number, paged, path_link, session_link, shorten, table,
 };
 use super::data::preview;
-use crate::inspect::recipes::{DetectedRecipe, RecipeEntry, RecipeKind, RecipeRole, RecipeScanner};
+use crate::inspect::recipes::{DetectedRecipe, DetectedRecipeZnode, RecipeKind, RecipeScanner, RecipeZnodeRole};
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
@@ -23,8 +23,8 @@ const ROW_LIMITS: (usize, usize) = (250, 2 << 20);
 const PAGE_LIMITS: (usize, usize) = (2000, 64 << 20);
 
 /// The order in which a recipe's entry counts, one per role, are shown.
-const ROLE_ORDER: [RecipeRole; 17] = {
-    use RecipeRole::{
+const ROLE_ORDER: [RecipeZnodeRole; 17] = {
+    use RecipeZnodeRole::{
         Cancelled, DeadLetter, Delayed, Done, Draining, Failed, Holds, Interrupted, Leads, Member, Missed, Next,
         Overdue, Retrying, Running, Taken, Waits,
     };
@@ -127,7 +127,7 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let entries: Vec<_> = detected
         .entries
         .iter()
-        .map(|entry| (entry, if is_ordered && entry.role == RecipeRole::Waits { waiting.next() } else { None }))
+        .map(|entry| (entry, if is_ordered && entry.role == RecipeZnodeRole::Waits { waiting.next() } else { None }))
         .collect();
     let (shown, pager) = paged(request, &entries);
     let rows = shown.iter().map(|(entry, position)| {
@@ -153,12 +153,12 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
         dl.tiles {
             @if let RecipeKind::Counter(value) = detected.recipe { (fact("Value", number(value))) }
             @if let Some(holder) = holder(&detected) {
-                (fact(if holder.role == RecipeRole::Leads { "Leader" } else { "Holder" }, entry_label(holder)))
+                (fact(if holder.role == RecipeZnodeRole::Leads { "Leader" } else { "Holder" }, entry_label(holder)))
                 (fact("Requested", ago(request, holder.stat.ctime)))
                 // A schedule has no single fencing token, because each run gets its own.
                 @if detected.recipe != RecipeKind::Schedule { (fact("Fencing token", holder.stat.czxid.0)) }
             }
-            @if let Some(oldest) = detected.entries.iter().filter(|entry| entry.role == RecipeRole::Waits).map(|entry| entry.stat.ctime).min() {
+            @if let Some(oldest) = detected.entries.iter().filter(|entry| entry.role == RecipeZnodeRole::Waits).map(|entry| entry.stat.ctime).min() {
                 (fact("Longest wait", duration(request.now_ms.saturating_sub(oldest))))
             }
         }
@@ -183,16 +183,16 @@ fn inspect_recipe(
         .block_on(RecipeScanner { znodes: &znodes, max_entries, now_ms: request.now_ms }.scan(path))
 }
 
-fn holder(detected: &DetectedRecipe) -> Option<&RecipeEntry> {
-    detected.entries.first().filter(|entry| matches!(entry.role, RecipeRole::Holds | RecipeRole::Leads))
+fn holder(detected: &DetectedRecipe) -> Option<&DetectedRecipeZnode> {
+    detected.entries.first().filter(|entry| matches!(entry.role, RecipeZnodeRole::Holds | RecipeZnodeRole::Leads))
 }
 
-fn owner(entry: &RecipeEntry) -> Option<i64> {
+fn owner(entry: &DetectedRecipeZnode) -> Option<i64> {
     Some(entry.stat.ephemeral_owner).filter(|session| *session != 0)
 }
 
 /// Renders a label for an entry: its data, or its owner's session id if it is ephemeral and has no data.
-fn entry_label(entry: &RecipeEntry) -> Markup {
+fn entry_label(entry: &DetectedRecipeZnode) -> Markup {
     owner(entry).filter(|_| entry.data.is_empty()).map_or_else(|| preview(&entry.data), session_link)
 }
 
@@ -202,7 +202,7 @@ fn counts(detected: &DetectedRecipe) -> Markup {
     // known only once they are read.
     let last = detected.entries.last().map(|entry| entry.role);
     let rest = last.filter(|role| {
-        matches!(role, RecipeRole::Waits | RecipeRole::Member) && detected.recipe != RecipeKind::MasterWorker
+        matches!(role, RecipeZnodeRole::Waits | RecipeZnodeRole::Member) && detected.recipe != RecipeKind::MasterWorker
     });
     html! {
         @for role in ROLE_ORDER {
@@ -217,18 +217,20 @@ fn counts(detected: &DetectedRecipe) -> Markup {
 }
 
 /// Returns the CSS class of the badge for `role`, and the label that follows the number of entries with that role.
-fn style(role: RecipeRole) -> (&'static str, &'static str) {
+fn style(role: RecipeZnodeRole) -> (&'static str, &'static str) {
     match role {
-        RecipeRole::Holds => ("good", "holding"),
-        RecipeRole::Leads => ("good", "leading"),
-        RecipeRole::Waits => ("warn", "waiting"),
-        RecipeRole::Member => ("info", "present"),
-        RecipeRole::Taken | RecipeRole::Running => ("good", role.name()),
-        RecipeRole::Draining | RecipeRole::Retrying => ("warn", role.name()),
-        RecipeRole::Delayed | RecipeRole::Next => ("info", role.name()),
-        RecipeRole::Done | RecipeRole::Cancelled => ("", role.name()),
-        RecipeRole::Failed | RecipeRole::Interrupted | RecipeRole::Missed | RecipeRole::Overdue => ("bad", role.name()),
-        RecipeRole::DeadLetter => ("bad", "in dead letters"),
+        RecipeZnodeRole::Holds => ("good", "holding"),
+        RecipeZnodeRole::Leads => ("good", "leading"),
+        RecipeZnodeRole::Waits => ("warn", "waiting"),
+        RecipeZnodeRole::Member => ("info", "present"),
+        RecipeZnodeRole::Taken | RecipeZnodeRole::Running => ("good", role.name()),
+        RecipeZnodeRole::Draining | RecipeZnodeRole::Retrying => ("warn", role.name()),
+        RecipeZnodeRole::Delayed | RecipeZnodeRole::Next => ("info", role.name()),
+        RecipeZnodeRole::Done | RecipeZnodeRole::Cancelled => ("", role.name()),
+        RecipeZnodeRole::Failed | RecipeZnodeRole::Interrupted | RecipeZnodeRole::Missed | RecipeZnodeRole::Overdue => {
+            ("bad", role.name())
+        }
+        RecipeZnodeRole::DeadLetter => ("bad", "in dead letters"),
     }
 }
 

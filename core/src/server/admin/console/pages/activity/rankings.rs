@@ -33,7 +33,7 @@ struct TrafficRow {
     is_subtree: bool,
 }
 
-struct SlowRow<'a> {
+struct SlowRequestTableRow<'a> {
     request: &'a SlowRequest,
     member: String,
     age_ms: i64,
@@ -192,7 +192,7 @@ fn mostly<'a>() -> SortableColumn<'a, TrafficRow> {
 fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
     let mut rows = Vec::new();
     for (member, report) in members.iter().filter_map(|member| Some((member, member.report()?))) {
-        rows.extend(report.slow_requests.iter().map(|request| SlowRow {
+        rows.extend(report.slow_requests.iter().map(|request| SlowRequestTableRow {
             request,
             member: member.label(),
             age_ms: report.time_ms.saturating_sub(request.time_ms),
@@ -202,19 +202,31 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> M
     let stage = |name, of: fn(LatencySplit) -> u64| {
         SortableColumn::number(
             name,
-            move |row: &SlowRow<'_>| row.request.split.map(|split| of(split) as f64),
+            move |row: &SlowRequestTableRow<'_>| row.request.split.map(|split| of(split) as f64),
             milliseconds,
         )
     };
     let columns = vec![
         SortableColumn::plain(
             "Request",
-            |row: &SlowRow<'_>| html! { (row.request.op) " " (path(row.request.path.as_deref())) },
+            |row: &SlowRequestTableRow<'_>| html! { (row.request.op) " " (path(row.request.path.as_deref())) },
         ),
-        SortableColumn::plain("Client", |row: &SlowRow<'_>| client(&row.request.client)),
-        SortableColumn::text("Member", |row: &SlowRow<'_>| row.member.clone(), |row: &SlowRow<'_>| row.member.render()),
-        SortableColumn::number("Age", |row: &SlowRow<'_>| Some(row.age_ms as f64), |ms| duration(ms as i64)),
-        SortableColumn::number("Total", |row: &SlowRow<'_>| Some(row.request.total_ms as f64), milliseconds),
+        SortableColumn::plain("Client", |row: &SlowRequestTableRow<'_>| client(&row.request.client)),
+        SortableColumn::text(
+            "Member",
+            |row: &SlowRequestTableRow<'_>| row.member.clone(),
+            |row: &SlowRequestTableRow<'_>| row.member.render(),
+        ),
+        SortableColumn::number(
+            "Age",
+            |row: &SlowRequestTableRow<'_>| Some(row.age_ms as f64),
+            |ms| duration(ms as i64),
+        ),
+        SortableColumn::number(
+            "Total",
+            |row: &SlowRequestTableRow<'_>| Some(row.request.total_ms as f64),
+            milliseconds,
+        ),
         stage("Queue", |split| split.queue_ms),
         stage("Fsync", |split| split.fsync_ms),
         stage("Quorum", |split| split.quorum_ms),
