@@ -250,6 +250,12 @@ impl MasterSchedulingState {
         };
         let (age, delay) = (elapsed(stat.mtime), record.options.delay);
         let result_ttl = record.options.result_ttl.unwrap_or(self.default_result_ttl);
+        // An unchanged task keeps its age, which cannot be computed again without the server's time.
+        let unchanged = self.tasks.get(task).filter(|old| (old.rank.czxid, old.version) == (stat.czxid, stat.version));
+        let ready_since = match unchanged {
+            Some(old) if server_ms.is_none() => old.ready_since,
+            _ => now.checked_sub(age.saturating_sub(delay)).unwrap_or(now),
+        };
         let entry = MasterTaskState {
             kind: record.kind.as_str().into(),
             rank: ReadyTaskSortKey {
@@ -261,7 +267,7 @@ impl MasterSchedulingState {
             version: stat.version,
             result_ttl,
             is_finished: is_finished(&stat),
-            ready_since: now.checked_sub(age.saturating_sub(delay)).unwrap_or(now),
+            ready_since,
             is_ready: false,
             timer: None,
         };
@@ -410,5 +416,26 @@ impl MasterSchedulingState {
                 self.make_ready(&task);
             }
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn rereading_a_task_resets_its_age_only_if_it_has_changed() {
+        let mut cluster = MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO);
+        let task = TaskWorkerOrKindName::from("task");
+        let mut read = |version, now| {
+            let read = TaskRead { data: "kind".into(), stat: Stat { version, ..Stat::default() }, status: None };
+            cluster.on_task_read(&task, Some(read), now, None);
+            cluster.tasks[&task].ready_since
+        };
+        let start = Instant::now();
+        let later = start + Duration::from_hours(1);
+        assert_eq!(read(0, start), start);
+        assert_eq!(read(0, later), start);
+        assert_eq!(read(1, later), later);
     }
 }
