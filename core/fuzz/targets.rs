@@ -25,11 +25,11 @@ use menagerie_core::storage::{Disk, LogReader, MemDisk, SnapshotFile, StorageRec
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, Create2Response, CreateRequest, CreateTtlRequest,
-    ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
-    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse, OperatorAction,
-    OperatorActionResponse, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, ReplyHeader, RequestHeader,
-    SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2, StatResponse, WatcherEvent, WatchesRequest,
+    AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, ConnectResponse, Create2Response,
+    CreateRequest, CreateTtlRequest, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse,
+    OperatorAction, OperatorActionResponse, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, ReplyHeader,
+    RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2, StatResponse, WatcherEvent,
     WhoAmIResponse,
 };
 use menagerie_core::wire::quorum::{ElectionGreeting, QuorumAuthPacket, VoteNotification, ZabPacket, take_packet};
@@ -111,7 +111,7 @@ fn request_record(frame: &Bytes) {
         OpCode::Multi | OpCode::MultiRead => round_trip::<MultiRequest>(&body),
         OpCode::Reconfig => round_trip::<ReconfigRequest>(&body),
         OpCode::AddWatch => round_trip::<AddWatchRequest>(&body),
-        OpCode::CheckWatches | OpCode::RemoveWatches => round_trip::<WatchesRequest>(&body),
+        OpCode::CheckWatches | OpCode::RemoveWatches => round_trip::<CheckOrRemoveWatchesRequest>(&body),
         OpCode::SetWatches => round_trip::<SetWatches>(&body),
         OpCode::SetWatches2 => round_trip::<SetWatches2>(&body),
         OpCode::Auth => round_trip::<AuthPacket>(&body),

@@ -18,10 +18,10 @@ use menagerie_core::client::{Client, State, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, GetDataResponse,
-    MultiOp, MultiRequest, MultiResponse, MultiResult, OperatorAction, OperatorActionResponse, PathRecord, PathRequest,
-    PathVersionRequest, RateLimit, ReconfigRequest, ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest,
-    SetWatches2, WatcherEvent, WatchesRequest,
+    AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, ConnectResponse, CreateRequest,
+    CreateTtlRequest, GetDataResponse, MultiOp, MultiRequest, MultiResponse, MultiResult, OperatorAction,
+    OperatorActionResponse, PathRecord, PathRequest, PathVersionRequest, RateLimit, ReconfigRequest, ReplyHeader,
+    RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatcherEvent,
 };
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Stat, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -280,7 +280,7 @@ fn requests(with_connect: bool) -> Vec<u8> {
     });
     add_request(OpCode::AddWatch, &|out| AddWatchRequest { path: path.clone(), mode: 1 }.encode(out));
     for op in [OpCode::CheckWatches, OpCode::RemoveWatches] {
-        add_request(op, &|out| WatchesRequest { path: path.clone(), kind: 3 }.encode(out));
+        add_request(op, &|out| CheckOrRemoveWatchesRequest { path: path.clone(), kind: 3 }.encode(out));
     }
     add_request(OpCode::SetWatches2, &|out| {
         SetWatches2 { data: vec![path.clone()], ..SetWatches2::default() }.encode(out);

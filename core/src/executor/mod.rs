@@ -31,7 +31,7 @@ pub(crate) struct ServerTaskExecutor {
     spawner: TaskSpawner,
 }
 
-/// A handle that spawns tasks on an [`ServerTaskExecutor`], from any thread.
+/// A handle that spawns tasks on a [`ServerTaskExecutor`], from any thread.
 #[derive(Clone)]
 pub(crate) struct TaskSpawner {
     pool: Arc<ExecutorThreadPool>,

@@ -36,7 +36,7 @@ pub struct MemberReport {
     pub zxid: i64,
     /// All members of the ensemble, by ascending id. Empty for a standalone server, and if the caller may not read
     /// `/zookeeper/config`.
-    pub members: Vec<MemberAddress>,
+    pub members: Vec<MemberClientAddresses>,
     /// The number of sessions in the ensemble, plus this member's local sessions.
     pub sessions: u64,
     /// The number of client connections to this member.
@@ -85,7 +85,7 @@ impl MemberReport {
 /// A member of the ensemble and its client addresses.
 #[derive(Debug, Clone, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MemberAddress {
+pub struct MemberClientAddresses {
     /// The server id.
     pub id: i64,
     /// Whether the member is an observer.
@@ -98,7 +98,7 @@ pub struct MemberAddress {
     pub secure_client: Option<String>,
 }
 
-impl MemberAddress {
+impl MemberClientAddresses {
     /// Returns the members of `ensemble`, as seen by the member `own_id`, which listens on the given ports.
     pub fn list(
         ensemble: &EnsembleConfig,
@@ -106,7 +106,7 @@ impl MemberAddress {
         port: Option<u16>,
         secure_port: Option<u16>,
     ) -> Vec<Self> {
-        let describe = |(&id, member): (&i64, &ConfiguredMember)| MemberAddress {
+        let describe = |(&id, member): (&i64, &ConfiguredMember)| MemberClientAddresses {
             id,
             is_observer: member.role == MemberRole::Observer,
             client: client_address(ensemble, member, member.client.as_ref(), port, Some(id) == own_id),

@@ -1,7 +1,7 @@
 //! The writes that ZooKeeper does not have: `createIfNotExists`, `checkNotExists` and `removeRecursive`.
 //!
 //! A request with one of them is logged as an ordinary multi of creates, deletes and checks, which ZooKeeper can read.
-//! The member that received the request keeps an [`MultiOpResultKind`] per operation, to build the reply from that
+//! The member that received the request keeps a [`MultiOpResultKind`] per operation, to build the reply from that
 //! transaction.
 
 use bytes::BytesMut;

@@ -21,8 +21,8 @@ use crate::state::watch::{OneShotWatchKind, WatchLimitExceeded};
 use crate::wire::jute::{DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::proto::xid::PING;
 use crate::wire::proto::{
-    AddWatchRequest, ChildrenPageRequest, ClientInfo, ErrorResponse, GetEphemeralsRequest, MultiOp, MultiRequest,
-    MultiResponse, MultiResult, ReplyHeader, SetWatches, SetWatches2, WatchesRequest,
+    AddWatchRequest, CheckOrRemoveWatchesRequest, ChildrenPageRequest, ClientInfo, ErrorResponse, GetEphemeralsRequest,
+    MultiOp, MultiRequest, MultiResponse, MultiResult, ReplyHeader, SetWatches, SetWatches2,
 };
 use crate::wire::{Acl, AddWatchMode, ErrorCode, Id, OpCode, Perms, WatchEventType, WatcherKind, Zxid, frame};
 
@@ -357,7 +357,8 @@ fn watch_op(
         return Ok(());
     }
     let is_removal = op == OpCode::RemoveWatches;
-    let request: WatchesRequest = if is_removal { decode_body(&null_as_empty(body)) } else { decode_body(body) }?;
+    let request: CheckOrRemoveWatchesRequest =
+        if is_removal { decode_body(&null_as_empty(body)) } else { decode_body(body) }?;
     let kind = WatcherKind::from_i32(request.kind).ok_or(ErrorCode::MarshallingError)?;
     // A null path never has a watch, although an empty path can.
     if is_removal && has_null_path(body) {

@@ -3,7 +3,7 @@
 //! ```text
 //!  sockets ─ connection tasks ──LoopEvent──▶ event loop (Replica) ──DiskTask──▶ log task or disk thread
 //!     ▲          │ reads: SharedReplicaState      │ ▲  ▲                             │
-//!     └──────────┴───────◀──ConnectionOutboxMessage───────┘ │  └────────── Persisted ────────┘
+//!     └──────────┴───◀──ConnectionOutboxMessage───┘ │  └────────── Persisted ────────┘
 //!                                                   └──PeerInputBatch── quorum ⇄ other members
 //! ```
 //!

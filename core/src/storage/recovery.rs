@@ -14,7 +14,7 @@ use super::file_names::{list_file_names, log_files, snapshot_files};
 use super::log_iterator::{LogGap, LogIterator};
 use super::log_reader::LogFileEndState;
 use super::read_ahead::{BATCH_BYTES, read_ahead};
-use super::report::{LoadedSnapshotReport, RecoveryDigestReport, RecoveryReport};
+use super::report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 use super::snapshot::{self, SnapshotDigest, SnapshotImage};
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, SnapshotFile, StorageRecoveryOptions, install};
@@ -262,8 +262,13 @@ fn replay_log(
     Ok((replay, log.ends().to_vec()))
 }
 
-fn snapshot_report(file: &SnapshotFile, image: &SnapshotImage) -> LoadedSnapshotReport {
-    LoadedSnapshotReport { znodes: image.tree.len(), path: file.path.clone(), zxid: file.zxid, digest: image.digest }
+fn snapshot_report(file: &SnapshotFile, image: &SnapshotImage) -> RecoveredSnapshotSummary {
+    RecoveredSnapshotSummary {
+        znodes: image.tree.len(),
+        path: file.path.clone(),
+        zxid: file.zxid,
+        digest: image.digest,
+    }
 }
 
 fn check_file_locations(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {

@@ -12,7 +12,7 @@ use crate::wire::Zxid;
 #[non_exhaustive]
 pub struct RecoveryReport {
     /// The snapshot that was loaded, or `None` if there was none.
-    pub snapshot: Option<LoadedSnapshotReport>,
+    pub snapshot: Option<RecoveredSnapshotSummary>,
     /// Newer snapshots that were unreadable, each with its error message.
     pub skipped_snapshots: Vec<(PathBuf, String)>,
     /// Number of log files read.
@@ -41,7 +41,7 @@ pub struct RecoveryReport {
 
 /// Summary of the snapshot that recovery loaded.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct LoadedSnapshotReport {
+pub struct RecoveredSnapshotSummary {
     /// Path of the snapshot file.
     pub path: PathBuf,
     /// The zxid in the snapshot's file name.

@@ -10,8 +10,8 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, EventKind, State, Version};
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{
-    Create2Response, CreateRequest, GetChildrenResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathRecord,
-    PathRequest, SetWatches, StatResponse, WatchesRequest,
+    CheckOrRemoveWatchesRequest, Create2Response, CreateRequest, GetChildrenResponse, GetEphemeralsRequest,
+    GetEphemeralsResponse, PathRecord, PathRequest, SetWatches, StatResponse,
 };
 use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode, Stat, Zxid};
 
@@ -134,7 +134,7 @@ async fn a_dropped_watch_is_removed_from_the_server() {
     connection.answer(&request, 5, &data("x")).await;
     drop(call.await.unwrap());
     let request = connection.expect(OpCode::RemoveWatches).await;
-    let record = WatchesRequest::from_bytes(&request.record).unwrap();
+    let record = CheckOrRemoveWatchesRequest::from_bytes(&request.record).unwrap();
     assert_eq!((record.path.as_str(), record.kind), ("/a", 2));
     // If the call is dropped before its reply arrives, the watch is removed after the reply.
     let call = client.get_data_and_watch("/b");

@@ -48,12 +48,12 @@ pub(super) struct TaskAssignment {
 #[derive(Debug)]
 pub(super) struct TaskAssignmentEndWrite {
     assignment: TaskAssignment,
-    ending: TaskAssignmentOutcome,
+    ending: TaskAssignmentEndReason,
     ops: Vec<MasterWorkerMultiOp>,
 }
 
 #[derive(Debug)]
-enum TaskAssignmentOutcome {
+enum TaskAssignmentEndReason {
     Done(Bytes),
     Retry,
     HandBack,
@@ -72,7 +72,7 @@ impl TaskAssignment {
         result: Result<Bytes, HandlerError>,
     ) -> TaskAssignmentEndWrite {
         let error = match result {
-            Ok(output) => return self.end(paths, TaskAssignmentOutcome::Done(output)),
+            Ok(output) => return self.end(paths, TaskAssignmentEndReason::Done(output)),
             Err(error) => error,
         };
         let TaskRecord { history, options, .. } = &mut self.record;
@@ -80,13 +80,16 @@ impl TaskAssignment {
         history.set_error(&self.worker, error.message());
         let delay = options.retry.next_delay(history.failures, &error);
         options.delay = delay.unwrap_or_default();
-        self.end(paths, if delay.is_some() { TaskAssignmentOutcome::Retry } else { TaskAssignmentOutcome::DeadLetter })
+        self.end(
+            paths,
+            if delay.is_some() { TaskAssignmentEndReason::Retry } else { TaskAssignmentEndReason::DeadLetter },
+        )
     }
 
     /// Ends the assignment without using an attempt.
     pub(super) fn hand_back(mut self, paths: &MasterWorkerPaths) -> TaskAssignmentEndWrite {
         self.record.options.delay = Duration::ZERO;
-        self.end(paths, TaskAssignmentOutcome::HandBack)
+        self.end(paths, TaskAssignmentEndReason::HandBack)
     }
 
     /// Ends the assignment of a worker that has died. `was_alone` is whether the worker had no other task.
@@ -104,8 +107,10 @@ impl TaskAssignment {
         options.delay = Duration::ZERO;
         let is_exhausted = is_failure && history.failures >= max_attempts;
         let inbox = paths.inbox(&self.worker);
-        let mut transition = self
-            .end(paths, if is_exhausted { TaskAssignmentOutcome::DeadLetter } else { TaskAssignmentOutcome::Retry });
+        let mut transition = self.end(
+            paths,
+            if is_exhausted { TaskAssignmentEndReason::DeadLetter } else { TaskAssignmentEndReason::Retry },
+        );
         if !was_alone {
             // Emptying the inbox may take several multis or several masters. Write the inbox znode, so that its `mzxid`
             // tells a later reader that the last remaining assignment was not the worker's only one.
@@ -114,23 +119,25 @@ impl TaskAssignment {
         transition
     }
 
-    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentOutcome) -> TaskAssignmentEndWrite {
+    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentEndReason) -> TaskAssignmentEndWrite {
         let ops = self.ops(paths, &ending);
         TaskAssignmentEndWrite { assignment: self, ending, ops }
     }
 
-    fn ops(&self, paths: &MasterWorkerPaths, ending: &TaskAssignmentOutcome) -> Vec<MasterWorkerMultiOp> {
+    fn ops(&self, paths: &MasterWorkerPaths, ending: &TaskAssignmentEndReason) -> Vec<MasterWorkerMultiOp> {
         let TaskAssignment { worker, task, record, .. } = self;
         let (version, unassign) =
             (Version::Is(self.version), MasterWorkerMultiOp::Delete(paths.assignment(worker, task)));
         let (worker, attempts) = (worker.clone(), self.attempts(ending));
         let status = match ending {
-            TaskAssignmentOutcome::Unassign => return vec![unassign],
-            TaskAssignmentOutcome::Retry | TaskAssignmentOutcome::HandBack => {
+            TaskAssignmentEndReason::Unassign => return vec![unassign],
+            TaskAssignmentEndReason::Retry | TaskAssignmentEndReason::HandBack => {
                 return vec![MasterWorkerMultiOp::Set(paths.task(task), record.encode(), version), unassign];
             }
-            TaskAssignmentOutcome::Done(output) => TaskOutcomeRecord::Done { worker, attempts, output: output.clone() },
-            TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => TaskOutcomeRecord::Failed {
+            TaskAssignmentEndReason::Done(output) => {
+                TaskOutcomeRecord::Done { worker, attempts, output: output.clone() }
+            }
+            TaskAssignmentEndReason::DeadLetter | TaskAssignmentEndReason::Fail => TaskOutcomeRecord::Failed {
                 worker,
                 attempts,
                 message: record.history.error.clone().unwrap_or_default(),
@@ -141,14 +148,14 @@ impl TaskAssignment {
             MasterWorkerMultiOp::Create(paths.status(task), status.encode()),
             unassign,
         ];
-        if matches!(ending, TaskAssignmentOutcome::DeadLetter) {
+        if matches!(ending, TaskAssignmentEndReason::DeadLetter) {
             ops.push(MasterWorkerMultiOp::Create(paths.dead_letter(task), record.encode()));
         }
         ops
     }
 
-    fn attempts(&self, ending: &TaskAssignmentOutcome) -> u32 {
-        self.record.history.attempts().saturating_add(u32::from(matches!(ending, TaskAssignmentOutcome::Done(_))))
+    fn attempts(&self, ending: &TaskAssignmentEndReason) -> u32 {
+        self.record.history.attempts().saturating_add(u32::from(matches!(ending, TaskAssignmentEndReason::Done(_))))
     }
 }
 
@@ -157,7 +164,7 @@ impl TaskAssignmentEndWrite {
     pub(super) fn unassign(paths: &MasterWorkerPaths, worker: &str, task: &str) -> Self {
         let (worker, task) = (worker.to_owned(), task.to_owned());
         TaskAssignment { worker, task, version: 0, record: TaskRecord::default() }
-            .end(paths, TaskAssignmentOutcome::Unassign)
+            .end(paths, TaskAssignmentEndReason::Unassign)
     }
 
     pub(super) fn ops(&self) -> &[MasterWorkerMultiOp] {
@@ -168,13 +175,13 @@ impl TaskAssignmentEndWrite {
     pub(super) fn is_final(&self) -> bool {
         matches!(
             self.ending,
-            TaskAssignmentOutcome::Done(_) | TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail
+            TaskAssignmentEndReason::Done(_) | TaskAssignmentEndReason::DeadLetter | TaskAssignmentEndReason::Fail
         )
     }
 
     /// Returns `true` if the transition records how an attempt ended.
     pub(super) fn ends_attempt(&self) -> bool {
-        !matches!(self.ending, TaskAssignmentOutcome::HandBack | TaskAssignmentOutcome::Unassign)
+        !matches!(self.ending, TaskAssignmentEndReason::HandBack | TaskAssignmentEndReason::Unassign)
     }
 
     /// Replaces a transition that is too large for a request with a smaller one. A success, a retry or a dead letter
@@ -182,18 +189,18 @@ impl TaskAssignmentEndWrite {
     pub(super) fn shrink(&mut self, paths: &MasterWorkerPaths, limit: &str) {
         let mut assignment = self.assignment.clone();
         *self = match &self.ending {
-            TaskAssignmentOutcome::Done(output) => {
+            TaskAssignmentEndReason::Done(output) => {
                 let message = format!("the output of {} bytes is too large: {limit}", output.len());
                 assignment.complete(paths, Err(HandlerError::permanent(message)))
             }
-            TaskAssignmentOutcome::Retry | TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => {
+            TaskAssignmentEndReason::Retry | TaskAssignmentEndReason::DeadLetter | TaskAssignmentEndReason::Fail => {
                 let history = &mut assignment.record.history;
                 let error = history.error.take().unwrap_or_default();
                 history.set_error(&assignment.worker, &format!("{error} (the task is too large to keep: {limit})"));
-                assignment.end(paths, TaskAssignmentOutcome::Fail)
+                assignment.end(paths, TaskAssignmentEndReason::Fail)
             }
-            TaskAssignmentOutcome::HandBack | TaskAssignmentOutcome::Unassign => {
-                assignment.end(paths, TaskAssignmentOutcome::Unassign)
+            TaskAssignmentEndReason::HandBack | TaskAssignmentEndReason::Unassign => {
+                assignment.end(paths, TaskAssignmentEndReason::Unassign)
             }
         };
     }
@@ -203,13 +210,13 @@ impl TaskAssignmentEndWrite {
         let TaskAssignment { worker, task, record, .. } = &self.assignment;
         let (attempts, error) = (self.assignment.attempts(&self.ending), record.history.error.as_deref());
         match self.ending {
-            TaskAssignmentOutcome::Done(_) => metrics::task_attempts(&record.kind, "done", attempts),
-            TaskAssignmentOutcome::DeadLetter | TaskAssignmentOutcome::Fail => {
+            TaskAssignmentEndReason::Done(_) => metrics::task_attempts(&record.kind, "done", attempts),
+            TaskAssignmentEndReason::DeadLetter | TaskAssignmentEndReason::Fail => {
                 warn!(task, worker, attempts, error, "task failed and will not be retried");
                 metrics::task_attempts(&record.kind, "failed", attempts);
             }
-            TaskAssignmentOutcome::Retry => debug!(task, worker, attempts, error, "task will be retried"),
-            TaskAssignmentOutcome::HandBack | TaskAssignmentOutcome::Unassign => {
+            TaskAssignmentEndReason::Retry => debug!(task, worker, attempts, error, "task will be retried"),
+            TaskAssignmentEndReason::HandBack | TaskAssignmentEndReason::Unassign => {
                 debug!(task, worker, "assignment removed");
             }
         }

@@ -110,6 +110,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// space. A put of more than `limit` items always fails. The limit applies jointly to all producers that set it.
     /// Other producers and `put_back` are not limited. Every child of the items directory counts towards it. Puts
     /// through one client wait in order.
+    ///
+    /// A bounded put writes the data of the items directory back unchanged, so that data counts towards the server's
+    /// request size limit.
     #[must_use]
     pub fn bounded(mut self, limit: usize, fail_when_full: bool) -> Self {
         self.config_mut().limit = Some(limit);

@@ -18,7 +18,7 @@ pub(super) struct UnwatchableItemLocks {
     names: BTreeSet<String>,
     /// The time of the next listing, or `None` if it has not been scheduled.
     recheck_at: Option<Instant>,
-    /// The delay before the most recently scheduled listing, or zero after the set of locks has changed.
+    /// The delay before the most recently scheduled listing, or zero after a listing with different, non-empty results.
     delay: Duration,
 }
 

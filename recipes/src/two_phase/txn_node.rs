@@ -38,7 +38,7 @@ impl WatchedTwoPhaseRecord {
 
 /// The participants on whose behalf a decision is acknowledged.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum TwoPhaseAckScope<'a> {
+pub(super) enum TwoPhaseAckOnBehalfOf<'a> {
     /// The named participant.
     Participant(&'a str),
     /// All participants.
@@ -47,12 +47,12 @@ pub(super) enum TwoPhaseAckScope<'a> {
     NoParticipant,
 }
 
-impl TwoPhaseAckScope<'_> {
+impl TwoPhaseAckOnBehalfOf<'_> {
     fn includes(self, name: &str) -> bool {
         match self {
-            TwoPhaseAckScope::Participant(participant) => participant == name,
-            TwoPhaseAckScope::All => true,
-            TwoPhaseAckScope::NoParticipant => false,
+            TwoPhaseAckOnBehalfOf::Participant(participant) => participant == name,
+            TwoPhaseAckOnBehalfOf::All => true,
+            TwoPhaseAckOnBehalfOf::NoParticipant => false,
         }
     }
 }
@@ -192,7 +192,7 @@ impl TwoPhaseNode {
     /// Returns [`Error::Invalid`] if the transaction is undecided.
     pub(super) async fn acknowledge(
         &self,
-        scope: TwoPhaseAckScope<'_>,
+        scope: TwoPhaseAckOnBehalfOf<'_>,
     ) -> Result<Option<WatchedTwoPhaseRecord>, Error> {
         loop {
             let state = match self.read_latest().await {

@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, ClientBuilder, DEFAULT_HOSTS};
-use menagerie_core::inspect::activity::MemberAddress;
+use menagerie_core::inspect::activity::MemberClientAddresses;
 use menagerie_core::security::kerberos::KerberosEnvironment;
 use menagerie_core::security::tls::{ClientAuth, TlsConfig};
 use menagerie_core::server::ServerConfig;
@@ -77,7 +77,7 @@ impl EnsembleConnectOptions {
             && let (Some(id), Some(ensemble)) = (config.server_id, &config.ensemble)
         {
             let [port, secure_port] = [config.client_address, config.tls.client_address].map(|it| Some(it?.port()));
-            poller.set_local_member(id, MemberAddress::list(ensemble, Some(id), port, secure_port));
+            poller.set_local_member(id, MemberClientAddresses::list(ensemble, Some(id), port, secure_port));
         }
         Ok(poller)
     }

@@ -8,7 +8,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, ClientBuilder, Error, State};
-use menagerie_core::inspect::activity::{LoadHistoryPoint, MemberAddress, MemberReport};
+use menagerie_core::inspect::activity::{LoadHistoryPoint, MemberClientAddresses, MemberReport};
 use menagerie_core::wire::ErrorCode;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
@@ -32,7 +32,7 @@ pub(crate) struct EnsemblePoller {
     /// The named servers, followed by the discovered ones.
     endpoints: Vec<PolledServer>,
     /// The latest list of members that a server gave.
-    membership: Vec<MemberAddress>,
+    membership: Vec<MemberClientAddresses>,
     /// The time at which the members' load history is fetched next. `None` if no history is wanted.
     history_due: Option<Instant>,
 }
@@ -51,7 +51,7 @@ struct PolledServer {
 /// A server's answer over a session: Menagerie's load report, or for ZooKeeper only its id and the member list.
 enum MemberPollResponse {
     Menagerie(Box<MemberReport>),
-    ZooKeeper { id: Option<i64>, members: Vec<MemberAddress> },
+    ZooKeeper { id: Option<i64>, members: Vec<MemberClientAddresses> },
 }
 
 impl EnsemblePoller {
@@ -69,7 +69,7 @@ impl EnsemblePoller {
     }
 
     /// Sets the id of the named server and the membership from its configuration file, which needs no quorum.
-    pub(super) fn set_local_member(&mut self, id: i64, membership: Vec<MemberAddress>) {
+    pub(super) fn set_local_member(&mut self, id: i64, membership: Vec<MemberClientAddresses>) {
         if let Some(local) = self.endpoints.first_mut() {
             local.id = Some(id);
         }
@@ -196,7 +196,7 @@ async fn query(
     client: Result<Client, Error>,
     limit: Duration,
     with_history: bool,
-) -> (MemberStatus, Vec<MemberAddress>) {
+) -> (MemberStatus, Vec<MemberClientAddresses>) {
     let is_connected = client.as_ref().is_ok_and(|client| client.state().is_connected());
     let mut session = pin!(async {
         let client = client.as_ref().map_err(ToString::to_string)?;
@@ -253,13 +253,13 @@ async fn ask_session(client: &Client, with_history: bool) -> Result<MemberPollRe
             // The top byte of a session id is the id of the server that created the session.
             let id = ensemble.members.keys().copied().find(|id| id & 0xff == (client.session_id() >> 56) & 0xff);
             let port = client.status().server.map(|address| address.port());
-            Ok(MemberPollResponse::ZooKeeper { id, members: MemberAddress::list(&ensemble, id, port, port) })
+            Ok(MemberPollResponse::ZooKeeper { id, members: MemberClientAddresses::list(&ensemble, id, port, port) })
         }
         Err(error) => Err(error.to_string()),
     }
 }
 
-fn reported(report: MemberReport) -> (MemberStatus, Vec<MemberAddress>) {
+fn reported(report: MemberReport) -> (MemberStatus, Vec<MemberClientAddresses>) {
     let members = report.members.clone();
     (MemberStatus::from_report(report), members)
 }

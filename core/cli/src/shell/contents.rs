@@ -14,7 +14,7 @@ const MAX_INFLIGHT_BYTES: usize = 4 * 1024 * 1024;
 /// Yields the data and ACL of each znode in a subtree, in the order of a [`TreeWalk`].
 ///
 /// Memory use is that of the walk plus the prefetch window (`MAX_INFLIGHT` and `MAX_INFLIGHT_BYTES`).
-pub(super) struct ContentWalk {
+pub(super) struct ZnodeContentsWalk {
     client: Client,
     walk: TreeWalk,
     /// Whether to skip the `/zookeeper` subtree, which holds server metadata.
@@ -24,7 +24,7 @@ pub(super) struct ContentWalk {
     is_exhausted: bool,
 }
 
-/// One item of a `ContentWalk`: a znode, or the path of a znode that the session may not read.
+/// One item of a `ZnodeContentsWalk`: a znode, or the path of a znode that the session may not read.
 #[derive(Debug)]
 pub(super) enum ZnodeWalkItem {
     Znode(ZnodeContents),
@@ -51,7 +51,7 @@ enum PendingWalkItem {
     Denied(String),
 }
 
-impl ContentWalk {
+impl ZnodeContentsWalk {
     /// Starts a walk at `path`, which must exist. `/zookeeper` is skipped unless `path` is inside it.
     pub(super) fn new(client: &Client, path: &str) -> Self {
         let skips_system = !is_system(client, path);

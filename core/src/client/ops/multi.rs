@@ -113,7 +113,7 @@ impl Client {
 impl MultiBuilder {
     /// Requires that the znode exists and has this version.
     ///
-    /// Version −1, which a znode reaches when its version wraps around after 2³² writes, cannot be checked: the
+    /// Version −1, which a znode reaches by wraparound after 2³² − 1 writes, cannot be checked: the
     /// transaction fails with BADARGUMENTS. Instead, write the znode's current data back with that expected version.
     pub fn check(mut self, path: &str, version: impl Into<Version>) -> Self {
         let version = version.into();
@@ -234,7 +234,7 @@ fn add<S: IntoIterator<Item = MultiOp>>(
     Ok(operations)
 }
 
-/// The version that a znode reaches by wraparound after 2³² writes. On the wire, −1 means *any* version.
+/// The version that a znode reaches by wraparound after 2³² − 1 writes. On the wire, −1 means *any* version.
 pub(crate) const WRAPPED_VERSION: Version = Version::Is(-1);
 
 /// Returns the operations that set a znode's data.

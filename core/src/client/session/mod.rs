@@ -48,7 +48,7 @@ use super::event::{EventKind, WatchedEvent};
 use super::net::hosts::HostList;
 use super::net::login::SaslExchange;
 use super::{ConnectFailure, HostFailure, SessionCredentials, State};
-use crate::wire::proto::{AuthPacket, PASSWORD_LENGTH, WatchesRequest, xid};
+use crate::wire::proto::{AuthPacket, CheckOrRemoveWatchesRequest, PASSWORD_LENGTH, xid};
 use crate::wire::{HostPort, OpCode, Secret, Zxid};
 use closing::SessionClosingState;
 use login::SaslLoginState;
@@ -509,7 +509,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             && self.is_up()
             && self.closing.is_none()
         {
-            let record = WatchesRequest { path: path.to_string(), kind: kind.code() };
+            let record = CheckOrRemoveWatchesRequest { path: path.to_string(), kind: kind.code() };
             let special = Some(SessionControlRequestKind::RemoveWatch);
             self.pending.enqueue(UnsentRequest::new(OpCode::RemoveWatches, false, special, &record));
         }

@@ -3,7 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use crate::inspect::activity::{
-    ClientDetails, DiskStatus, LearnerLag, MemberAddress, MemberReport, PathActivity, ReportRedactionPolicy,
+    ClientDetails, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathActivity, ReportRedactionPolicy,
     TrafficRankings,
 };
 use crate::server::context::stored_membership;
@@ -207,7 +207,7 @@ impl<'a> DiagnosticsViewerPermissions<'a> {
 
 /// Returns the members' addresses. The list is empty on a standalone server, and if the ACL of `/zookeeper/config`
 /// hides it from a caller with the identities `ids`.
-fn member_addresses(context: &ServerContext, tree: &DataTree, ids: &[Id]) -> Vec<MemberAddress> {
+fn member_addresses(context: &ServerContext, tree: &DataTree, ids: &[Id]) -> Vec<MemberClientAddresses> {
     let is_hidden =
         tree.node(CONFIG_PATH).is_some_and(|node| !auth::permits(&context.auth, node.acl(), ids, Perms::READ));
     if is_hidden || !context.config.is_distributed() {
@@ -216,5 +216,5 @@ fn member_addresses(context: &ServerContext, tree: &DataTree, ids: &[Id]) -> Vec
     let ensemble = stored_membership(tree).or_else(|| context.config.ensemble.clone()).unwrap_or_default();
     let own_port = context.address.as_ref().map(|address| address.borrow().port());
     let own_secure_port = context.secure_address.map(|address| address.port());
-    MemberAddress::list(&ensemble, context.config.server_id, own_port, own_secure_port)
+    MemberClientAddresses::list(&ensemble, context.config.server_id, own_port, own_secure_port)
 }

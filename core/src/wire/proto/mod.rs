@@ -18,7 +18,7 @@ pub use extension::{
 };
 pub use header::{ReplyHeader, RequestHeader, xid};
 pub use multi::{MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult};
-pub use watch::{AddWatchRequest, ErrorResponse, SetWatches, SetWatches2, WatcherEvent, WatchesRequest};
+pub use watch::{AddWatchRequest, CheckOrRemoveWatchesRequest, ErrorResponse, SetWatches, SetWatches2, WatcherEvent};
 pub use znode::{
     Create2Response, CreateRequest, CreateTtlRequest, GetAllChildrenNumberResponse, GetChildren2Response,
     GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathRecord, PathRequest,

@@ -40,7 +40,7 @@ records! {
     }
 
     /// The request record of `checkWatches` and `removeWatches`.
-    pub struct WatchesRequest {
+    pub struct CheckOrRemoveWatchesRequest {
         /// The watched path.
         pub path: String,
         /// The code of a [`WatcherKind`](crate::wire::WatcherKind).

@@ -24,7 +24,7 @@ const WARM_UP_TASKS: usize = 500;
 
 /// The options of `harness task-rate`.
 #[derive(Debug, clap::Args)]
-pub struct TaskRateOptions {
+pub struct TaskRateBenchOptions {
     /// The numbers of waiting tasks, separated by commas; Celery runs only the first
     #[arg(long, value_delimiter = ',', default_value = "10000,100000")]
     backlogs: Vec<usize>,
@@ -64,7 +64,7 @@ struct BenchRoundValues(Vec<f64>);
 ///
 /// # Errors
 /// Fails if a process fails, or if a target is missed.
-pub fn run(options: &TaskRateOptions) -> TestResult {
+pub fn run(options: &TaskRateBenchOptions) -> TestResult {
     // Build the server with the same profile as this program.
     let profile = if cfg!(debug_assertions) { CargoProfile::Dev } else { CargoProfile::Release };
     let menagerie = TaskQueueUnderTest::menagerie(binary(profile)?, &std::env::current_exe()?)?;

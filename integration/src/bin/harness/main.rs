@@ -70,7 +70,7 @@ enum HarnessCommand {
     /// Run master-worker with failing and poison tasks, while its processes and the leader are killed and paused
     TaskChaos(TaskChaosOptions),
     /// Measure master-worker's throughput, cost per task and idle latency, beside Celery on Redis
-    TaskRate(tasks::TaskRateOptions),
+    TaskRate(tasks::TaskRateBenchOptions),
     /// Measure the cost of giving a session a dedicated thread
     ThreadCost(thread_cost::SessionThreadCostArgs),
     /// Compare the CPU and memory cost of mutual TLS in Menagerie and ZooKeeper

@@ -4,9 +4,9 @@
 use bytes::Bytes;
 use fastrand::Rng;
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp,
-    MultiRequest, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, RequestHeader, SaslToken,
-    SetAclRequest, SetDataRequest, SetWatches, SetWatches2, WatchesRequest,
+    AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, CreateRequest, CreateTtlRequest,
+    GetEphemeralsRequest, MultiOp, MultiRequest, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest,
+    RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2,
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid, frame};
 
@@ -41,7 +41,7 @@ pub fn valid(rng: &mut Rng) -> Bytes {
     let watch = rng.bool();
     let read = || PathRequest { path: path.clone(), watch };
     let only = || PathRecord { path: path.clone() };
-    let watches = |rng: &mut Rng| WatchesRequest { path: path.clone(), kind: rng.i32(0..6) };
+    let watches = |rng: &mut Rng| CheckOrRemoveWatchesRequest { path: path.clone(), kind: rng.i32(0..6) };
     match rng.u8(..26) {
         0 | 1 => request_frame(xid, OpCode::Create, &create(rng, &path)),
         2 => request_frame(xid, OpCode::Create2, &create(rng, &path)),

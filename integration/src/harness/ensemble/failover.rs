@@ -54,7 +54,7 @@ pub struct FailoverRound {
 }
 
 impl FailoverTest {
-    /// Starts three members with `tickTime=2000`, `initLimit=10` and `syncLimit=5`, and the writers.
+    /// Starts three members with `tickTime=2000`, `initLimit=10` and `syncLimit=5`, and connects the writers.
     pub async fn start(software: &ServerSoftware) -> TestResult<Self> {
         let (key, digest) = super_user_setting();
         let ensemble =

@@ -5,8 +5,8 @@
 //! tests do not cover several watch modes on one path, or `checkWatches` for them.
 
 use menagerie_core::wire::proto::{
-    AddWatchRequest, MultiOp, MultiRequest, PathRequest, PathVersionRequest, SetAclRequest, SetWatches, SetWatches2,
-    WatchesRequest,
+    AddWatchRequest, CheckOrRemoveWatchesRequest, MultiOp, MultiRequest, PathRequest, PathVersionRequest,
+    SetAclRequest, SetWatches, SetWatches2,
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid};
 use menagerie_integration::TestResult;
@@ -162,7 +162,7 @@ fn watches_are_checked_and_removed_by_type() -> TestResult {
         for op in [OpCode::CheckWatches, OpCode::RemoveWatches, OpCode::CheckWatches] {
             for path in ["/d", "/c", "/p", "/none", ""] {
                 for kind in kinds(path) {
-                    let request = WatchesRequest { path: path.into(), kind: *kind };
+                    let request = CheckOrRemoveWatchesRequest { path: path.into(), kind: *kind };
                     steps.send(&format!("{op:?} {kind} {path}"), op, &request)?;
                 }
             }

@@ -8,7 +8,7 @@
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
 use menagerie_core::wire::{ErrorCode, Stat, path};
 
-use super::super::contents::{ContentWalk, ZnodeContents, ZnodeWalkItem, is_system};
+use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, is_system};
 use super::ShellExecutionError;
 use crate::shell::error::ShellError;
 
@@ -61,7 +61,7 @@ impl CopyJob<'_> {
     }
 
     async fn read(&self) -> Result<Vec<ZnodeContents>, ShellExecutionError> {
-        let (mut walk, mut znodes, mut bytes) = (ContentWalk::new(self.client, self.from), Vec::new(), 0);
+        let (mut walk, mut znodes, mut bytes) = (ZnodeContentsWalk::new(self.client, self.from), Vec::new(), 0);
         while let Some(item) = walk.next().await? {
             let znode = match item {
                 ZnodeWalkItem::Znode(znode) => znode,

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::super::command::DiffArgs;
 use super::super::connect::connect_to;
-use super::super::contents::{ContentWalk, ZnodeContents, ZnodeWalkItem};
+use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem};
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
@@ -82,7 +82,7 @@ struct ZnodeDifference {
 
 /// A peekable walk over one of the two subtrees.
 struct SubtreeDiffCursor {
-    contents: ContentWalk,
+    contents: ZnodeContentsWalk,
     root: String,
     next: Option<DiffNode>,
 }
@@ -95,7 +95,7 @@ struct DiffNode {
 
 impl SubtreeDiffCursor {
     fn new(client: &Client, root: &str) -> Self {
-        Self { contents: ContentWalk::new(client, root), root: root.to_owned(), next: None }
+        Self { contents: ZnodeContentsWalk::new(client, root), root: root.to_owned(), next: None }
     }
 
     /// Returns the relative path of the next znode without consuming it.

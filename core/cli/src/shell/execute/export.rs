@@ -9,7 +9,7 @@ use serde_json::json;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::super::command::ExportArgs;
-use super::super::contents::{ContentWalk, ZnodeContents, ZnodeWalkItem};
+use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem};
 use super::super::progress::{amount, show_totals};
 use super::super::record::{ExportEndMarker, ExportHeader, ExportedZnode};
 use super::{ShellCommandRunner, ShellExecutionError};
@@ -37,7 +37,7 @@ struct ExportFile {
 
 impl ShellCommandRunner<'_> {
     pub(super) async fn export(&self, export: &ExportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
-        let mut contents = ContentWalk::new(self.client, &export.path);
+        let mut contents = ZnodeContentsWalk::new(self.client, &export.path);
         // Fetch the root first, so that no file is created if it does not exist.
         let first = contents.next().await?;
         let totals = match &export.file {
@@ -126,7 +126,7 @@ impl ExportFile {
 async fn write_all(
     root: &str,
     first: Option<ZnodeWalkItem>,
-    mut contents: ContentWalk,
+    mut contents: ZnodeContentsWalk,
     out: &mut (dyn Write + Send),
 ) -> Result<ExportTotals, ShellExecutionError> {
     let mut totals = ExportTotals::default();

@@ -2,7 +2,7 @@
 
 use menagerie_core::wire::Stat;
 
-use super::super::contents::{ContentWalk, ZnodeWalkItem, denied_path};
+use super::super::contents::{ZnodeContentsWalk, ZnodeWalkItem, denied_path};
 use super::super::find::FindFilter;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
@@ -60,7 +60,7 @@ impl ShellCommandRunner<'_> {
         with_stat: bool,
         out: OutputWriter<'_>,
     ) -> Result<u64, ShellExecutionError> {
-        let mut contents = ContentWalk::new(self.client, root);
+        let mut contents = ZnodeContentsWalk::new(self.client, root);
         let mut denied = 0;
         while let Some(content) = contents.next().await? {
             match content {

@@ -6,7 +6,7 @@ use super::harness::{SentRequest, SessionHarness};
 use crate::client::event::EventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::wire::jute::Decode;
-use crate::wire::proto::{SetWatches, SetWatches2, WatchesRequest, xid};
+use crate::wire::proto::{CheckOrRemoveWatchesRequest, SetWatches, SetWatches2, xid};
 use crate::wire::{OpCode, Zxid};
 
 const CREATED: i32 = 1;
@@ -176,7 +176,7 @@ fn the_last_watch_dropped_is_removed_from_the_server() {
     harness.command(SessionCommand::Unwatch(second_id));
     let sent = harness.sent();
     assert_eq!((sent.len(), sent[0].op, sent[0].xid), (1, OpCode::RemoveWatches, 3));
-    let record = WatchesRequest::from_bytes(&sent[0].record).unwrap();
+    let record = CheckOrRemoveWatchesRequest::from_bytes(&sent[0].record).unwrap();
     assert_eq!((record.path.as_str(), record.kind), ("/a", 2));
     harness.reply(3, 1, -121);
     let call = harness.read();

@@ -11,13 +11,13 @@ use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::{SessionPacketRateSample, SessionSamples};
 use crate::server::context::registry::ConnectionHandle;
 
-pub(super) struct ClientLocations {
+pub(super) struct SessionOriginLookup {
     pub(super) local: BTreeMap<i64, (ConnId, Arc<ConnectionHandle>)>,
     samples: Arc<SessionSamples>,
     is_standalone: bool,
 }
 
-impl ClientLocations {
+impl SessionOriginLookup {
     pub(super) fn of(request: &ConsoleRequest) -> Self {
         Self::new(request, false)
     }
@@ -34,7 +34,7 @@ impl ClientLocations {
         let connections = context.registry.by_id().into_iter();
         let local =
             connections.map(|(conn, handle)| (handle.session.load(Ordering::Relaxed), (conn, handle))).collect();
-        ClientLocations { local, samples, is_standalone: !context.config.is_distributed() }
+        SessionOriginLookup { local, samples, is_standalone: !context.config.is_distributed() }
     }
 
     pub(super) fn sample(&self, session: i64) -> Option<&SessionPacketRateSample> {
