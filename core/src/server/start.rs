@@ -80,16 +80,18 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     }
     exposure::warn(&config, address.as_ref().map(|address| *address.borrow()), &recovered.tree);
     let (events, event_receiver) = mailbox::open();
+    let write_throttle = request_throttle(&config);
     let peers = match &member {
         Some(member) => {
-            Some(open_quorum(&config, member, events.clone(), client_address_tx, executor.spawner()).await?)
+            let throttle = write_throttle.clone();
+            Some(open_quorum(&config, member, events.clone(), client_address_tx, throttle, executor.spawner()).await?)
         }
         None => None,
     };
     let resources =
         PreRecoveryServerResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
-    let mut server = blocking(move || assemble(config, member, resources, recovered, peers)).await?;
+    let mut server = blocking(move || assemble(config, member, resources, recovered, peers, write_throttle)).await?;
     // Without a plaintext port, `address` returns the TLS port.
     let has_plain_port = server.context.address.is_some();
     let clients = if has_plain_port { "clients" } else { "TLS clients" };
@@ -159,6 +161,7 @@ async fn open_quorum(
     member: &MemberSettings,
     events: LoopEventSender,
     client_port: watch::Sender<Option<HostPort>>,
+    write_throttle: WriteThrottle,
     executor: &TaskSpawner,
 ) -> Result<ZabNetworkOutputExecutor, ServerError> {
     let snapshots = ReceivedSnapshots::new(version_dir(&config.data_dir), recover_options(config), events.clone());
@@ -178,7 +181,7 @@ async fn open_quorum(
     };
     let readers = LogHistoryReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
-    let own = LocalReconfigTargets { id: config.server_id, files, client_port };
+    let own = LocalReconfigTargets { id: config.server_id, files, client_port, write_throttle };
     Ok(ZabNetworkOutputExecutor::new(quorum, snapshots, history, own))
 }
 
@@ -188,6 +191,7 @@ fn assemble(
     resources: PreRecoveryServerResources,
     recovered: RecoveredState,
     peers: Option<ZabNetworkOutputExecutor>,
+    write_throttle: WriteThrottle,
 ) -> Result<Server, ServerError> {
     let PreRecoveryServerResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
         resources;
@@ -236,7 +240,7 @@ fn assemble(
         roles,
         read_only,
         outstanding: Arc::new(AtomicUsize::new(0)),
-        write_throttle: request_throttle(&config),
+        write_throttle,
         large_requests: Arc::new(LargeRequestLimiter::new(&config.throttle)),
         new_sessions: NewSessionThrottle::new(config.throttle.new_sessions.clone()),
         actions: OperatorActionState::default(),
@@ -359,7 +363,9 @@ fn open_audit(config: &ServerConfig) -> Result<(AuditLog, Option<std::thread::Jo
 /// Creates the throttle for this member's in-flight writes.
 fn request_throttle(config: &ServerConfig) -> WriteThrottle {
     let members = config.ensemble.as_ref().map_or(1, |ensemble| ensemble.members.len());
-    WriteThrottle::new(&config.throttle).shared_among(members)
+    let throttle = WriteThrottle::new(&config.throttle);
+    throttle.set_member_count(members);
+    throttle
 }
 
 fn make_replica(
@@ -466,4 +472,66 @@ fn replica_config(config: &ServerConfig) -> replica::ReplicaConfig {
 
 fn spawn(name: &str, work: impl FnOnce() + Send + 'static) -> Result<std::thread::JoinHandle<()>, ServerError> {
     std::thread::Builder::new().name(name.to_owned()).spawn(work).map_err(ServerError::Thread)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::net::Ipv4Addr;
+
+    use super::*;
+    use crate::wire::Zxid;
+    use crate::wire::ensemble::EnsembleConfig;
+    use crate::wire::quorum::{ServerState, VoteNotification};
+
+    /// Regression test: a member kept the share of the write budget that it had computed at startup. After the ensemble
+    /// grew, the shares added up to more than the budget.
+    #[tokio::test]
+    async fn write_budget_share_follows_a_reconfiguration() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ServerConfig {
+            data_dir: directory.path().to_owned(),
+            data_log_dir: directory.path().to_owned(),
+            client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
+            server_id: Some(1),
+            ensemble: Some(ensemble(3)),
+            init_limit_ticks: Some(10),
+            sync_limit_ticks: Some(5),
+            reconfig_enabled: true,
+            ..ServerConfig::default()
+        };
+        let server = Server::start(config).await.unwrap();
+        let mut waiter = server.context.write_throttle.waiter();
+        let mut admits_more_than_a_fifth = move || {
+            let _fifth = waiter.try_acquire((32 << 20) / 5).unwrap();
+            waiter.try_acquire(1024).is_some()
+        };
+        assert!(admits_more_than_a_fifth());
+
+        // No other member runs, so this one stays in the election, where it adopts a newer configuration from a vote.
+        let notification = VoteNotification {
+            state: ServerState::Looking,
+            leader: 2,
+            zxid: Zxid::ZERO,
+            round: 1,
+            peer_epoch: 0,
+            version: VoteNotification::VERSION,
+            config: EnsembleConfig { version: Zxid::new(1, 1).0, ..ensemble(5) }.to_string().into(),
+        };
+        let input = zab::ZabInput::Notification { from: 2, notification };
+        server.context.events.send(LoopEvent::Peer(input.into())).unwrap();
+        let deadline = Instant::now() + Duration::from_mins(1);
+        while admits_more_than_a_fifth() {
+            assert!(Instant::now() < deadline, "the share did not shrink");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        server.stop().await;
+    }
+
+    /// Returns an ensemble of members 1 to `count`, on loopback addresses that no other test in this process uses.
+    fn ensemble(count: u8) -> EnsembleConfig {
+        let network = format!("127.{}.0", 1 + std::process::id() % 250);
+        let lines: Vec<String> = (1..=count).map(|id| format!("server.{id}={network}.{id}:21888:22888")).collect();
+        lines.join("\n").parse().unwrap()
+    }
 }

@@ -12,6 +12,7 @@ use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::config::directories::disk;
 use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
+use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LogHistoryReaders, LogRangeRequest};
 use crate::server::disk::queue::DiskOperation;
 use crate::server::mailbox::{LoopEvent, LoopEventSender, LoopStopped};
@@ -30,6 +31,8 @@ pub(crate) struct LocalReconfigTargets {
     pub(crate) files: Option<DynamicConfigFiles>,
     /// Publishes this server's client address from the active ensemble configuration.
     pub(crate) client_port: watch::Sender<Option<HostPort>>,
+    /// The limit on in-flight writes, which depends on the number of members.
+    pub(crate) write_throttle: WriteThrottle,
 }
 
 /// The connections to the other members, and the resources for syncing with them.
@@ -133,6 +136,7 @@ impl ZabNetworkOutputExecutor {
                 tracing::info!(version, members = list.join(" "), "ensemble configuration activated");
                 self.update_config_files(|files| files.activate(&members))?;
                 self.move_client_port(&members);
+                self.own.write_throttle.set_member_count(members.members.len());
             }
             // The replica handles all other outputs itself.
             other => tracing::warn!(output = ?other, "internal error: unexpected Zab output; ignoring it"),

@@ -4,6 +4,7 @@
 //! therefore gets backpressure, and the leader never buffers more than the sum of all members' shares.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::PollSemaphore;
@@ -14,14 +15,16 @@ use super::ThrottleConfig;
 /// ones.
 const MAX_INFLIGHT_BYTES: usize = 32 << 20;
 
-/// The server-wide limit on in-flight writes.
-#[derive(Debug)]
+/// The server-wide limit on in-flight writes. Clones share the same limit.
+#[derive(Debug, Clone)]
 pub(crate) struct WriteThrottle {
     request_permits: Option<Arc<Semaphore>>,
-    /// One permit per byte of unused write budget.
+    /// The unused part of `MAX_INFLIGHT_BYTES`. Each byte of a write takes one permit per member, which limits this
+    /// member to its share. The total is constant, so a reconfiguration cannot leave a write waiting for more permits
+    /// than exist.
     byte_permits: Arc<Semaphore>,
-    /// This member's share of `MAX_INFLIGHT_BYTES`.
-    share: usize,
+    /// The number of members in the active configuration, including observers. At least 1.
+    member_count: Arc<AtomicUsize>,
     op_wait_ms: Option<u64>,
     stale_latency_check: bool,
     drop_stale: bool,
@@ -65,10 +68,10 @@ pub(crate) enum QueuedWriteDecision {
 pub(crate) struct WritePermitWaiter {
     request_permits: Option<(Arc<Semaphore>, PollSemaphore)>,
     byte_permits: (Arc<Semaphore>, PollSemaphore),
-    share: usize,
+    member_count: Arc<AtomicUsize>,
     ready: Option<OwnedSemaphorePermit>,
     ready_bytes: Option<OwnedSemaphorePermit>,
-    /// The size in bytes of the write that is waiting for a permit, if any.
+    /// The number of byte permits that the waiting write needs, if a write is waiting.
     waiting: Option<u32>,
 }
 
@@ -76,7 +79,7 @@ impl WriteThrottle {
     pub(crate) fn new(config: &ThrottleConfig) -> Self {
         WriteThrottle {
             byte_permits: Arc::new(Semaphore::new(MAX_INFLIGHT_BYTES)),
-            share: MAX_INFLIGHT_BYTES,
+            member_count: Arc::new(AtomicUsize::new(1)),
             request_permits: config.max_requests.map(|limit| Arc::new(Semaphore::new(limit as usize))),
             op_wait_ms: config.op_wait_ms.map(u64::from),
             stale_latency_check: config.stale_latency_check,
@@ -84,11 +87,10 @@ impl WriteThrottle {
         }
     }
 
-    /// Reduces the byte budget to this member's equal share among `members` servers, because the leader buffers the
-    /// writes of all of them. The share does not change after a reconfiguration.
-    pub(crate) fn shared_among(self, members: usize) -> Self {
-        let share = MAX_INFLIGHT_BYTES / members.max(1);
-        WriteThrottle { byte_permits: Arc::new(Semaphore::new(share)), share, ..self }
+    /// Sets the byte budget to this member's equal share among `members` servers, because the leader buffers the writes
+    /// of all of them. Writes that are already in flight keep their permits.
+    pub(crate) fn set_member_count(&self, members: usize) {
+        self.member_count.store(members.max(1), Ordering::Relaxed);
     }
 
     /// Creates the permit waiter for a new connection.
@@ -101,7 +103,7 @@ impl WriteThrottle {
         WritePermitWaiter {
             request_permits,
             byte_permits,
-            share: self.share,
+            member_count: Arc::clone(&self.member_count),
             ready: None,
             ready_bytes: None,
             waiting: None,
@@ -125,16 +127,18 @@ impl WritePermitWaiter {
     /// Tries to acquire a permit for a write of `bytes` bytes. On `None`, wait with [`WritePermitWaiter::ready`] and
     /// retry. A write larger than the whole budget waits until no other write is in flight.
     pub(crate) fn try_acquire(&mut self, bytes: usize) -> Option<WritePermit> {
-        let bytes = u32::try_from(bytes.min(self.share)).unwrap_or(u32::MAX).max(1);
-        let was_waiting = self.waiting.replace(bytes).is_some() || self.ready_bytes.is_some();
+        let cost = bytes.max(1).saturating_mul(self.member_count.load(Ordering::Relaxed));
+        let cost = u32::try_from(cost.min(MAX_INFLIGHT_BYTES)).unwrap_or(u32::MAX);
+        let was_waiting = self.waiting.replace(cost).is_some() || self.ready_bytes.is_some();
         if let Some((request_permits, _)) = &self.request_permits
             && self.ready.is_none()
         {
             self.ready = Some(Arc::clone(request_permits).try_acquire_owned().ok()?);
         }
-        // The stored byte permit may be too small: it could belong to an earlier write that was since rejected.
-        let ready = self.ready_bytes.take().filter(|ready| ready.num_permits() >= bytes as usize);
-        let byte_permits = ready.or_else(|| Arc::clone(&self.byte_permits.0).try_acquire_many_owned(bytes).ok())?;
+        // The stored byte permit may be too small: it could belong to an earlier write that was since rejected, or
+        // the ensemble could have grown.
+        let ready = self.ready_bytes.take().filter(|ready| ready.num_permits() >= cost as usize);
+        let byte_permits = ready.or_else(|| Arc::clone(&self.byte_permits.0).try_acquire_many_owned(cost).ok())?;
         self.waiting = None;
         let permit = WritePermit { permit: self.ready.take(), bytes: Some(byte_permits) };
         if was_waiting {
@@ -160,7 +164,7 @@ impl WritePermitWaiter {
     /// Waits until a permit is available for the next [`WritePermitWaiter::try_acquire`]. Cancel safe: the queue
     /// position is kept.
     pub(crate) async fn ready(&mut self) {
-        let Some(bytes) = self.waiting else { return };
+        let Some(cost) = self.waiting else { return };
         if let Some((_, poll)) = &mut self.request_permits
             && self.ready.is_none()
         {
@@ -168,7 +172,7 @@ impl WritePermitWaiter {
         }
         if self.ready_bytes.is_none() {
             let poll = &mut self.byte_permits.1;
-            self.ready_bytes = std::future::poll_fn(|context| poll.poll_acquire_many(context, bytes)).await;
+            self.ready_bytes = std::future::poll_fn(|context| poll.poll_acquire_many(context, cost)).await;
         }
         self.waiting = None;
     }
@@ -221,7 +225,8 @@ mod tests {
     /// Regression test: 200 clients that each wrote 1 MB made the leader drop both followers.
     #[tokio::test]
     async fn inflight_bytes_are_limited_and_an_oversized_write_runs_alone() {
-        let throttle = WriteThrottle::new(&ThrottleConfig::default()).shared_among(3);
+        let throttle = WriteThrottle::new(&ThrottleConfig::default());
+        throttle.set_member_count(3);
         let (mut first, mut second) = (throttle.waiter(), throttle.waiter());
         let large = MAX_INFLIGHT_BYTES / 3 - 10;
         let write_permit = first.try_acquire(large).unwrap();
@@ -234,6 +239,23 @@ mod tests {
         drop(write_permit);
         first.ready().await;
         assert!(first.try_acquire(MAX_INFLIGHT_BYTES).is_some());
+    }
+
+    #[tokio::test]
+    async fn waiting_write_is_admitted_after_the_member_count_changes() {
+        for (before, after) in [(3, 5), (5, 3)] {
+            let throttle = WriteThrottle::new(&ThrottleConfig::default());
+            throttle.set_member_count(before);
+            let (mut first, mut second) = (throttle.waiter(), throttle.waiter());
+            let whole_share = first.try_acquire(MAX_INFLIGHT_BYTES / before).unwrap();
+            assert!(second.try_acquire(100).is_none() && poll_briefly(&mut second).await.is_none());
+            throttle.set_member_count(after);
+            drop(whole_share);
+            second.ready().await;
+            drop(second.try_acquire(100).unwrap());
+            let _most = first.try_acquire(MAX_INFLIGHT_BYTES / after - 10).unwrap();
+            assert!(second.try_acquire(10).is_some() && second.try_acquire(11).is_none(), "{before} to {after}");
+        }
     }
 
     #[test]
