@@ -322,6 +322,18 @@ async fn status_stream_reports_coalesced_progress() -> TestResult {
     Ok(())
 }
 
+/// The master subtracts `prefetch` from `slots` to find out whether a worker would start a task at once.
+#[tokio::test]
+async fn worker_advertises_its_prefetch_in_its_record() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let _master = cluster.master("m1").await?;
+    let _worker = cluster.worker_with(|worker| worker.name("w1").concurrency(2).prefetch(3)).await?;
+    cluster.wait_for_children("workers", 1).await?;
+    let (record, _) = cluster.service.client().await?.get_data(&cluster.path("workers/w1")).await?;
+    assert!(record.starts_with(b"slots=5 prefetch=3 "), "{record:?}");
+    Ok(())
+}
+
 /// Regression test: a draining worker still received new tasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn draining_worker_hands_back_unstarted_tasks_and_finishes_the_rest() -> TestResult {
