@@ -198,14 +198,26 @@ async fn log_rolls_over_at_its_size_limit() {
 /// repair verified the damaged file instead of the new one, so it failed until the next write.
 #[tokio::test]
 async fn idle_server_repairs_a_compressed_snapshot_after_compression_is_turned_off() {
+    check_repair_after_compression_change(Some(Compression::Gzip), None).await;
+}
+
+#[tokio::test]
+async fn idle_server_repairs_an_uncompressed_snapshot_after_compression_is_turned_on() {
+    check_repair_after_compression_change(None, Some(Compression::Gzip)).await;
+}
+
+/// Damages a snapshot that was written with the compression `before`, and checks that an idle server replaces it with
+/// one that has the compression `after`. Each is gzip or `None`.
+async fn check_repair_after_compression_change(before: Option<Compression>, after: Option<Compression>) {
     let directory = tempfile::tempdir().unwrap();
-    let compressing = ServerConfig { snapshot_compression: Some(Compression::Gzip), ..config(directory.path()) };
-    Server::start(compressing).await.unwrap().stop().await;
+    let config_with = |snapshot_compression| ServerConfig { snapshot_compression, ..config(directory.path()) };
+    let [old_name, new_name] = [before, after].map(|gzip| if gzip.is_some() { "snapshot.0.gz" } else { "snapshot.0" });
+    Server::start(config_with(before)).await.unwrap().stop().await;
     let version = directory.path().join("version-2");
-    let damaged = version.join("snapshot.0.gz");
+    let damaged = version.join(old_name);
     assert!(damaged.exists());
 
-    let scrubbing = ServerConfig { scrub_interval: Some(Duration::from_millis(20)), ..config(directory.path()) };
+    let scrubbing = ServerConfig { scrub_interval: Some(Duration::from_millis(20)), ..config_with(after) };
     let server = Server::start(scrubbing).await.unwrap();
     // Replace the file atomically, so that the repair cannot start in the middle of the write.
     let garbage = directory.path().join("garbage");
@@ -217,7 +229,7 @@ async fn idle_server_repairs_a_compressed_snapshot_after_compression_is_turned_o
         tokio::time::sleep(Duration::from_millis(10)).await;
     }
     server.stop().await;
-    assert_eq!(std::fs::read(version.join("damaged.0/snapshot.0.gz")).unwrap(), b"not a snapshot");
-    assert!(version.join("snapshot.0").exists());
-    Server::start(config(directory.path())).await.unwrap().stop().await;
+    assert_eq!(std::fs::read(version.join("damaged.0").join(old_name)).unwrap(), b"not a snapshot");
+    assert!(version.join(new_name).exists());
+    Server::start(config_with(after)).await.unwrap().stop().await;
 }
