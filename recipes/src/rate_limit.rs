@@ -16,6 +16,9 @@
 //! rate. In any interval `t` on the server's clock, it grants at most `count + count * t / per` permits. Callers of
 //! [`RateLimit::acquire`] on one client are served in order. There is no order between clients.
 //!
+//! The interval between permits, `per / count`, is rounded up to whole microseconds. This does not change the burst,
+//! and lowers a rate of up to 10,000 permits per second by less than 1%.
+//!
 //! # Failure handling
 //!
 //! A permit is taken only once it is available, so a caller that stops waiting or dies consumes nothing, unless the
@@ -130,8 +133,7 @@ impl RateLimit {
     }
 
     async fn request(&self, may_wait: bool) -> Result<bool, Error> {
-        let interval = self.per.checked_div(self.count).filter(|each| *each >= MIN_INTERVAL && self.per <= MAX_PERIOD);
-        let interval = interval.ok_or_else(|| {
+        let interval = self.interval().ok_or_else(|| {
             Error::Invalid(format!(
                 "{}: unsupported rate limit of {} permits per {:?}",
                 self.path, self.count, self.per
@@ -144,6 +146,16 @@ impl RateLimit {
             combiner::call(&session, &self.path, options, (), start).await
         };
         across_sessions(&client, request).await
+    }
+
+    /// Returns the interval between permits, or `None` if the limit is not supported. Rounds up to whole microseconds,
+    /// because the stored time would drop a fraction and the rate would then exceed the limit.
+    fn interval(&self) -> Option<Duration> {
+        if self.per.checked_div(self.count)? < MIN_INTERVAL || self.per > MAX_PERIOD {
+            return None;
+        }
+        let micros = self.per.as_nanos().div_ceil(u128::from(self.count) * MIN_INTERVAL.as_nanos());
+        u64::try_from(micros).ok().map(Duration::from_micros)
     }
 
     /// Grants permits to `callers` in order. If too few permits are available, the remaining callers keep waiting if
@@ -201,8 +213,9 @@ impl RateLimit {
             let granted_until = self.decode(&data)?;
             *batch_end = callers.next_id();
             let Some(now) = self.now(client, &data, &stat).await? else { continue };
-            // Allow a burst: grants may run up to one period ahead of the clock.
-            let (start, horizon) = (granted_until.max(now), now + self.per);
+            // Allow a burst: grants may run up to `count` intervals ahead of the clock. Because the interval is rounded
+            // up, `per` could be too short for a full burst.
+            let (start, horizon) = (granted_until.max(now), now + interval * self.count);
             let available = horizon.saturating_sub(start).as_nanos() / interval.as_nanos();
             let waiting = callers.oldest_ids(available.min(self.count.into()) as usize);
             let taken = waiting.partition_point(|id| *id < *batch_end);

@@ -78,6 +78,27 @@ async fn invalid_limit_is_rejected() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the stored time was truncated to microseconds, so each write charged up to one microsecond too
+/// little and the rate could exceed the limit.
+#[tokio::test]
+async fn fractional_interval_is_rounded_up_and_keeps_the_full_burst() -> TestResult {
+    // An hour is not a multiple of seven microseconds.
+    const COUNT: u32 = 7;
+    let (service, client) = start_with_client().await?;
+    let path = service.path("limit");
+    let limit = RateLimit::at(&path, COUNT, HOUR).on(&client);
+    let mut granted_until = Vec::new();
+    for _ in 0..COUNT {
+        assert!(limit.try_acquire().await?);
+        let (data, _) = client.get_data(&path).await?;
+        granted_until.push(Duration::from_micros(std::str::from_utf8(&data)?.parse()?));
+    }
+    assert!(!limit.try_acquire().await?);
+    let interval = granted_until[1].saturating_sub(granted_until[0]);
+    assert!(interval * COUNT >= HOUR, "a permit costs only {interval:?}");
+    Ok(())
+}
+
 /// Regression test: a wait that timed out kept its permit, so 5 calls got through where 30 were allowed.
 #[tokio::test]
 async fn abandoned_waits_consume_no_permits() -> TestResult {
