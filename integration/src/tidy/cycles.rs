@@ -11,7 +11,7 @@ use super::layers::{SourceFile, without_comments};
 /// The segments of a module or item path, starting at the crate root. The root's path is empty.
 type RustItemPath = Vec<String>;
 
-/// The maximum length of a chain of re-exports to follow.
+/// The maximum number of paths to resolve for one name: the path itself, and each import or re-export that is followed.
 const MAX_REEXPORT_DEPTH: usize = 12;
 
 /// Returns the groups of sibling modules that import each other, directly or indirectly, as paths like `client::call`.
@@ -68,7 +68,7 @@ impl ModuleGraph<'_> {
     }
 
     /// Returns the module that defines the item that `path` names in `from`. Returns `None` for an item of another
-    /// crate. Follows at most `steps` imports and re-exports.
+    /// crate. Follows at most `steps - 1` imports and re-exports.
     fn defining_module(&self, from: &RustItemPath, path: &[String], steps: usize) -> Option<RustItemPath> {
         let steps = steps.checked_sub(1)?;
         let first = path.first()?;
