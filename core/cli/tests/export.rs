@@ -1,5 +1,7 @@
-//! Tests `export` when the connection is lost during the walk.
+//! Tests `export` and `import` when the connection is lost or the session lacks permissions.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+use std::path::Path;
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
@@ -34,6 +36,14 @@ async fn proxy(listener: TcpListener, server: String) {
     }
 }
 
+/// Runs `menagerie cli` with `args` in `directory`, and checks its exit code.
+fn assert_exit_code(server: &Server, directory: &Path, args: &str, code: i32) {
+    let mut command = menagerie();
+    command.current_dir(directory).args(["cli", "--server", &server.connect_string()]).args(args.split(' '));
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(code), "{args}: {output:?}");
+}
+
 /// Regression test: `export -f` emptied the file before the walk, so a connection loss destroyed the previous export.
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_export_keeps_the_previous_file() {
@@ -53,4 +63,23 @@ async fn failed_export_keeps_the_previous_file() {
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "previous");
     assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 1, "the temporary file must be removed");
+}
+
+/// Regression test: `import` wrote the masked digest `bob:x` into ACLs and reported success, which locked out `bob`.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_never_writes_a_masked_digest() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    std::fs::write(home.path().join("bob"), "bob:secret\n").unwrap();
+    for (args, code) in [
+        ("--auth-file bob create /a old auth::cdrwa,world:anyone:r", 0),
+        // This session has no admin permission, so the server masks the digest.
+        ("export /a a.jsonl", 0),
+        ("import a.jsonl", 0),
+        ("--auth-file bob import -o a.jsonl", 1),
+        ("--auth-file bob set /a new", 0),
+        ("import a.jsonl /b", 1),
+        ("stat /b", 1),
+    ] {
+        assert_exit_code(&server, home.path(), args, code);
+    }
 }

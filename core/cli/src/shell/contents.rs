@@ -117,6 +117,11 @@ pub(super) fn is_system(client: &Client, path: &str) -> bool {
     complete.strip_prefix("/zookeeper").is_some_and(|rest| rest.is_empty() || rest.starts_with('/'))
 }
 
+/// Returns whether `acl` has a digest that the server masked as `x` for a session without admin permission.
+pub(super) fn has_masked_digest(acl: &[Acl]) -> bool {
+    acl.iter().any(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x"))
+}
+
 /// Returns whether the error is `NOAUTH`.
 pub(super) fn is_denied(error: &Error) -> bool {
     error.code() == Some(ErrorCode::NoAuth)

@@ -8,7 +8,7 @@
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
 use menagerie_core::wire::{ErrorCode, Stat, path};
 
-use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, is_system};
+use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest, is_system};
 use super::ShellExecutionError;
 use crate::shell::error::ShellError;
 
@@ -71,7 +71,7 @@ impl CopyJob<'_> {
             bytes += self.size(CopyMultiOp::Create(&znode)) + size_of::<ZnodeContents>();
             let refusal = if stat.ephemeral_owner != 0 {
                 format!("{path} is ephemeral, and belongs to session 0x{:x}", stat.ephemeral_owner)
-            } else if acl.iter().any(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x")) {
+            } else if has_masked_digest(acl) {
                 format!("the server hides the digests in the ACL of {path} from a session without admin permission")
             } else if bytes > MAX_SUBTREE_BYTES {
                 "the subtree exceeds 256 MiB\n  hint: use `export` and `import`".to_owned()

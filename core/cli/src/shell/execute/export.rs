@@ -9,7 +9,7 @@ use serde_json::json;
 use tempfile::{NamedTempFile, TempPath};
 
 use super::super::command::ExportArgs;
-use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem};
+use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
 use super::super::progress::{amount, show_totals};
 use super::super::record::{ExportEndMarker, ExportHeader, ExportedZnode};
 use super::{ShellCommandRunner, ShellExecutionError};
@@ -92,7 +92,7 @@ impl ExportTotals {
         self.znodes += 1;
         self.bytes += znode.data.len() as u64;
         self.ephemerals += u64::from(znode.stat.ephemeral_owner != 0);
-        self.hidden += u64::from(znode.acl.iter().any(|acl| acl.id.scheme == "digest" && acl.id.id.ends_with(":x")));
+        self.hidden += u64::from(has_masked_digest(&znode.acl));
     }
 
     fn summary(&self) -> String {

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Call, CreateOptions, CreatedNode, Error, Version};
 use menagerie_core::wire::{ErrorCode, Stat};
 
+use super::super::super::contents::has_masked_digest;
 use super::super::super::progress::show_totals;
 use super::super::super::record::ExportedZnode;
 use super::{ImportJob, ShellExecutionError};
@@ -28,6 +29,8 @@ enum InFlightZnodeImport {
     Create(Call<CreatedNode>),
     /// Reads a znode that may already exist. Holds the error of the failed create, if one was attempted.
     Compare(Call<(Bytes, Stat)>, Option<Error>),
+    /// Reads a znode that must not be created, because its exported ACL has a masked digest.
+    CompareMasked(Call<(Bytes, Stat)>),
 }
 
 impl ImportJob<'_> {
@@ -45,7 +48,9 @@ impl ImportJob<'_> {
             }
             let data = record.data().map_err(ShellError::refused)?;
             bytes += data.len();
-            let request = if self.options.dry_run {
+            let request = if record.acl().is_ok_and(|acl| has_masked_digest(&acl)) {
+                InFlightZnodeImport::CompareMasked(self.client.get_data(&path))
+            } else if self.options.dry_run {
                 InFlightZnodeImport::Compare(self.client.get_data(&path), None)
             } else {
                 self.create(&record, &path, &data)?
@@ -94,6 +99,11 @@ impl ImportJob<'_> {
                 (Err(error), None) if error.is_no_node() => self.count_created(length),
                 (Err(error), Some(create_error)) if error.is_no_node() => self.record_failure(create_error)?,
                 (Err(error), _) => self.record_failure(error)?,
+            },
+            InFlightZnodeImport::CompareMasked(call) => match call.await {
+                Ok((existing, stat)) => self.compare(&path, data, &existing, &stat).await?,
+                Err(error) if error.is_no_node() => self.record_masked_digest(&path),
+                Err(error) => self.record_failure(error)?,
             },
         }
         Ok(length)

@@ -5,6 +5,7 @@ use std::collections::VecDeque;
 use menagerie_core::client::{Call, CreateOptions, Error, Version};
 use menagerie_core::wire::{Acl, Stat};
 
+use super::super::super::contents::has_masked_digest;
 use super::super::super::record::{ExportedZnode, counter};
 use super::super::diff::is_same_acl;
 use super::{ImportJob, ShellExecutionError, scratch_child};
@@ -55,6 +56,10 @@ impl ImportJob<'_> {
         }
         let wanted = record.acl().map_err(ShellError::refused)?;
         if is_same_acl(&existing, &wanted) {
+            return Ok(());
+        }
+        if has_masked_digest(&wanted) {
+            self.record_masked_digest(&path);
             return Ok(());
         }
         let is_interim = self.interim_acl.as_deref().is_some_and(|interim| is_same_acl(interim, &existing));

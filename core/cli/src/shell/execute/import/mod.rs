@@ -166,6 +166,14 @@ impl ImportJob<'_> {
         Ok(())
     }
 
+    /// Counts and reports a znode whose exported ACL cannot be set, because no password matches a masked digest.
+    fn record_masked_digest(&mut self, path: &str) {
+        self.totals.failed += 1;
+        if self.totals.failed <= MAX_REPORTED {
+            note!("failed: the exported ACL of {path} has a masked digest; edit it, or export with admin credentials");
+        }
+    }
+
     /// Records that an existing znode differs from the export in `attribute` (its data or its ACL).
     fn record_conflict(&mut self, path: &str, attribute: &str) {
         self.totals.conflicts += 1;
