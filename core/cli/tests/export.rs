@@ -83,3 +83,17 @@ async fn import_never_writes_a_masked_digest() {
         assert_exit_code(&server, home.path(), args, code);
     }
 }
+
+/// Regression test: without read permission, `export -f` replaced the previous export with one that had no znodes.
+#[tokio::test(flavor = "multi_thread")]
+async fn denied_export_keeps_the_previous_file() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for args in ["create /a data", "export /a a.jsonl", "setAcl /a world:anyone:a"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let file = home.path().join("a.jsonl");
+    let previous = std::fs::read_to_string(&file).unwrap();
+    assert_exit_code(&server, home.path(), "export -f /a a.jsonl", 1);
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), previous);
+    assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 1, "the temporary file must be removed");
+}

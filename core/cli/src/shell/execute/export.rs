@@ -51,6 +51,13 @@ impl ShellCommandRunner<'_> {
                 let totals = write_all(&export.path, first, contents, &mut file.writer)
                     .await
                     .map_err(|failure| with_file_name(name, failure))?;
+                if totals.denied > 0 && file.replacement.is_some() {
+                    return Err(ShellExecutionError::Refused(format!(
+                        "{name} was not replaced: permission denied for {} znode(s)\n  hint: `addauth` adds \
+                         credentials; to keep a partial export, write it to a new file",
+                        totals.denied
+                    )));
+                }
                 file.finish().map_err(|error| with_file_name(name, error.into()))?;
                 self.print_exported(name, &totals, &mut IgnoreBrokenPipe(out))?;
                 totals
