@@ -7,6 +7,7 @@ mod export;
 mod fuzz_corpus;
 mod golden;
 mod input;
+mod log_truncate;
 mod migrate;
 mod offline_files;
 mod outage;

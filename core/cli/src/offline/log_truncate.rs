@@ -222,7 +222,7 @@ fn execute(plan: &TruncatePlan, backup: Option<&Path>) -> Result<(), Error> {
     }
     for path in plan.snapshots.iter().chain(&plan.logs) {
         match backup {
-            Some(backup) => RealDisk.rename(path, &backup.join(source::name(path))).map_err(io("move", path))?,
+            Some(backup) => move_file(path, &backup.join(source::name(path)))?,
             None => RealDisk.remove(path).map_err(io("remove", path))?,
         }
         sync_parent(path)?;
@@ -235,6 +235,17 @@ fn execute(plan: &TruncatePlan, backup: Option<&Path>) -> Result<(), Error> {
         sync_parent(backup)?;
     }
     Ok(())
+}
+
+/// Renames a file. Across file systems, copies it durably and then removes the original.
+fn move_file(from: &Path, to: &Path) -> Result<(), Error> {
+    match RealDisk.rename(from, to) {
+        Err(error) if error.kind() == std::io::ErrorKind::CrossesDevices => {
+            copy(from, to)?;
+            RealDisk.remove(from).map_err(io("remove", from))
+        }
+        renamed => renamed.map_err(io("move", from)),
+    }
 }
 
 /// Copies a file. Chunks of zeros at its end are not written; the copy is extended to the original length instead.

@@ -102,7 +102,7 @@ pub struct LogTruncateOptions {
     /// Snapshot directory, if dataDir differs from dataLogDir
     #[arg(long, value_name = "DIR")]
     pub snapshots: Option<PathBuf>,
-    /// New directory for the removed files, on the same file system [default: next to DIR]
+    /// New directory for the removed files [default: next to DIR]
     #[arg(long, value_name = "DIR", conflicts_with = "no_backup")]
     pub backup: Option<PathBuf>,
     /// Discard the removed transactions instead of keeping a backup

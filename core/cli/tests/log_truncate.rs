@@ -1,0 +1,32 @@
+//! Tests `menagerie log truncate` with directories on different file systems.
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+
+use std::fs;
+use std::os::unix::fs::MetadataExt;
+use std::path::Path;
+
+use crate::offline_files;
+use crate::program::menagerie;
+
+/// Regression test: with `dataDir` and `dataLogDir` on different disks, moving a snapshot to the backup always failed.
+#[test]
+fn truncate_moves_snapshots_from_another_file_system() {
+    let home = offline_files::prepare();
+    let device = |dir: &Path| dir.metadata().unwrap().dev();
+    let Some(snapshots) = tempfile::tempdir_in("/dev/shm").ok().filter(|dir| device(dir.path()) != device(home.path()))
+    else {
+        eprintln!("skipped: /dev/shm is not a separate, writable file system");
+        return;
+    };
+    let logs = home.path().join("whole");
+    for name in ["snapshot.26", "snapshot.4b"] {
+        fs::copy(logs.join(name), snapshots.path().join(name)).unwrap();
+    }
+    let mut command = menagerie();
+    command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(snapshots.path()).arg(&logs);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(!snapshots.path().join("snapshot.4b").exists() && !logs.join("log.4d").exists());
+    let saved = fs::read(home.path().join("whole.after-0x30/snapshot.4b")).unwrap();
+    assert_eq!(saved, fs::read(offline_files::vectors().join("snapshot.4b")).unwrap());
+}
