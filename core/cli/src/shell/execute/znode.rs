@@ -239,7 +239,12 @@ impl ShellCommandRunner<'_> {
     async fn set_acls(&self, path: &str, acl: &[Acl], version: Version) -> Result<(), ShellExecutionError> {
         let mut walk = self.client.walk(path);
         while let Some(node) = walk.next().await.transpose()? {
-            self.client.set_acl(&node.path, acl.to_vec(), version).await?;
+            // Like the walk, skip a descendant that another client has deleted meanwhile.
+            if let Err(error) = self.client.set_acl(&node.path, acl.to_vec(), version).await
+                && !(error.is_no_node() && node.depth > 0)
+            {
+                return Err(error.into());
+            }
         }
         Ok(())
     }
