@@ -1,4 +1,4 @@
-//! Tests `export` and `import` when the connection is lost or the session lacks permissions.
+//! Tests `export`, `import` and `diff` when the connection is lost or the session lacks permissions.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::path::Path;
@@ -96,4 +96,21 @@ async fn denied_export_keeps_the_previous_file() {
     assert_exit_code(&server, home.path(), "export -f /a a.jsonl", 1);
     assert_eq!(std::fs::read_to_string(&file).unwrap(), previous);
     assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 1, "the temporary file must be removed");
+}
+
+/// Regression test: `diff` exited with 0 for ACLs with different passwords, because the server masks both as `bob:x`.
+#[tokio::test(flavor = "multi_thread")]
+async fn diff_does_not_treat_masked_digests_as_equal() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    std::fs::write(home.path().join("one"), "bob:one\n").unwrap();
+    std::fs::write(home.path().join("two"), "bob:two\n").unwrap();
+    for (args, code) in [
+        ("--auth-file one create /a data auth::cdrwa,world:anyone:r", 0),
+        ("--auth-file one create /same data auth::cdrwa,world:anyone:r", 0),
+        ("--auth-file two create /other data auth::cdrwa,world:anyone:r", 0),
+        ("--auth-file one diff /a /same", 0),
+        ("diff /a /other", 1),
+    ] {
+        assert_exit_code(&server, home.path(), args, code);
+    }
 }

@@ -6,7 +6,7 @@ use serde_json::json;
 
 use super::super::command::DiffArgs;
 use super::super::connect::connect_to;
-use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem};
+use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
@@ -150,6 +150,8 @@ fn changes(left: &ZnodeContents, right: &ZnodeContents) -> Vec<String> {
     }
     if !is_same_acl(&left.acl, &right.acl) {
         details.push("acl".to_owned());
+    } else if has_masked_digest(&left.acl) {
+        details.push("acl: cannot compare digests without admin permission".to_owned());
     }
     if (left.stat.ephemeral_owner == 0) != (right.stat.ephemeral_owner == 0) {
         details.push("kind: ephemeral and persistent".to_owned());
