@@ -114,3 +114,31 @@ async fn diff_does_not_treat_masked_digests_as_equal() {
         assert_exit_code(&server, home.path(), args, code);
     }
 }
+
+/// Regression test: `import` counted a znode as unchanged if only its ACL differed, and twice if its data differed too.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_counts_each_existing_znode_once() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for args in [
+        "create /a",
+        "create /a/acl",
+        "create /a/both",
+        "export /a a.jsonl",
+        "setAcl /a/acl world:anyone:rwa",
+        "setAcl /a/both world:anyone:rwa",
+        "set /a/both new",
+    ] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    for (flags, expected) in [
+        (&[][..], "created 0 znodes, 0 bytes\n1 unchanged\n2 conflicting with existing znodes (-o overwrites them)\n"),
+        (&["-n", "-o"][..], "would have created 0 znodes, 0 bytes\n2 overwritten\n1 unchanged\n"),
+        (&["-o"][..], "created 0 znodes, 0 bytes\n2 overwritten\n1 unchanged\n"),
+        (&[][..], "created 0 znodes, 0 bytes\n3 unchanged\n"),
+    ] {
+        let mut command = menagerie();
+        command.current_dir(home.path()).args(["cli", "--server", &server.connect_string(), "import"]);
+        let output = command.args(flags).arg("a.jsonl").output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{flags:?}: {output:?}");
+    }
+}

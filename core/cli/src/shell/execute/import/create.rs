@@ -10,7 +10,7 @@ use menagerie_core::wire::{ErrorCode, Stat};
 use super::super::super::contents::has_masked_digest;
 use super::super::super::progress::show_totals;
 use super::super::super::record::ExportedZnode;
-use super::{ImportJob, ShellExecutionError};
+use super::{ImportJob, ImportOutcome, ShellExecutionError};
 use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
@@ -20,6 +20,7 @@ const MAX_INFLIGHT_BYTES: usize = 4 * 1024 * 1024;
 
 /// A znode whose create or read request is in flight.
 struct PendingZnodeImport {
+    index: usize,
     path: String,
     data: Vec<u8>,
     request: InFlightZnodeImport,
@@ -42,6 +43,7 @@ impl ImportJob<'_> {
         let progress = crate::progress::line();
         let mut inflight: VecDeque<PendingZnodeImport> = VecDeque::new();
         let mut bytes = 0;
+        let mut index = 0;
         while let Some((record, path)) = self.next_record(&mut reader)? {
             while inflight.len() >= MAX_INFLIGHT || (bytes > MAX_INFLIGHT_BYTES && !inflight.is_empty()) {
                 bytes -= self.complete_oldest(&mut inflight).await?;
@@ -55,7 +57,8 @@ impl ImportJob<'_> {
             } else {
                 self.create(&record, &path, &data)?
             };
-            inflight.push_back(PendingZnodeImport { path, data, request });
+            inflight.push_back(PendingZnodeImport { index, path, data, request });
+            index += 1;
             show_totals(&progress, "importing", self.totals.created, self.totals.bytes);
         }
         while !inflight.is_empty() {
@@ -81,61 +84,62 @@ impl ImportJob<'_> {
         &mut self,
         inflight: &mut VecDeque<PendingZnodeImport>,
     ) -> Result<usize, ShellExecutionError> {
-        let Some(PendingZnodeImport { path, data, request }) = inflight.pop_front() else { return Ok(0) };
+        let Some(PendingZnodeImport { index, path, data, request }) = inflight.pop_front() else { return Ok(0) };
         let length = data.len();
         match request {
             InFlightZnodeImport::Create(call) => match call.await {
-                Ok(_) => self.count_created(length),
+                Ok(_) => self.count_created(index, length),
                 // The server checks the parent's ACL before existence, so `NOAUTH` can also mean that the znode exists.
                 Err(error) if error.is_node_exists() || error.code() == Some(ErrorCode::NoAuth) => {
                     let request = InFlightZnodeImport::Compare(self.client.get_data(&path), Some(error));
-                    inflight.push_back(PendingZnodeImport { path, data, request });
+                    inflight.push_back(PendingZnodeImport { index, path, data, request });
                     return Ok(0);
                 }
-                Err(error) => self.record_failure(error)?,
+                Err(error) => self.record_failure(index, error)?,
             },
             InFlightZnodeImport::Compare(call, create_error) => match (call.await, create_error) {
-                (Ok((existing, stat)), _) => self.compare(&path, data, &existing, &stat).await?,
-                (Err(error), None) if error.is_no_node() => self.count_created(length),
-                (Err(error), Some(create_error)) if error.is_no_node() => self.record_failure(create_error)?,
-                (Err(error), _) => self.record_failure(error)?,
+                (Ok((existing, stat)), _) => self.compare(index, &path, data, &existing, &stat).await?,
+                (Err(error), None) if error.is_no_node() => self.count_created(index, length),
+                (Err(error), Some(create_error)) if error.is_no_node() => self.record_failure(index, create_error)?,
+                (Err(error), _) => self.record_failure(index, error)?,
             },
             InFlightZnodeImport::CompareMasked(call) => match call.await {
-                Ok((existing, stat)) => self.compare(&path, data, &existing, &stat).await?,
-                Err(error) if error.is_no_node() => self.record_masked_digest(&path),
-                Err(error) => self.record_failure(error)?,
+                Ok((existing, stat)) => self.compare(index, &path, data, &existing, &stat).await?,
+                Err(error) if error.is_no_node() => self.record_masked_digest(index, &path),
+                Err(error) => self.record_failure(index, error)?,
             },
         }
         Ok(length)
     }
 
-    fn count_created(&mut self, length: usize) {
-        self.totals.created += 1;
+    fn count_created(&mut self, index: usize, length: usize) {
+        self.count(index, ImportOutcome::Created);
         self.totals.bytes += length as u64;
     }
 
     /// Compares an existing znode's data with the export. A difference is a conflict unless `-o` overwrites it.
     async fn compare(
         &mut self,
+        index: usize,
         path: &str,
         data: Vec<u8>,
         existing: &Bytes,
         stat: &Stat,
     ) -> Result<(), ShellExecutionError> {
         if *existing == data {
-            self.totals.unchanged += 1;
+            self.count(index, ImportOutcome::Unchanged);
             return Ok(());
         }
         if !self.options.overwrite {
-            self.record_conflict(path, "data");
+            self.record_conflict(index, path, "data");
             return Ok(());
         }
         if !self.options.dry_run
             && let Err(error) = self.client.set_data(path, data, Version::Is(stat.version)).await
         {
-            return self.record_failure(error);
+            return self.record_failure(index, error);
         }
-        self.totals.updated += 1;
+        self.count(index, ImportOutcome::Updated);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use menagerie_core::wire::{Acl, Stat};
 use super::super::super::contents::has_masked_digest;
 use super::super::super::record::{ExportedZnode, counter};
 use super::super::diff::is_same_acl;
-use super::{ImportJob, ShellExecutionError, scratch_child};
+use super::{ImportJob, ImportOutcome, ShellExecutionError, scratch_child};
 use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
@@ -20,6 +20,7 @@ const COUNTER_BATCH: u32 = 100;
 const MAX_COUNTER_ADVANCE: u32 = 1_000_000;
 
 struct PendingAclRead {
+    index: usize,
     record: ExportedZnode,
     path: String,
     call: Call<(Vec<Acl>, Stat)>,
@@ -29,12 +30,14 @@ impl ImportJob<'_> {
     pub(super) async fn finish_all(&mut self) -> Result<(), ShellExecutionError> {
         let mut reader = self.file.open()?;
         let mut inflight: VecDeque<PendingAclRead> = VecDeque::new();
+        let mut index = 0;
         while let Some((record, path)) = self.next_record(&mut reader)? {
             if inflight.len() >= MAX_INFLIGHT {
                 self.finish_one(inflight.pop_front()).await?;
             }
             let call = self.client.get_acl(&path);
-            inflight.push_back(PendingAclRead { record, path, call });
+            inflight.push_back(PendingAclRead { index, record, path, call });
+            index += 1;
         }
         while !inflight.is_empty() {
             self.finish_one(inflight.pop_front()).await?;
@@ -43,37 +46,37 @@ impl ImportJob<'_> {
     }
 
     async fn finish_one(&mut self, next: Option<PendingAclRead>) -> Result<(), ShellExecutionError> {
-        let Some(PendingAclRead { record, path, call }) = next else { return Ok(()) };
+        let Some(PendingAclRead { index, record, path, call }) = next else { return Ok(()) };
         let (existing, stat) = match call.await {
             Ok(answer) => answer,
             // The znode is missing because its create failed, or because this is a dry run.
             Err(error) if error.is_no_node() => return Ok(()),
-            Err(error) => return self.record_failure(error),
+            Err(error) => return self.record_failure(index, error),
         };
         let target = if self.options.counters { record.counter } else { 0 };
         if let Err(error) = self.advance_counter(&path, &stat, target).await {
-            self.record_failure(error)?;
+            self.record_failure(index, error)?;
         }
         let wanted = record.acl().map_err(ShellError::refused)?;
         if is_same_acl(&existing, &wanted) {
             return Ok(());
         }
         if has_masked_digest(&wanted) {
-            self.record_masked_digest(&path);
+            self.record_masked_digest(index, &path);
             return Ok(());
         }
         let is_interim = self.interim_acl.as_deref().is_some_and(|interim| is_same_acl(interim, &existing));
         if !is_interim && !self.options.overwrite {
-            self.record_conflict(&path, "ACL");
+            self.record_conflict(index, &path, "ACL");
             return Ok(());
         }
-        if self.options.dry_run {
-            return Ok(());
+        if !self.options.dry_run
+            && let Err(error) = self.client.set_acl(&path, wanted, stat.aversion).await
+        {
+            return self.record_failure(index, error);
         }
-        match self.client.set_acl(&path, wanted, stat.aversion).await {
-            Ok(_) => Ok(()),
-            Err(error) => self.record_failure(error),
-        }
+        self.count(index, ImportOutcome::Updated);
+        Ok(())
     }
 
     /// Advances the sequence counter of `path` to `target` by creating and deleting children. Changes nothing in a dry

@@ -30,6 +30,18 @@ struct ImportJob<'a> {
     /// Temporary ACL for znodes that have a non-default ACL. If `None`, they are created with their final ACL.
     interim_acl: Option<Vec<Acl>>,
     totals: ImportTotals,
+    /// The outcome of each znode so far, indexed by its position among the imported records.
+    outcomes: Vec<Option<ImportOutcome>>,
+}
+
+/// The result of importing one znode. If the data and the ACL have different results, the greater one applies.
+#[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum ImportOutcome {
+    Unchanged,
+    Updated,
+    Created,
+    Conflict,
+    Failed,
 }
 
 /// Number of znodes by outcome, for the summary of an import.
@@ -44,6 +56,18 @@ struct ImportTotals {
     bytes: u64,
 }
 
+impl ImportTotals {
+    fn counter_mut(&mut self, outcome: ImportOutcome) -> &mut u64 {
+        match outcome {
+            ImportOutcome::Unchanged => &mut self.unchanged,
+            ImportOutcome::Updated => &mut self.updated,
+            ImportOutcome::Created => &mut self.created,
+            ImportOutcome::Conflict => &mut self.conflicts,
+            ImportOutcome::Failed => &mut self.failed,
+        }
+    }
+}
+
 impl ShellCommandRunner<'_> {
     pub(super) async fn import(&self, import: &ImportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let file = ValidatedExportFile::check(&import.file)?;
@@ -53,6 +77,7 @@ impl ShellCommandRunner<'_> {
             file,
             interim_acl: None,
             totals: ImportTotals::default(),
+            outcomes: Vec::new(),
         };
         match job.run().await {
             Ok(()) => self.print_imported(&job, out)?,
@@ -153,13 +178,30 @@ impl ImportJob<'_> {
         }
     }
 
+    /// Counts the znode at `index` under `outcome` instead of its previous outcome, unless that one is greater. A
+    /// created znode also stays in the number of created znodes, because it exists even if its ACL cannot be set.
+    fn count(&mut self, index: usize, outcome: ImportOutcome) {
+        if self.outcomes.len() <= index {
+            self.outcomes.resize(index + 1, None);
+        }
+        let previous = self.outcomes[index];
+        if previous >= Some(outcome) {
+            return;
+        }
+        if let Some(previous) = previous.filter(|previous| *previous != ImportOutcome::Created) {
+            *self.totals.counter_mut(previous) -= 1;
+        }
+        *self.totals.counter_mut(outcome) += 1;
+        self.outcomes[index] = Some(outcome);
+    }
+
     /// Counts and reports a znode that could not be imported. A retryable error, such as a connection loss, or the end
     /// of the session is returned instead, which aborts the import.
-    fn record_failure(&mut self, error: Error) -> Result<(), ShellExecutionError> {
+    fn record_failure(&mut self, index: usize, error: Error) -> Result<(), ShellExecutionError> {
         if error.is_retryable() || error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
             return Err(error.into());
         }
-        self.totals.failed += 1;
+        self.count(index, ImportOutcome::Failed);
         if self.totals.failed <= MAX_REPORTED {
             note!("failed: {error}");
         }
@@ -167,16 +209,16 @@ impl ImportJob<'_> {
     }
 
     /// Counts and reports a znode whose exported ACL cannot be set, because no password matches a masked digest.
-    fn record_masked_digest(&mut self, path: &str) {
-        self.totals.failed += 1;
+    fn record_masked_digest(&mut self, index: usize, path: &str) {
+        self.count(index, ImportOutcome::Failed);
         if self.totals.failed <= MAX_REPORTED {
             note!("failed: the exported ACL of {path} has a masked digest; edit it, or export with admin credentials");
         }
     }
 
     /// Records that an existing znode differs from the export in `attribute` (its data or its ACL).
-    fn record_conflict(&mut self, path: &str, attribute: &str) {
-        self.totals.conflicts += 1;
+    fn record_conflict(&mut self, index: usize, path: &str, attribute: &str) {
+        self.count(index, ImportOutcome::Conflict);
         if self.totals.conflicts <= MAX_REPORTED {
             note!("conflict: {path} already exists and its {attribute} differs");
         }
