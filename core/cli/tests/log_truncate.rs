@@ -1,4 +1,4 @@
-//! Tests `menagerie log truncate` with directories on different file systems.
+//! Tests `menagerie log truncate` with unusual locations of the snapshots and the backup.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::fs;
@@ -29,4 +29,17 @@ fn truncate_moves_snapshots_from_another_file_system() {
     assert!(!snapshots.path().join("snapshot.4b").exists() && !logs.join("log.4d").exists());
     let saved = fs::read(home.path().join("whole.after-0x30/snapshot.4b")).unwrap();
     assert_eq!(saved, fs::read(offline_files::vectors().join("snapshot.4b")).unwrap());
+}
+
+/// Regression test: if `--snapshots` named the log directory by another path, the tool locked it twice and reported it
+/// as in use.
+#[test]
+fn truncate_accepts_two_paths_to_one_directory() {
+    let home = offline_files::prepare();
+    let logs = home.path().join("whole");
+    let mut command = menagerie();
+    command.current_dir(home.path()).args(["log", "truncate", "--to", "0x30", "--snapshots", "whole"]).arg(&logs);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert!(!logs.join("snapshot.4b").exists() && !logs.join("log.4d").exists());
 }

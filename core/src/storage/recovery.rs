@@ -272,7 +272,7 @@ fn snapshot_report(file: &SnapshotFile, image: &SnapshotImage) -> RecoveredSnaps
 }
 
 fn check_file_locations(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
-    if snap_dir == log_dir {
+    if disk.is_same_dir(snap_dir, log_dir) {
         return Ok(());
     }
     if let Some(file) = snapshot_files(disk, log_dir)?.pop() {

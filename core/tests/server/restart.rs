@@ -145,6 +145,24 @@ async fn second_server_on_the_same_directory_fails_to_start() {
     server.stop().await;
 }
 
+/// Regression test: if `dataLogDir` was another path to `dataDir`, the server locked the directory twice and reported
+/// it as in use.
+#[tokio::test]
+async fn data_log_dir_may_be_a_link_to_data_dir() {
+    let home = tempfile::tempdir().unwrap();
+    let (data, link) = (home.path().join("data"), home.path().join("link"));
+    std::fs::create_dir(&data).unwrap();
+    std::os::unix::fs::symlink(&data, &link).unwrap();
+    // The second start finds logs and snapshots under both paths, and must not report them as misplaced.
+    for path in ["/first", "/second"] {
+        let (server, client) = start(ServerConfig { data_log_dir: link.clone(), ..config(&data) }).await;
+        client.create(path, "1", CreateMode::Persistent).await.unwrap();
+        assert!(client.exists("/first").await.unwrap().is_some());
+        client.close().await.unwrap();
+        server.stop().await;
+    }
+}
+
 /// With `db.autocreate=false`, the server starts on an empty directory only if the operator has created the
 /// `initialize` file.
 #[tokio::test]

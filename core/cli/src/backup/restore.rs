@@ -54,10 +54,12 @@ pub(super) fn run(
     // Switch users only after the backup file has been read, because the directory's owner may have no access to it.
     owner::switch_to(DirectoryOwner::of(&config.data_dir).or_else(|| DirectoryOwner::of(&config.data_log_dir)))?;
     let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
-    let dirs = if snap_dir == log_dir { vec![&snap_dir] } else { vec![&snap_dir, &log_dir] };
+    for dir in [&snap_dir, &log_dir] {
+        RealDisk.create_dir_all(dir).map_err(BackupCommandError::file(dir))?;
+    }
+    let dirs = if RealDisk.is_same_dir(&snap_dir, &log_dir) { vec![&snap_dir] } else { vec![&snap_dir, &log_dir] };
     let mut locks = Vec::new();
     for dir in &dirs {
-        RealDisk.create_dir_all(dir).map_err(BackupCommandError::file(dir))?;
         locks.push(storage::lock(&RealDisk, dir).map_err(|error| match error {
             storage::Error::InUse { dir } => BackupCommandError::InUse(dir),
             other => BackupCommandError::Storage(other),

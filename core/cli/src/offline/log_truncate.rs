@@ -74,7 +74,7 @@ fn lock_directories(
     snap_dir: &Path,
 ) -> Result<Vec<menagerie_core::storage::DirLock>, OfflineToolError> {
     let mut dirs = vec![log_dir];
-    if snap_dir != log_dir {
+    if !RealDisk.is_same_dir(snap_dir, log_dir) {
         dirs.push(snap_dir);
     }
     let mut locks = Vec::new();

@@ -65,6 +65,10 @@ impl Disk for ReadOnlyDisk {
         read_only_error()
     }
 
+    fn is_same_dir(&self, left: &Path, right: &Path) -> bool {
+        RealDisk.is_same_dir(left, right)
+    }
+
     fn lock_dir(&self, dir: &Path) -> io::Result<DirLock> {
         RealDisk.lock_dir(dir)
     }

@@ -243,7 +243,7 @@ impl DiskSpaceReclaimJob {
         }
         if is_log_low || device(log_dir) == device(snapshot_dir) {
             reclaimable += file_sizes(log_dir, "log.").sum::<u64>();
-            reclaimable += if log_dir == snapshot_dir { 0 } else { superseded(log_dir) };
+            reclaimable += if disk().is_same_dir(log_dir, snapshot_dir) { 0 } else { superseded(log_dir) };
         }
         // A large tree on a small disk is always short of space. Let the logs grow to the size of a snapshot first, or
         // to half of the space that a snapshot leaves, so that snapshots do not run continuously.

@@ -54,7 +54,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         created.map_err(|source| storage::Error::Io { action: "create", path: directory.clone(), source })?;
     }
     let mut locks = vec![storage::lock(disk().as_ref(), &snapshot_dir)?];
-    if log_dir != snapshot_dir {
+    if !disk().is_same_dir(&log_dir, &snapshot_dir) {
         locks.push(storage::lock(disk().as_ref(), &log_dir)?);
     }
     if let Some(zxid) = storage::finish_restore(disk().as_ref(), &snapshot_dir, &log_dir)? {

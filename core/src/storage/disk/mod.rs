@@ -50,6 +50,11 @@ pub trait Disk: Debug + Send + Sync + 'static {
     fn list(&self, dir: &Path) -> io::Result<Vec<String>>;
     /// Creates a directory and any missing parents, and makes the new entries durable.
     fn create_dir_all(&self, dir: &Path) -> io::Result<()>;
+    /// Returns whether two paths name the same directory, for example through a symbolic link. Only the paths are
+    /// compared if a directory is missing, and by the default implementation.
+    fn is_same_dir(&self, left: &Path, right: &Path) -> bool {
+        left == right
+    }
     /// Takes an exclusive advisory lock on a directory. The lock is released when it is dropped or the process exits.
     /// Succeeds without locking if the file system does not support locks.
     ///

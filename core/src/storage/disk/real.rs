@@ -106,6 +106,11 @@ impl Disk for RealDisk {
         })
     }
 
+    fn is_same_dir(&self, left: &Path, right: &Path) -> bool {
+        let inode = |dir: &Path| fs::metadata(dir).ok().map(|metadata| (metadata.dev(), metadata.ino()));
+        left == right || inode(left).is_some_and(|found| inode(right) == Some(found))
+    }
+
     fn lock_dir(&self, dir: &Path) -> io::Result<DirLock> {
         let directory = File::open(dir)?;
         match directory.try_lock() {
