@@ -5,8 +5,10 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 
+use menagerie_core::storage::{DAMAGED_FILE, WATERMARKS_FILE};
+
 use crate::offline_files;
-use crate::program::menagerie;
+use crate::program::{menagerie, stderr};
 
 /// Regression test: with `dataDir` and `dataLogDir` on different disks, moving a snapshot to the backup always failed.
 #[test]
@@ -42,4 +44,25 @@ fn truncate_accepts_two_paths_to_one_directory() {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert!(!logs.join("snapshot.4b").exists() && !logs.join("log.4d").exists());
+}
+
+/// Regression test: the watermarks and the damage marker were removed even if the backup could not be created, so the
+/// server could no longer detect lost transactions in the unchanged log.
+#[test]
+fn failed_backup_keeps_the_watermarks_and_the_damage_marker() {
+    let home = offline_files::prepare();
+    let logs = home.path().join("whole");
+    let markers = [WATERMARKS_FILE, DAMAGED_FILE].map(|name| logs.join(name));
+    for marker in &markers {
+        fs::write(marker, "").unwrap();
+    }
+    // A directory cannot be created below a file, even by root.
+    let backup = logs.join("log.1/backup");
+    let mut command = menagerie();
+    command.args(["log", "truncate", "--to", "0x30", "--backup"]).arg(&backup).arg(&logs);
+    let output = command.output().unwrap();
+    assert!(!output.status.success() && stderr(&output).contains("log.1/backup"), "{output:?}");
+    for marker in &markers {
+        assert!(marker.exists(), "{}", marker.display());
+    }
 }

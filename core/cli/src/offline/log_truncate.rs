@@ -62,8 +62,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
         // and that user also owns its location.
         let backup_owner = backup.as_deref().and_then(DirectoryOwner::of).map(|owner| owner.uid);
         owner::switch_to(DirectoryOwner::of(&log_dir).filter(|owner| Some(owner.uid) == backup_owner))?;
-        forget_history(&RealDisk, &snap_dir)?;
-        execute(&plan, backup.as_deref())?;
+        execute(&plan, &snap_dir, backup.as_deref())?;
         writeln!(tool.out, "the last transaction is now {}", options.to)?;
     }
     Ok(true)
@@ -213,13 +212,15 @@ fn print_plan(
 
 /// Executes the plan. Removes snapshots first, because a server can rebuild the same tree from the logs. Then removes
 /// logs newest first, so that there is never a gap.
-fn execute(plan: &TruncatePlan, backup: Option<&Path>) -> Result<(), Error> {
+fn execute(plan: &TruncatePlan, snap_dir: &Path, backup: Option<&Path>) -> Result<(), Error> {
     if let Some(backup) = backup {
         RealDisk.create_dir_all(backup).map_err(io("create", backup))?;
         if let Some((path, ..)) = &plan.cut {
             copy(path, &backup.join(source::name(path)))?;
         }
     }
+    // This must precede the first removal, or a server would report lost transactions after an interrupted run.
+    forget_history(&RealDisk, snap_dir)?;
     for path in plan.snapshots.iter().chain(&plan.logs) {
         match backup {
             Some(backup) => move_file(path, &backup.join(source::name(path)))?,
