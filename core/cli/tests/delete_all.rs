@@ -11,7 +11,13 @@ use tokio::net::{TcpListener, TcpStream};
 
 /// Proxies one client connection to `server`, and runs `before_op` just before forwarding the first `op`
 /// request whose body contains `path`.
-async fn proxy(listener: TcpListener, server: String, op: OpCode, path: &str, before_op: impl Future<Output = ()>) {
+pub(crate) async fn proxy(
+    listener: TcpListener,
+    server: String,
+    op: OpCode,
+    path: &str,
+    before_op: impl Future<Output = ()>,
+) {
     let (client, _) = listener.accept().await.unwrap();
     let (mut from_client, mut to_client) = client.into_split();
     let (mut from_server, mut to_server) = TcpStream::connect(server).await.unwrap().into_split();

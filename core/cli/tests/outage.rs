@@ -7,7 +7,10 @@ use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
 use menagerie_core::embedded::Server;
+use menagerie_core::wire::OpCode;
+use tokio::net::TcpListener;
 
+use crate::delete_all::proxy;
 use crate::program::{menagerie, stderr};
 
 /// The session timeout that the shell requests. It is the minimum that the servers in these tests allow.
@@ -93,4 +96,34 @@ async fn missing_chroot_is_named_in_the_error() {
         assert_eq!(output.status.code(), Some(1), "{words:?}: {message}");
         assert!(message.contains("the chroot /app does not exist"), "{words:?}: {message}");
     }
+}
+
+/// Regression test: `diff -to` waited forever if the second ensemble went down while it had no request in flight.
+#[tokio::test(flavor = "multi_thread")]
+async fn diff_exits_when_the_second_ensemble_is_down() {
+    let first = Server::start().await.unwrap();
+    let second = Server::builder().tick_time(Duration::from_millis(500)).max_session_timeout(Duration::from_secs(2));
+    let second = second.start().await.unwrap();
+    let (hosts, address) = (second.connect_string(), second.address());
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut command = tokio::process::Command::from(menagerie());
+    command.args(["cli", "--server", &listener.local_addr().unwrap().to_string(), "diff", "-to", &hosts, "/"]);
+    command.kill_on_drop(true);
+    // `diff` reads the first subtree's root before it sends a request to the second ensemble.
+    let stop_second = async move {
+        second.stop().await;
+        // An attempt to reconnect shows that the shell has detected the disconnect.
+        TcpListener::bind(address).await.unwrap().accept().await.unwrap();
+    };
+    let forward = async {
+        proxy(listener, first.connect_string(), OpCode::GetAcl, "/", stop_second).await;
+        std::future::pending::<std::process::Output>().await
+    };
+    let output = tokio::select! {
+        output = tokio::time::timeout(Duration::from_secs(90), command.output()) => output.unwrap().unwrap(),
+        output = forward => output,
+    };
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    let message = stderr(&output);
+    assert!(message.starts_with("error: no connection for ") && message.contains(&hosts), "{message}");
 }

@@ -221,7 +221,8 @@ impl Shell {
             ShellCommand::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
             _ => {
                 let (client, watches, options) = (&self.client, &mut self.watches, &self.options);
-                ShellCommandRunner { client, watches, options, format }.run(command, out).await?;
+                let is_interactive = self.mode == ShellOutputDestination::Interactive;
+                ShellCommandRunner { client, watches, options, format, is_interactive }.run(command, out).await?;
                 if let ShellCommand::Move { from, to } = command {
                     self.follow_move(from, to);
                 }

@@ -5,7 +5,7 @@ use menagerie_core::wire::Acl;
 use serde_json::json;
 
 use super::super::command::DiffArgs;
-use super::super::connect::connect_to;
+use super::super::connect::{connect_to, report_outages, wait_for_outage};
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
@@ -17,8 +17,13 @@ impl ShellCommandRunner<'_> {
             None => None,
             Some(hosts) => Some(connect_to(self.options, hosts).await?),
         };
-        let right = other.as_ref().unwrap_or(self.client);
-        let found = self.compare(diff, right, out).await;
+        let found = match &other {
+            None => self.compare(diff, self.client, out).await,
+            Some(other) => tokio::select! {
+                found = self.compare(diff, other, out) => found,
+                failure = self.monitor_second_session(other) => Err(ShellExecutionError::Other(failure)),
+            },
+        };
         if let Some(other) = other {
             // The second session owns no ephemeral znodes, so a failed close is harmless.
             let _ = other.close().await;
@@ -27,6 +32,15 @@ impl ShellCommandRunner<'_> {
             0 => Ok(()),
             1 => Err(ShellExecutionError::Other(ShellError::refused("1 znode differs"))),
             many => Err(ShellExecutionError::Other(ShellError::refused(format_args!("{many} znodes differ")))),
+        }
+    }
+
+    /// Handles an outage of the `-to` ensemble in the way that the shell handles one of its own ensemble.
+    async fn monitor_second_session(&self, client: &Client) -> ShellError {
+        if self.is_interactive {
+            report_outages(client, |message| note!("{message}")).await
+        } else {
+            wait_for_outage(client, self.options).await
         }
     }
 

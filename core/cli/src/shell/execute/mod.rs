@@ -31,6 +31,8 @@ pub(super) struct ShellCommandRunner<'a> {
     pub(super) watches: &'a mut ShellWatches,
     pub(super) options: &'a ShellOptions,
     pub(super) format: ShellOutputSettings,
+    /// Whether the shell is interactive, so that Ctrl-C can cancel a command that waits for a server.
+    pub(super) is_interactive: bool,
 }
 
 /// An error inside a command, before it is converted to a user-facing `ShellError`.
