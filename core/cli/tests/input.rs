@@ -97,6 +97,19 @@ async fn history_hides_credentials() {
     assert!(text.contains("0 - addauth ***\n1 - addauth ***\n2 - redo 0\n") && !text.contains("secret"), "{text}");
 }
 
+/// Regression test: the history kept every command, so the memory of a long-running script grew without limit.
+#[tokio::test(flavor = "multi_thread")]
+async fn history_keeps_only_the_latest_commands() {
+    let server = Server::start().await.unwrap();
+    let input = format!("cd /zookeeper\n{}redo 1\nredo 0\nls .\nhistory\n", "pwd\n".repeat(999));
+    let output = run_with_input(cli(&server.connect_string()), input.as_bytes());
+    let (message, text) = (stderr(&output), String::from_utf8(output.stdout).unwrap());
+    assert!(message.contains("there is no command 0"), "{message}");
+    assert_eq!(text.matches("/zookeeper\n").count(), 1000, "`redo 1` must still work");
+    assert!(!text.contains("quota"), "relative paths must fail, because the dropped command may be a `cd`");
+    assert!(text.ends_with("1001 - redo 0\n1002 - ls .\n1003 - history\n"), "{text}");
+}
+
 /// `setAcl -R` must list a znode's children before it replaces the ACL, which may deny reads.
 #[tokio::test(flavor = "multi_thread")]
 async fn recursive_set_acl_can_remove_read_permission() {

@@ -1,5 +1,7 @@
 //! The terminal-independent core of the shell: one session, its watches and the command history.
 
+use std::collections::VecDeque;
+
 use menagerie_core::client::Client;
 
 use super::command::ShellCommand;
@@ -11,6 +13,9 @@ use super::parser::{ParsedCommand, parse_command};
 use super::style::TerminalStyle;
 use super::watches::{EventPrinter, ShellWatches};
 use super::{format, help, words};
+
+/// Maximum number of commands kept in the history, both in memory and in the history file.
+pub(super) const MAX_HISTORY_LEN: usize = 1000;
 
 /// Whether the shell continues after a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -38,7 +43,9 @@ pub struct Shell {
     client: Client,
     watches: ShellWatches,
     print_event: EventPrinter,
-    history: Vec<String>,
+    history: VecDeque<String>,
+    /// The number of the oldest command in `history`. Commands keep their numbers when older ones are dropped.
+    history_start: usize,
     /// The current znode, at which relative paths start. Empty after a `cd` has failed in a script.
     directory: String,
     mode: ShellOutputDestination,
@@ -58,7 +65,16 @@ impl Shell {
     ) -> Result<Self, ShellError> {
         let client = options.connect_lazily()?;
         let watches = new_watches(&client, &print_event, mode, options.json);
-        Ok(Self { options, client, watches, print_event, history: Vec::new(), directory: "/".to_owned(), mode })
+        Ok(Self {
+            options,
+            client,
+            watches,
+            print_event,
+            history: VecDeque::new(),
+            history_start: 0,
+            directory: "/".to_owned(),
+            mode,
+        })
     }
 
     /// Returns the client of the current session. The `connect` command replaces it.
@@ -76,7 +92,7 @@ impl Shell {
     pub fn prompt(&self) -> String {
         let state = format::prompt_state(self.client.state());
         let directory = if self.directory == "/" { String::new() } else { format!("{} ", self.directory) };
-        format!("[zk: {}({state}) {directory}{}] ", self.options.server, self.history.len())
+        format!("[zk: {}({state}) {directory}{}] ", self.options.server, self.history_start + self.history.len())
     }
 
     /// Adds a line to the history and runs it.
@@ -95,7 +111,11 @@ impl Shell {
         if words.is_empty() {
             return Ok(ShellFlow::Continue);
         }
-        self.history.push(line.trim().to_owned());
+        if self.history.len() == MAX_HISTORY_LEN {
+            self.history.pop_front();
+            self.history_start += 1;
+        }
+        self.history.push_back(line.trim().to_owned());
         self.run_words(&words, out).await
     }
 
@@ -106,8 +126,9 @@ impl Shell {
     pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
         if result.is_err() {
-            let name = self.command_name(words);
-            self.on_failed_command(&name).await;
+            for name in self.command_names(words) {
+                self.on_failed_command(&name).await;
+            }
         }
         result
     }
@@ -118,12 +139,19 @@ impl Shell {
     }
 
     /// Returns the name of the command in `words`, valid or not. For a `redo`, returns that of the repeated command.
-    fn command_name(&self, words: &[String]) -> String {
-        let name = match parse_command(words, "/").map(|parsed| parsed.command) {
-            Ok(ShellCommand::Redo { number }) => self.history.get(number).map(|line| first_word(line)),
-            _ => words.first().cloned(),
-        };
-        name.unwrap_or_default()
+    /// If the history has dropped that command, returns both `cd` and `connect`, because it may have been either.
+    fn command_names(&self, words: &[String]) -> Vec<String> {
+        match parse_command(words, "/").map(|parsed| parsed.command) {
+            Ok(ShellCommand::Redo { number }) if number < self.history_start => {
+                vec!["cd".to_owned(), "connect".to_owned()]
+            }
+            Ok(ShellCommand::Redo { number }) => self.history_line(number).map(first_word).into_iter().collect(),
+            _ => words.first().cloned().into_iter().collect(),
+        }
+    }
+
+    fn history_line(&self, number: usize) -> Option<&str> {
+        self.history.get(number.checked_sub(self.history_start)?).map(String::as_str)
     }
 
     /// Forgets the current znode after a failed `cd` in a script, and closes the session after a failed `connect`. The
@@ -170,7 +198,7 @@ impl Shell {
 
     fn redo(&self, number: usize, out: OutputWriter<'_>) -> Result<ParsedCommand, ShellError> {
         let missing = || ShellError::usage(format_args!("redo: there is no command {number}; `history` lists them"));
-        let line = self.history.get(number).ok_or_else(missing)?;
+        let line = self.history_line(number).ok_or_else(missing)?;
         if self.mode == ShellOutputDestination::Interactive {
             writeln!(out, "{}", redact(line))?;
         }
@@ -241,7 +269,8 @@ impl Shell {
     fn print_history(&self, format: ShellOutputSettings, out: OutputWriter<'_>) -> Result<(), ShellError> {
         // Print the last 11 commands, as `zkCli.sh` does.
         let first = self.history.len().saturating_sub(11);
-        for (number, line) in self.history.iter().map(|line| redact(line)).enumerate().skip(first) {
+        for (number, line) in (self.history_start..).zip(&self.history).skip(first) {
+            let line = redact(line);
             if format.json {
                 ShellOutputSettings::json(out, &serde_json::json!({ "number": number, "command": line }))?;
                 continue;

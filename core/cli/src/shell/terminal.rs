@@ -15,15 +15,12 @@ use tokio::runtime::Handle;
 use super::complete::ShellCompleter;
 use super::connect::report_outages;
 use super::error::ShellError;
-use super::interpreter::{Shell, ShellFlow, ShellOutputDestination, has_credentials};
+use super::interpreter::{MAX_HISTORY_LEN, Shell, ShellFlow, ShellOutputDestination, has_credentials};
 use super::options::ShellOptions;
 use super::parser::parse_command;
 use super::style::TerminalStyle;
 use super::watches::EventPrinter;
 use super::words;
-
-/// Maximum number of commands kept in the history file.
-const MAX_HISTORY_LEN: usize = 1000;
 
 /// Reads and runs commands until `quit` or the end of input.
 ///
