@@ -13,7 +13,7 @@ const VERSION_DIR: &str = "version-2";
 
 /// Returns the log files that `arguments` refer to. The files of a directory are in zxid order.
 pub(super) fn logs(disk: &dyn Disk, arguments: &[PathBuf]) -> Result<Vec<PathBuf>, OfflineToolError> {
-    let mut files = Vec::new();
+    let mut files: Vec<PathBuf> = Vec::new();
     for argument in arguments {
         match directory(disk, argument)? {
             None => files.push(argument.clone()),
@@ -26,7 +26,18 @@ pub(super) fn logs(disk: &dyn Disk, arguments: &[PathBuf]) -> Result<Vec<PathBuf
             }
         }
     }
+    // A shell expands `log.*` alphabetically, which puts `log.100` before `log.28`. Any other order is kept.
+    for siblings in files.chunk_by_mut(|a, b| a.parent() == b.parent()) {
+        if siblings.is_sorted() && siblings.iter().all(|path| first_zxid(path).is_some()) {
+            siblings.sort_by_key(|path| first_zxid(path));
+        }
+    }
     Ok(files)
+}
+
+/// Returns the zxid in the name of a log file, or `None` if the name is not `log.<zxid>`.
+fn first_zxid(path: &Path) -> Option<u64> {
+    u64::from_str_radix(path.file_name()?.to_str()?.strip_prefix("log.")?, 16).ok()
 }
 
 /// Returns the snapshot file `argument`, or all snapshots in that directory, oldest first.
@@ -114,6 +125,7 @@ fn no_files_error(dir: &Path, pattern: &str) -> OfflineToolError {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     /// Regression test: for a snapshot given by a bare file name, the logs were searched in the empty path and not
@@ -122,5 +134,17 @@ mod tests {
     fn bare_file_name_is_in_the_current_directory() {
         let homes = ["snapshot.5", "./snapshot.5", "a/snapshot.5"].map(|file| parent_dir(Path::new(file)).to_owned());
         assert_eq!(homes, [".", ".", "a"].map(PathBuf::from));
+    }
+
+    /// Regression test: a shell expands `log.*` alphabetically, so `log verify` reported intact logs as out of order.
+    #[test]
+    fn logs_from_a_wildcard_are_read_in_zxid_order() {
+        let dir = tempfile::tempdir().unwrap();
+        let arguments = ["log.1", "log.100", "log.28"].map(|file| dir.path().join(file));
+        for path in &arguments {
+            storage::RealDisk.create(path).unwrap();
+        }
+        let names: Vec<_> = logs(&storage::RealDisk, &arguments).unwrap().iter().map(|path| name(path)).collect();
+        assert_eq!(names, ["log.1", "log.28", "log.100"]);
     }
 }
