@@ -85,9 +85,10 @@ impl ContenderName {
             let (guid, number) = name.strip_prefix(prefix)?.split_once(marker)?;
             is_guid(guid).then_some(ContenderName { framework, kind, position: position(number)? })
         });
-        // `x-<session>-<sequence>` is the scheme of `WriteLock` in ZooKeeper's recipes.
+        // `x-<session>-<sequence>` is the scheme of `WriteLock` in ZooKeeper's recipes. The session id is signed.
         guid.or_else(|| {
-            let (session, number) = name.strip_prefix("x-")?.split_once('-')?;
+            let rest = name.strip_prefix("x-")?;
+            let (session, number) = rest.strip_prefix('-').unwrap_or(rest).split_once('-')?;
             let is_session = !session.is_empty() && session.bytes().all(|byte| byte.is_ascii_hexdigit());
             let contender = ContenderName {
                 framework: RecipeLibrary::ZooKeeper,
@@ -187,6 +188,14 @@ mod tests {
         {
             assert_eq!(ContenderName::parse(name), None, "{name}");
         }
+    }
+
+    /// Regression test: `WriteLock` prints the session id as a signed number, negative for server ids from 128.
+    /// Such a contender was ignored, so the next waiter was shown as the holder.
+    #[test]
+    fn write_lock_contender_may_have_a_negative_session_id() {
+        let contender = ContenderName::parse("x--72057594037927936-0000000042");
+        assert_eq!(contender.map(|contender| contender.position), Some(ContenderQueuePosition::Sequence(42)));
     }
 
     #[test]
