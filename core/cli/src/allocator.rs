@@ -39,7 +39,7 @@ pub(crate) fn start_trimming() {
     mallopt(M_TRIM_THRESHOLD, THRESHOLD_BYTES);
     mallopt(M_MMAP_THRESHOLD, THRESHOLD_BYTES);
     if let Err(error) = thread::Builder::new().name("menagerie-trim".to_owned()).spawn(trim_forever) {
-        tracing::warn!(%error, "cannot start the thread that returns freed memory; the process will not shrink");
+        tracing::warn!(%error, "cannot start the thread that returns freed memory; memory use may stay near its peak");
     }
 }
 

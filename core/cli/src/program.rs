@@ -121,7 +121,7 @@ pub fn run() -> ExitCode {
         _ => Ok(()),
     };
     if let Err(error) = kerberos_setup {
-        error!(%error, "cannot re-execute the process with the Kerberos environment variables");
+        error!(%error, "cannot re-execute the process with the Kerberos environment variables; exiting");
         return EXIT_UNEXPECTED.into();
     }
     match command {
@@ -150,7 +150,7 @@ fn block_on(command: impl Future<Output = u8>) -> ExitCode {
     let runtime = match tokio::runtime::Runtime::new() {
         Ok(runtime) => runtime,
         Err(error) => {
-            error!(%error, "cannot start the async runtime");
+            error!(%error, "cannot start the async runtime; exiting");
             return EXIT_UNEXPECTED.into();
         }
     };
@@ -170,7 +170,7 @@ async fn serve(is_development: bool, config: ServerConfig) -> u8 {
     let (mut first, mut second) = match (SignalReceiver::install(), SignalReceiver::install()) {
         (Ok(first), Ok(second)) => (first, second),
         (Err(error), _) | (_, Err(error)) => {
-            error!(%error, "cannot install signal handlers");
+            error!(%error, "cannot install signal handlers; exiting");
             return EXIT_UNEXPECTED;
         }
     };
@@ -212,7 +212,7 @@ fn print_completions(shell: clap_complete::Shell) -> io::Result<()> {
 
 fn write_exit_code(outcome: io::Result<()>) -> ExitCode {
     outcome
-        .inspect_err(|error| error!(%error, "cannot write the output"))
+        .inspect_err(|error| error!(%error, "cannot write the completion script or the man pages"))
         .map_or(ExitCode::FAILURE, |()| ExitCode::SUCCESS)
 }
 

@@ -49,7 +49,7 @@ pub(crate) async fn run_and_drain(
         consumer.cancel_running();
     }
     timeout(FLUSH_TIMEOUT, consumer.run()).await.unwrap_or_else(|_| {
-        warn!("shutdown timed out before all job outcomes were stored; unfinished jobs rerun after the session ends");
+        warn!("shutdown timed out before all job outcomes were stored; those jobs may run again");
         Ok(())
     })
 }

@@ -94,7 +94,7 @@ impl Scrubber {
         match found {
             Ok(()) => {}
             Err(damage) if is_resource_shortage(&damage.error) => {
-                tracing::warn!(error = %damage.error, "cannot scrub the logs and snapshots; retrying later");
+                tracing::warn!(error = %damage.error, "out of file descriptors or memory while scrubbing the logs and snapshots; retrying later");
                 return false;
             }
             Err(damage) => {

@@ -379,7 +379,7 @@ impl SessionHandshake<'_> {
                 let remote = self.handle.remote;
                 tracing::warn!(
                     %remote,
-                    "too many unclosed sessions from this address; delaying new session until some expire"
+                    "too many unclosed sessions from this address were opened recently; delaying the new session"
                 );
             }
             tokio::time::sleep(SESSION_RETRY_INTERVAL).await;

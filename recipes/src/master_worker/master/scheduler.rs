@@ -349,7 +349,7 @@ impl<'a> MasterTaskScheduler<'a> {
                 {
                     transition.shrink(&self.term.paths, &limit);
                 } else {
-                    warn!(limit, "one write of the master exceeds jute.maxbuffer; retrying it unchanged");
+                    warn!(limit, "a write of the master seems to exceed jute.maxbuffer; retrying it unchanged");
                     tokio::time::sleep(TICK).await;
                 }
             }

@@ -71,7 +71,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
             // The next sweep finds the znodes that remain.
             TaskBatchMultiOutcome::Unknown(_) => break,
             TaskBatchMultiOutcome::TooLarge(limit) => {
-                warn!(directory, limit, "request to delete an expired znode is too large; retrying later");
+                warn!(directory, limit, "request to delete an expired znode seems too large; retrying later");
                 break;
             }
         }

@@ -85,7 +85,7 @@ async fn delete_batch(
         TaskBatchMultiOutcome::Retry | TaskBatchMultiOutcome::PrefixRejected { .. } => {}
         TaskBatchMultiOutcome::TooLarge(limit) => {
             if let Some((_, TaskDeleteRequest { task, .. })) = &queue.pop_front() {
-                warn!(task, limit, "request to delete a finished task is too large; the task remains until it expires");
+                warn!(task, limit, "request to delete a finished task seems too large; it remains until it expires");
             }
         }
         TaskBatchMultiOutcome::Rejected { item, error, .. } => {
