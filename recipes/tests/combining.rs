@@ -150,8 +150,7 @@ async fn cancelled_update_does_not_affect_the_others() -> TestResult {
     drop(cancelled);
     proxy.heal();
     assert_eq!(soon("the addition returns", kept).await??, CounterUpdate { pre: 0, post: 1 });
-    // Only the addition has a receipt to delete. The `set` just created the znode.
-    wait_for_requests(&proxy, OpCode::Delete, 1).await
+    wait_for_requests(&proxy, OpCode::Delete, 2).await
 }
 
 #[tokio::test]

@@ -254,3 +254,24 @@ async fn set_recreates_a_deleted_znode_with_one_write() -> TestResult {
     assert_eq!(stat.version, 0, "the znode must not be written after its creation");
     Ok(())
 }
+
+/// Regression test: after the reply to its create was lost, `set` wrote the value again, which could overwrite a later
+/// value from another client.
+#[tokio::test]
+async fn set_recreates_a_deleted_znode_once_despite_a_lost_reply() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("value");
+    let value = SharedValue::open(&path, 1).on(&client).await?;
+    // Drop the reply whether the create is sent alone or in a multi.
+    for op in [OpCode::Create2, OpCode::Multi] {
+        client.delete(&path, Version::Any).await?;
+        proxy.inject(ProxyFault::BeforeReply(op));
+        soon("`set` returns", value.set(&2)).await??;
+        let (data, stat) = client.get_data(&path).await?;
+        assert_eq!(data, "2");
+        assert_eq!(stat.version, 0, "the znode must not be written after its creation, {op:?}");
+        eventually("the receipts are removed", || service.children(&path), Vec::is_empty).await?;
+    }
+    assert!(!proxy.is_armed(), "the reply to the multi was not dropped");
+    Ok(())
+}

@@ -28,6 +28,13 @@ struct CasRegisterUpdate {
     apply: UpdateFn,
 }
 
+impl CasRegisterUpdate {
+    /// Returns `true` if the update writes its initial value, so that creating the znode applies it.
+    fn is_completed_by_create(&self) -> bool {
+        (self.apply)(&self.initial).as_ref() == Some(&self.initial)
+    }
+}
+
 type UpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The result of applying a batch of updates to one value, in order.
@@ -103,9 +110,9 @@ async fn commit_batch(
                 }
                 applied => applied?,
             },
-            // Create the znode with the initial value, not with `data`. A create has no receipt, so after a lost reply
-            // an update such as an increment would be applied twice.
-            (Some((_, data)), None) => match register.create_if_missing(&first.initial).await {
+            // Create the znode with the initial value, not with `data`. A create may have no receipt, so after a lost
+            // reply an update such as an increment would be applied twice.
+            (Some((_, data)), None) => match create_initial(register, first).await {
                 Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
                     *batch = vec![*creator];
                     return Err(error.into());
@@ -115,7 +122,7 @@ async fn commit_batch(
                 Ok(true) if data == first.initial => true,
                 Ok(true) => {
                     // The create may have completed the first update, which must then not fail with the rest.
-                    if (first.apply)(&first.initial).as_ref() == Some(&first.initial) {
+                    if first.is_completed_by_create() {
                         callers.reply(*creator, Ok(first.initial.clone()));
                     }
                     false
@@ -134,6 +141,16 @@ async fn commit_batch(
             return Ok(());
         }
         current = register.read().await?;
+    }
+}
+
+/// Creates the znode with the initial value of `update`, and returns `true` if this call is known to have created it.
+async fn create_initial(register: &CasRegister<'_>, update: &CasRegisterUpdate) -> Result<bool, Error> {
+    if update.is_completed_by_create() {
+        // The create is the caller's write, so it must not be repeated after a lost reply.
+        register.create_once(&update.initial).await
+    } else {
+        register.create_if_missing(&update.initial).await
     }
 }
 

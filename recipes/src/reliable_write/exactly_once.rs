@@ -4,13 +4,14 @@
 //! on the receipt if the write was already applied, and applies the write otherwise. No read is needed, so later
 //! changes by other clients do not matter.
 
+use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiBuilder, MultiOpOutcome};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
 use super::cleanup::{CleanupGuard, CleanupTarget};
 use crate::common::error::Error;
 use crate::common::random;
-use crate::common::retry::Backoff;
+use crate::common::retry::{Backoff, until_answered};
 
 /// The name prefix of receipt znodes.
 const RECEIPT_PREFIX: &str = "_r_";
@@ -49,7 +50,7 @@ impl<'a> ExactlyOnceWrite<'a> {
         description: &str,
         write: impl Fn(MultiBuilder) -> MultiBuilder,
     ) -> Result<ExactlyOnceWriteResults, Error> {
-        self.cleanup.get_or_insert_with(|| CleanupGuard::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
+        self.arm_cleanup();
         let mut backoff = Backoff::new();
         let mut may_have_applied = false;
         loop {
@@ -73,6 +74,43 @@ impl<'a> ExactlyOnceWrite<'a> {
             }
             backoff.pause().await;
         }
+    }
+
+    /// Creates the receipt's directory as a persistent znode with `data`, in one multi with the receipt.
+    ///
+    /// The receipt cannot be the first operation here, so a lost reply is resolved by reading the receipt.
+    ///
+    /// # Errors
+    /// Same as [`ExactlyOnceWrite::commit`].
+    pub(crate) async fn create_directory(&mut self, data: &Bytes) -> Result<(), Error> {
+        self.arm_cleanup();
+        let directory = path::parent(&self.receipt);
+        let mut backoff = Backoff::new();
+        loop {
+            let multi = self.client.multi().create(directory, data.clone(), CreateMode::Persistent);
+            match multi.create(&self.receipt, "", CreateMode::Ephemeral).commit().await {
+                Ok(_) => return Ok(()),
+                Err(error) if error.may_have_applied() => match self.has_receipt().await {
+                    Ok(true) => return Ok(()),
+                    Ok(false) => {}
+                    Err(source) => {
+                        return Err(Error::Indeterminate { detail: format!("creating {directory}"), source });
+                    }
+                },
+                Err(error) if error.is_retryable() => {}
+                Err(error) => return Err(error.into()),
+            }
+            backoff.pause().await;
+        }
+    }
+
+    async fn has_receipt(&self) -> Result<bool, client::Error> {
+        until_answered(|| self.client.sync(&self.receipt)).await?;
+        Ok(until_answered(|| self.client.exists(&self.receipt)).await?.is_some())
+    }
+
+    fn arm_cleanup(&mut self) {
+        self.cleanup.get_or_insert_with(|| CleanupGuard::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
     }
 }
 

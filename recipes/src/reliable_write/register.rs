@@ -60,17 +60,51 @@ impl<'a> CasRegister<'a> {
         loop {
             match until_answered(|| self.client.create(self.path, data.clone(), CreateMode::Persistent)).await {
                 Ok(_) => return Ok(true),
-                Err(error) if error.is_node_exists() => return Ok(false),
-                // The server checks the CREATE permission before existence, so the znode may already exist.
-                Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
-                    return if self.read_latest().await?.is_some() { Ok(false) } else { Err(error.into()) };
+                Err(error) => {
+                    if !self.prepare_create_retry(error).await? {
+                        return Ok(false);
+                    }
                 }
-                Err(error) if error.is_no_node() => {
-                    parents::create_missing_parents(self.client, path::parent(self.path), self.parents, error).await?;
-                }
-                Err(error) => return Err(error.into()),
             }
         }
+    }
+
+    /// Like [`CasRegister::create_if_missing`], but unless receipts are disabled, the result is exact even after a lost
+    /// reply.
+    ///
+    /// # Errors
+    /// [`Error::Indeterminate`] if the session ends before the outcome is known.
+    pub(crate) async fn create_once(&self, data: &Bytes) -> Result<bool, Error> {
+        if self.once.is_none() {
+            return self.create_if_missing(data).await;
+        }
+        // A receipt covers one applied write, and `self.once` is needed for a later compare-and-set.
+        let mut once = ExactlyOnceWrite::new(self.client, self.path);
+        loop {
+            match once.create_directory(data).await {
+                Ok(()) => return Ok(true),
+                Err(Error::Client(error)) => {
+                    if !self.prepare_create_retry(error).await? {
+                        return Ok(false);
+                    }
+                }
+                Err(error) => return Err(error),
+            }
+        }
+    }
+
+    /// Handles a rejected create. Returns `true` if it should be retried, and `false` if the znode already exists.
+    async fn prepare_create_retry(&self, error: client::Error) -> Result<bool, Error> {
+        // The server checks the CREATE permission before existence, so the znode may exist after `NOAUTH` too.
+        let is_denied = error.code() == Some(ErrorCode::NoAuth);
+        if error.is_node_exists() || (is_denied && self.read_latest().await?.is_some()) {
+            return Ok(false);
+        }
+        if !error.is_no_node() {
+            return Err(error.into());
+        }
+        parents::create_missing_parents(self.client, path::parent(self.path), self.parents, error).await?;
+        Ok(true)
     }
 
     /// Writes `data` if the znode still has the version in `seen`. Returns `false` if another client has written or
