@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::support::{
     LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, start_with_proxy,
+    start_with_client, start_with_proxy, wait_for_requests,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
@@ -170,6 +170,27 @@ async fn two_members_of_one_session_do_not_share_a_name() -> TestResult {
     let second = soon("the second member joins", second).await??;
     let (data, stat) = client.get_data(second.path()).await?;
     assert!(data == "second" && stat.czxid > before, "the second member must create its own znode");
+    Ok(())
+}
+
+/// Regression test: if the `NODEEXISTS` reply to its create was lost, a member adopted the znode of another member on
+/// the same session. The two then overwrote each other's payloads.
+#[tokio::test]
+async fn lost_reply_does_not_make_two_members_of_one_session_share_a_name() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let group = Group::at(service.path("group")).on(&client);
+    let first = group.join("a").await?;
+    let before = client.get_data(first.path()).await?.1.czxid;
+    let reads = proxy.request_count(OpCode::GetData);
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
+    let mut second = tokio::spawn(group.join("a").into_future());
+    wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
+    assert!(!proxy.is_armed());
+    let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;
+    assert!(matches!(polled, LimitedPollOutcome::Idle), "the second member must wait for the name");
+    first.leave().await?;
+    let second = soon("the second member joins", second).await???;
+    assert!(client.get_data(second.path()).await?.1.czxid > before, "the second member must create its own znode");
     Ok(())
 }
 

@@ -33,6 +33,9 @@ pub(crate) struct NodeReconciler {
     /// The czxid of the znode that the unconfirmed create was meant to replace. This reconciler does not own that
     /// znode, even if its session does.
     replaced: Option<Zxid>,
+    /// The highest zxid that the client had seen before the first unconfirmed create. A znode with a czxid up to this
+    /// one does not come from that create.
+    seen_before_create: Zxid,
     cleanup: Option<CleanupGuard>,
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
@@ -50,6 +53,7 @@ impl NodeReconciler {
             is_synced,
             was_established,
             replaced: None,
+            seen_before_create: Zxid::ZERO,
             cleanup: None,
             watch: None,
             backoff,
@@ -105,6 +109,7 @@ impl NodeReconciler {
             };
             if !self.is_owned(&stat) {
                 set_status(PersistentNodeStatus::Absent);
+                self.in_doubt &= !self.is_synced;
                 self.disarm_cleanup();
                 self.resolve_conflict(&stat).await?;
                 continue;
@@ -174,7 +179,8 @@ impl NodeReconciler {
         if !self.is_ephemeral() {
             return stat.ephemeral_owner == 0;
         }
-        let may_be_own_create = self.in_doubt && self.replaced != Some(stat.czxid);
+        let may_be_own_create =
+            self.in_doubt && stat.czxid > self.seen_before_create && self.replaced != Some(stat.czxid);
         let is_unconfirmed_own = may_be_own_create && stat.ephemeral_owner == self.spec.client.session_id();
         self.czxid == Some(stat.czxid) || is_unconfirmed_own
     }
@@ -250,6 +256,9 @@ impl NodeReconciler {
     /// previous value of `in_doubt`.
     fn begin_create(&mut self) -> bool {
         (self.czxid, self.is_synced) = (None, false);
+        if !self.in_doubt {
+            self.seen_before_create = self.spec.client.last_zxid();
+        }
         self.arm_cleanup();
         std::mem::replace(&mut self.in_doubt, true)
     }
