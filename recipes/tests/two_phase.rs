@@ -595,3 +595,16 @@ async fn all_operations_work_with_the_ambient_client() -> TestResult {
     })
     .await
 }
+
+/// Regression test: the whole reason of a no vote was copied into the transaction's znode. If it did not fit beside the
+/// payload, every attempt to decide failed, even after the timeout.
+#[tokio::test]
+async fn no_vote_with_a_long_reason_aborts_the_transaction() -> TestResult {
+    let (service, _, transactions) = setup().await?;
+    let tx = transactions.coordinate(["a"]).payload("p".repeat(700_000)).begin().await?;
+    let participants = join(&transactions, &tx, &["a"]).await?;
+    participants[0].vote(TwoPhaseVote::No, &"€".repeat(250_000)).await?;
+    let decision = soon("the coordinator decides", tx.decision()).await??;
+    assert!(decision.to_string().starts_with("aborted: a: €"));
+    acknowledge(&service, tx, &participants).await
+}

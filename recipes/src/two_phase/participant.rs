@@ -102,7 +102,7 @@ impl TwoPhaseParticipant {
 
     /// Casts this participant's vote.
     ///
-    /// `reason` is stored for operators to read. The reason of a no vote also becomes part of the abort reason.
+    /// `reason` is stored for operators to read. For a no vote, its first 200 bytes become part of the abort reason.
     ///
     /// The vote is written atomically with a check that the transaction is open, so a vote after the decision returns
     /// [`TwoPhaseVoteOutcome::TooLate`]. Repeating the same vote has no further effect.

@@ -14,6 +14,9 @@ use crate::watch::children::ChildrenCache;
 pub(super) const INITIAL_VERSION: i32 = 0;
 /// The version of a participant's znode once it contains a vote.
 const VOTED_VERSION: i32 = 1;
+/// The maximum number of bytes that are copied from a no vote's reason into the abort reason, which must fit in one
+/// znode with the payload.
+const MAX_VOTE_REASON_BYTES: usize = 200;
 
 /// A handle to the znode of one two-phase transaction.
 #[derive(Debug, Clone)]
@@ -176,7 +179,10 @@ impl TwoPhaseNode {
                 Some((TwoPhaseVote::No, reason)) if reason.is_empty() => {
                     return Ok(TwoPhaseVoteTally::No(format!("{name} voted no")));
                 }
-                Some((TwoPhaseVote::No, reason)) => return Ok(TwoPhaseVoteTally::No(format!("{name}: {reason}"))),
+                Some((TwoPhaseVote::No, reason)) => {
+                    let reason = &reason[..reason.floor_char_boundary(MAX_VOTE_REASON_BYTES)];
+                    return Ok(TwoPhaseVoteTally::No(format!("{name}: {reason}")));
+                }
                 None => missing.push(name.clone()),
             }
         }
