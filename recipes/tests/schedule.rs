@@ -6,12 +6,12 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use menagerie_core::client::Client;
-use menagerie_core::wire::OpCode;
+use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::schedule::{
     ScheduleOverlapPolicy, ScheduleStatus, ScheduleTick, ScheduleTickOutcome, TimeZone, Timestamp,
 };
-use menagerie_recipes::{Error, HandlerError, Schedule};
+use menagerie_recipes::{Error, HandlerError, LossPolicy, Schedule};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -188,6 +188,19 @@ async fn lost_reply_starts_the_tick_once() -> TestResult {
     wait_for_fault(&proxy).await?;
     assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Succeeded]).await?.started, 1);
     assert!(hourly.started.1.is_empty());
+    Ok(())
+}
+
+/// Regression test: if an ACL refused the delete of its znode after a disconnect, a runner joined again and waited
+/// forever behind that znode. No more ticks ran, and no error was returned.
+#[tokio::test]
+async fn runner_fails_if_it_cannot_release_a_lost_leadership() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let mut hourly = Hourly::start(&service, &client, |schedule| schedule.loss_policy(LossPolicy::Suspended)).await?;
+    service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
+    proxy.cut();
+    let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;
+    assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
     Ok(())
 }
 

@@ -117,8 +117,13 @@ impl Schedule {
             ended = term.lead(&mut runs, handler) => ended,
         };
         runs.stop_all().await;
-        if let Err(error) = term.held.release().await {
-            debug!(path = self.path, %error, "cannot release the schedule's leadership");
+        let was_disconnected =
+            matches!(ended, Err(Error::Lost { loss: LossReason::Suspended | LossReason::DeadlinePassed, .. }));
+        match term.held.release().await {
+            // The znode still exists, so another campaign would wait behind it until the session ends.
+            Err(error @ Error::Client(_)) if was_disconnected && !shutdown.is_requested() => return Err(error),
+            Err(error) => debug!(path = self.path, %error, "cannot release the schedule's leadership"),
+            Ok(()) => {}
         }
         ended
     }
