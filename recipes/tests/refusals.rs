@@ -12,7 +12,7 @@ use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::topic::TopicStartPosition;
-use menagerie_recipes::{Counter, Election, Error, Lock, Queue, Topic};
+use menagerie_recipes::{Counter, Election, Error, Lock, Partition, Queue, Topic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -124,6 +124,32 @@ async fn election_run_fails_if_its_resignation_is_refused() -> TestResult {
     let work = |_| std::future::ready(ControlFlow::<()>::Continue(()));
     let refused = soon("the run ends", Election::run(&path, "host-1", work).on(&client).into_future()).await?;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    Ok(())
+}
+
+/// Regression test: a member whose release of an item was refused waited forever behind its own lock znode.
+#[tokio::test]
+async fn partition_member_fails_if_its_release_is_refused() -> TestResult {
+    for is_revoked in [false, true] {
+        let service = TestService::start().await?;
+        let (client, path) = (service.client().await?, service.path("shards"));
+        let join = Partition::join(&path, "a", ["red"]).on(&client);
+        let mut shares = join.rebalance_delay(Duration::ZERO).release_within(Duration::ZERO).await?;
+        let share = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
+        service.set_permissions(&format!("{path}/items/red"), "crwa").await?;
+        if is_revoked {
+            shares.set_items(Vec::<String>::new())?;
+            soon("the share is revoked", share.lost()).await?;
+            shares.set_items(["red"])?;
+        } else {
+            assert!(share.release().await.is_err());
+        }
+        let refused = soon("the stream yields an error", shares.next()).await?.ok_or("the stream ended")?;
+        assert!(
+            matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)),
+            "{refused:?}"
+        );
+    }
     Ok(())
 }
 

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot};
-use tracing::{debug, info};
+use tracing::info;
 
 use super::share::{PartitionShareGuard, PartitionShareOffer, PartitionShareRecallSignal, PartitionShareReleaseSender};
 use crate::common::error::{Error, LossReason};
@@ -67,7 +67,8 @@ impl PartitionItemTask {
     /// share.
     ///
     /// # Errors
-    /// Fails if the item's lock cannot be acquired or regained.
+    /// Fails if the item's lock cannot be acquired or regained, or if the server rejects the deletion of its znode.
+    /// Another attempt to acquire the item would wait behind that znode until the session ends.
     pub(super) async fn run(&self) -> Result<(), Error> {
         let mut held = tokio::select! {
             biased;
@@ -75,7 +76,7 @@ impl PartitionItemTask {
             held = self.acquire() => held?,
         };
         loop {
-            let Some(returned) = self.offer_share(held).await else { return Ok(()) };
+            let Some(returned) = self.offer_share(held).await? else { return Ok(()) };
             held = returned.held;
             match held.lost().loss() {
                 Some(loss) if !self.recall.is_set() => {
@@ -88,8 +89,9 @@ impl PartitionItemTask {
                     }
                 }
                 _ => {
-                    send_reply(returned.reply, held.release().await);
-                    return self.pause().await;
+                    let released = held.release().await;
+                    send_reply(returned.reply, released.clone());
+                    return if matches!(released, Err(Error::Client(_))) { released } else { self.pause().await };
                 }
             }
         }
@@ -108,7 +110,7 @@ impl PartitionItemTask {
 
     /// Offers the lock to the application as a share and waits for its release. Returns `None` if the share had to be
     /// revoked.
-    async fn offer_share(&self, held: HeldResource) -> Option<ReleasedPartitionShare> {
+    async fn offer_share(&self, held: HeldResource) -> Result<Option<ReleasedPartitionShare>, Error> {
         let held = Arc::new(held);
         let _release_on_drop = PartitionItemLockGuard(Arc::downgrade(&held));
         let (share, mut on_release) =
@@ -127,13 +129,10 @@ impl PartitionItemTask {
         };
         let Some(reply) = reply else {
             info!(item = self.item, path = held.path(), "partition share not released in time; revoking it");
-            if let Err(error) = held.force_release(LossReason::Revoked).await {
-                debug!(item = self.item, %error, "could not revoke partition share");
-            }
-            return None;
+            held.force_release(LossReason::Revoked).await?;
+            return Ok(None);
         };
-        let held = Arc::into_inner(held)?;
-        Some(ReleasedPartitionShare { held, reply: reply.ok() })
+        Ok(Arc::into_inner(held).map(|held| ReleasedPartitionShare { held, reply: reply.ok() }))
     }
 
     async fn recalled_or_lost(&self, held: &HeldResource) {

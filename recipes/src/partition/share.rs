@@ -97,7 +97,7 @@ impl PartitionShareGuard {
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if the item was no longer held. If the share was lost through a
     ///   disconnect and not recalled, the member keeps the lock if it still can, and yields a new share.
     /// - [`Error::Client`] if the server rejects the deletion of the lock znode. The znode then stays until the session
-    ///   ends.
+    ///   ends, and the member stops with the same error.
     ///
     /// # Cancel safety
     /// The release starts when this method is called. Dropping the future does not cancel it.
