@@ -4,6 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
+use crate::support::task_cluster::TaskCluster;
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, soon, start_with_proxy, total_requests,
     wait_for_requests,
@@ -150,6 +151,23 @@ async fn partition_member_fails_if_its_release_is_refused() -> TestResult {
             "{refused:?}"
         );
     }
+    Ok(())
+}
+
+/// Regression test: a deposed master that could not delete `/master` rejoined the election, and waited forever for the
+/// deletion of its own znode.
+#[tokio::test]
+async fn deposed_master_fails_if_its_release_is_refused() -> TestResult {
+    let cluster = TaskCluster::start().await?;
+    let mut master = cluster.master("m1").await?;
+    master.elected().await?;
+    cluster.set_permissions("", "crwa").await?;
+    // This write ends the master's epoch. The master notices when it tries to assign the task.
+    cluster.service.client().await?.set_data(&cluster.path("assign"), "", -1).await?;
+    let (_worker, tasks) = (cluster.worker("w1").await?, cluster.tasks().await?);
+    let _task = tasks.submit_raw("echo", "").await?;
+    let refused = soon("the master returns", &mut master.run).await??;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
     Ok(())
 }
 

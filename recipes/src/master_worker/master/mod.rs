@@ -178,6 +178,8 @@ impl Master {
         // Delete the old znode before rejoining the election. The deletion also wakes the other candidates.
         match flush(shutdown, won.held.release()).await {
             Some(Err(error)) if error.is_session_over() && !shutdown.is_requested() => Err(error),
+            // The znode still exists, so another election would wait for it until the session ends.
+            Some(Err(error @ Error::Client(_))) if !shutdown.is_requested() => Err(error),
             _ => end,
         }
     }
