@@ -7,7 +7,7 @@ use std::time::Duration;
 use crate::support::task_cluster::TaskCluster;
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, soon, start_with_proxy, total_requests,
-    wait_for_requests,
+    wait_for_children, wait_for_requests,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
@@ -167,6 +167,27 @@ async fn deposed_master_fails_if_its_release_is_refused() -> TestResult {
     let (_worker, tasks) = (cluster.worker("w1").await?, cluster.tasks().await?);
     let _task = tasks.submit_raw("echo", "").await?;
     let refused = soon("the master returns", &mut master.run).await??;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    Ok(())
+}
+
+/// Regression test: `acquire_all` started over after a disconnect, and waited forever behind its own znode for the
+/// first lock, which it was not allowed to delete.
+#[tokio::test]
+async fn acquire_all_fails_if_it_cannot_release_a_lost_lock() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, paths) = (service.client().await?, ["a", "b"].map(|name| service.path(name)));
+    let _blocker = Lock::acquire(&paths[1]).on(&other).await?;
+    let acquire = Lock::acquire_all(paths.clone()).on(&client).into_future();
+    let disconnect = async {
+        wait_for_children(&service, &paths[1], 2).await?;
+        service.set_permissions(&paths[0], "crwa").await?;
+        proxy.cut();
+        TestResult::Ok(())
+    };
+    let (refused, disconnected) = tokio::join!(soon("`acquire_all` returns", acquire), disconnect);
+    disconnected?;
+    let refused = refused?;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
     Ok(())
 }

@@ -101,14 +101,23 @@ impl MultiLockBuilder {
                     biased;
                     loss = held.lost() => {
                         debug!(waited_for = path, %loss, "an earlier lock was lost while waiting; starting over");
-                        return Ok(None);
+                        break;
                     }
                     guard = next => guard?,
                 }
             };
             held.guards.push(guard);
         }
-        Ok(held.is_valid().then_some(held))
+        if held.len() == self.paths.len() && held.is_valid() {
+            return Ok(Some(held));
+        }
+        while let Some(guard) = held.guards.pop() {
+            // If the znode cannot be deleted, the next attempt would wait behind it until the session ends.
+            if let Err(error @ Error::Client(_)) = guard.release().await {
+                return Err(error);
+            }
+        }
+        Ok(None)
     }
 }
 
