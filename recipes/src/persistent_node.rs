@@ -125,12 +125,13 @@ impl PersistentNode {
     ///
     /// # Errors
     /// - The error in [`PersistentNodeStatus::Ended`] if the znode is no longer maintained.
+    /// - [`Error::Client`] if the data does not fit in a request. The previous data is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     ///
     /// # Cancel safety
     /// The update starts at the first poll. Dropping the future after that does not cancel it.
     pub async fn set(&self, data: impl Into<Bytes>) -> Result<(), Error> {
-        self.node.set(data.into()).await
+        self.node.set(data.into())?.await
     }
 
     /// Returns a receiver that reports whether the znode currently exists.

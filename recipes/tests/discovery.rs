@@ -388,3 +388,18 @@ async fn resolver_fails_to_open_if_the_service_is_unreadable() -> TestResult {
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
     Ok(())
 }
+
+/// Regression test: an update that did not fit in a request unregistered the instance.
+#[tokio::test]
+async fn oversized_update_leaves_the_registration_unchanged() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let registration = ServiceRegistry::at(service.path("services")).on(&client).register(web("a")).await?;
+    let update = registration.update(|web| web.address = Some("x".repeat(2 << 20)));
+    let refused = soon("the update returns", update).await?;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments)));
+    soon("the next update returns", registration.set_enabled(false)).await??;
+    let stored = serde_json::from_slice::<serde_json::Value>(&client.get_data(registration.path()).await?.0)?;
+    assert_eq!(stored["address"], "10.0.0.7");
+    assert_eq!(stored["enabled"], false);
+    Ok(())
+}

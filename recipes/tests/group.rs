@@ -337,3 +337,17 @@ async fn invalid_join_fails_immediately() -> TestResult {
     assert!(matches!(Group::join("/g", "a").on(&client).await, Err(Error::Client(error)) if error.is_closed()));
     Ok(())
 }
+
+/// Regression test: a payload that did not fit in a request ended the membership and deleted the member's znode.
+#[tokio::test]
+async fn oversized_payload_fails_only_its_own_set() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let member = Group::at(service.path("group")).on(&client).join("a").await?;
+    let created = client.get_data(member.path()).await?.1.czxid;
+    assert!(soon("`set` returns", member.set("x".repeat(2 << 20))).await?.is_err());
+    soon("the next `set` returns", member.set("small")).await??;
+    let (data, stat) = client.get_data(member.path()).await?;
+    assert_eq!(data, "small");
+    assert_eq!(stat.czxid, created);
+    Ok(())
+}

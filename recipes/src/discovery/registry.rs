@@ -167,6 +167,7 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// # Errors
     /// - [`Error::Invalid`] if `change` modifies the name, ID or service type.
     /// - [`Error::Payload`] if the instance cannot be serialized.
+    /// - [`Error::Client`] if the record does not fit in a request. The previous record is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     /// - The error that ended the registration, such as [`Error::Client`] if the client was closed.
     ///
@@ -181,9 +182,10 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
                 return Err(Error::Invalid("cannot change the name, id or type of a registered instance".to_owned()));
             }
             let data = encode(self.path(), &new)?;
-            *instance = new;
             // Submit the write while holding the mutex, so that concurrent updates are written in order.
-            self.node.set(data)
+            let written = self.node.set(data)?;
+            *instance = new;
+            written
         };
         registered.await
     }

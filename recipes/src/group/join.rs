@@ -178,13 +178,14 @@ impl<T> GroupMemberGuard<T> {
     /// # Errors
     /// - The error in [`PersistentNodeStatus::Ended`] if the member's znode is no longer maintained.
     /// - [`Error::Payload`] if the codec cannot encode the payload.
+    /// - [`Error::Client`] if the payload does not fit in a request. The previous payload is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     ///
     /// # Cancel safety
     /// The update starts at the first poll. Dropping the future after that does not cancel it.
     pub async fn set(&self, payload: impl Into<T>) -> Result<(), Error> {
         let data = self.codec.encode(&payload.into()).map_err(|source| Error::payload(self.path(), source))?;
-        self.node.set(data).await
+        self.node.set(data)?.await
     }
 
     /// Returns a receiver that reports whether the member's znode currently exists.

@@ -5,7 +5,7 @@ use std::future::pending;
 use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, ClientCloseDelayGuard, WeakClient};
+use menagerie_core::client::{Client, ClientCloseDelayGuard, CreateOptions, WeakClient};
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
@@ -30,21 +30,24 @@ pub(crate) struct NodeKeepAliveGuard {
 /// A handle to the task that keeps a znode in place. Dropping it deletes the znode in the background.
 #[derive(Debug)]
 pub(crate) struct NodeKeeper {
+    client: WeakClient,
     path: String,
+    create_options: CreateOptions,
     updates: mpsc::UnboundedSender<NodeKeeperSetDataRequest>,
     remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
     outage_limit: OutageLimit,
-    /// The client whose closing must be delayed on drop so that the znode can be deleted. `None` for an ephemeral
-    /// znode, which the end of the session deletes.
-    persistent_in: Option<WeakClient>,
+    /// Whether the end of the session deletes the znode. If not, a drop must delay the closing of the client.
+    is_ephemeral: bool,
     /// Set on drop and shared with the task, so that the client stays open until the task has submitted its cleanup.
     close_delay: Arc<OnceLock<ClientCloseDelayGuard>>,
 }
 
 impl Drop for NodeKeeper {
     fn drop(&mut self) {
-        if let Some(client) = self.persistent_in.as_ref().and_then(WeakClient::upgrade) {
+        if !self.is_ephemeral
+            && let Some(client) = self.client.upgrade()
+        {
             self.close_delay.get_or_init(|| client.delay_close());
         }
     }
@@ -58,14 +61,15 @@ impl NodeKeeper {
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (path, outage_limit) = (spec.path.clone(), OutageLimit::new(&spec.client));
         let desired = DesiredData { data: spec.data.clone(), updates: updates_rx, waiting: Vec::new() };
-        let persistent_in = (!spec.mode.is_ephemeral()).then(|| spec.client.downgrade());
+        let (client, create_options, is_ephemeral) =
+            (spec.client.downgrade(), spec.options(), spec.mode.is_ephemeral());
         let close_delay = Arc::new(OnceLock::new());
         let task_delay = Arc::clone(&close_delay);
         spec.client.clone().spawn(async move {
             run(spec, desired, remove_rx, status_tx).await;
             drop(task_delay);
         });
-        NodeKeeper { path, updates, remove_tx, status, outage_limit, persistent_in, close_delay }
+        NodeKeeper { client, path, create_options, updates, remove_tx, status, outage_limit, is_ephemeral, close_delay }
     }
 
     /// Waits until the znode exists for the first time, or returns the error that stopped the task.
@@ -94,11 +98,18 @@ impl NodeKeeper {
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
     /// written. It fails if no server responds for a session timeout ([`OutageLimit`]), because applications call this
     /// during shutdown, for example to disable a service instance.
-    pub(crate) fn set(&self, data: Bytes) -> impl Future<Output = Result<(), Error>> {
+    ///
+    /// # Errors
+    /// Fails without queuing the update if `data` is too large for the request that would recreate the znode.
+    pub(crate) fn set(&self, data: Bytes) -> Result<impl Future<Output = Result<(), Error>>, Error> {
+        if let Some(client) = self.client.upgrade() {
+            client.validate_create(&self.path, data.clone(), self.create_options.clone())?;
+        }
         let (reply, reply_rx) = oneshot::channel();
         // If the task has ended, the failed send drops `reply`, and the future below returns the task's error.
         drop(self.updates.send((data, reply)));
-        self.outage_limit.apply(&self.path, async move { reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error())) })
+        let written = async move { reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error())) };
+        Ok(self.outage_limit.apply(&self.path, written))
     }
 
     /// Deletes the znode and waits until it is gone. Dropping the future after the first poll does not cancel the

@@ -35,6 +35,20 @@ impl Client {
         }
     }
 
+    /// Checks the arguments and the request size of a [`Client::create`], without sending it.
+    ///
+    /// # Errors
+    /// BADARGUMENTS if the client would refuse to send the request.
+    #[doc(hidden)]
+    pub fn validate_create(&self, path: &str, data: Bytes, options: CreateOptions) -> Result<(), Error> {
+        let (op, record) = self.create_record(path, data, options)?;
+        let frame = match record {
+            CreateRecord::Plain(record) => encode_frame(0, op, &record),
+            CreateRecord::Ttl(record) => encode_frame(0, op, &record),
+        };
+        self.check_request_size(op, path, &frame)
+    }
+
     /// Deletes a znode. Fails with NONODE, BADVERSION or NOTEMPTY.
     pub fn delete(&self, path: &str, version: impl Into<Version>) -> Call<()> {
         match self.server_path(OpCode::Delete, path) {
