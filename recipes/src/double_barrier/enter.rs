@@ -207,8 +207,8 @@ impl WaitingBarrierMember {
             }
             if let Some(stat) = stat {
                 self.wait_for_previous_generation(&state, stat.czxid, watches).await?;
-            } else if let Some(required) = self.select_members(&state).await? {
-                state.open(&self.client, &self.directory, &required).await?;
+            } else if state.members.len() >= self.size {
+                self.open_if_vacant(&state, watches).await?;
             } else {
                 debug!(path = self.node.path, arrived = state.members.len(), size = self.size, "waiting for members");
                 self.wait_for(watches).await?;
@@ -240,19 +240,19 @@ impl WaitingBarrierMember {
         openings.into_iter().flatten().find(|opened| *opened > self.node.czxid)
     }
 
-    /// Returns exactly `size` members that are waiting to enter, or `None` if there are too few. Members of an earlier
-    /// generation do not count.
-    async fn select_members(&self, state: &DoubleBarrierState) -> Result<Option<Vec<String>>, Error> {
-        if state.members.len() < self.size {
-            return Ok(None);
-        }
-        let mut members = state.members.clone();
+    /// Tries to open the barrier, or waits for a member of an earlier generation to leave. `state` must list at least
+    /// `size` members.
+    ///
+    /// A missing `ready` does not prove that the earlier generation has left. The version of the barrier znode restarts
+    /// when that znode is recreated, so a delayed delete of `ready` can pass its version check in a later generation.
+    async fn open_if_vacant(&mut self, state: &DoubleBarrierState, watches: Vec<OneshotWatch>) -> Result<(), Error> {
         if let Some(opened) = state.opened {
-            let earlier = created_before(&self.client, &self.directory, &members, opened).await?;
-            members.retain(|name| earlier.binary_search(name).is_err());
+            let inside = created_before(&self.client, &self.directory, &state.members, opened).await?;
+            if let Some(one) = inside.first() {
+                return self.wait_for_member(one, watches).await;
+            }
         }
-        members.truncate(self.size);
-        Ok((members.len() == self.size).then_some(members))
+        state.open(&self.client, &self.directory, &state.members[..self.size]).await
     }
 
     /// Handles an earlier generation that still occupies the barrier: waits for one of its members to leave, or deletes
@@ -261,11 +261,16 @@ impl WaitingBarrierMember {
         &mut self,
         state: &DoubleBarrierState,
         opened: Zxid,
-        mut watches: Vec<OneshotWatch>,
+        watches: Vec<OneshotWatch>,
     ) -> Result<(), Error> {
         let inside = created_before(&self.client, &self.directory, &state.members, opened).await?;
         let Some(one) = inside.first() else { return state.close(&self.client, &self.directory).await };
-        let path = path::join(&self.directory, one);
+        self.wait_for_member(one, watches).await
+    }
+
+    /// Waits until the member `name` leaves, or one of `watches` fires.
+    async fn wait_for_member(&mut self, name: &str, mut watches: Vec<OneshotWatch>) -> Result<(), Error> {
+        let path = path::join(&self.directory, name);
         match until_answered(|| self.client.get_data_and_watch(&path)).await {
             Ok((_, _, watch)) => {
                 watches.push(watch);
@@ -305,5 +310,36 @@ impl IntoFuture for DoubleBarrierBuilder {
         let span = debug_span!("double_barrier.enter", path = self.path, size = self.size);
         let wait_timeout = WaitTimeout::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.enter()).await }.instrument(span))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use menagerie_core::client::Version;
+    use menagerie_core::embedded::Server;
+    use tokio::time::timeout;
+
+    use super::*;
+
+    /// Regression test: the barrier znode was recreated and reached the same version, so a delayed `close` deleted the
+    /// `ready` znode of a later generation. Another generation then entered while that one was still inside.
+    #[tokio::test]
+    async fn delayed_close_does_not_let_generations_overlap() -> Result<(), Box<dyn std::error::Error>> {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        let barrier = DoubleBarrier::at("/b").on(&client);
+        let enter = || barrier.enter(1).parents(ParentPolicy::Persistent).into_future();
+        let first = enter().await?;
+        let stale = DoubleBarrierState::read(&client, "/b").await?.ok_or("no directory")?;
+        first.leave().await?;
+        // Delete the empty directory, as the server does with a container.
+        client.delete("/b", Version::Any).await?;
+        let second = enter().await?;
+        stale.close(&client, "/b").await?;
+        let mut third = enter();
+        assert!(timeout(Duration::from_secs(1), &mut third).await.is_err(), "the second generation is still inside");
+        second.leave().await?;
+        timeout(Duration::from_mins(1), third).await??.leave().await?;
+        Ok(())
     }
 }

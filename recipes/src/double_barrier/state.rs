@@ -64,8 +64,8 @@ impl DoubleBarrierState {
 
     /// Tries to delete `ready`.
     ///
-    /// Has no effect if the barrier was opened after this state was read. The caller must read the state again to learn
-    /// the outcome.
+    /// Has no effect if the barrier was opened after this state was read, unless the barrier znode was also recreated
+    /// and has reached the same version. The caller must read the state again to learn the outcome.
     pub(super) async fn close(&self, client: &Client, directory: &str) -> Result<(), Error> {
         let multi = client.multi().check(directory, Version::Is(self.version));
         ignore_races(multi.delete(&ready_path(directory), Version::Any).commit().await).await
