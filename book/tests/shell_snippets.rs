@@ -53,15 +53,15 @@ fn offline_tool_examples_match_the_golden_files() -> Result {
 
 /// One prompt of a shell session and its expected output.
 #[derive(Debug, PartialEq, Eq)]
-struct ConsoleStep {
+struct ShellSnippetStep {
     /// The 1-based line number on the page.
     line: usize,
-    action: ConsoleAction,
+    action: ShellSnippetAction,
     expected: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum ConsoleAction {
+enum ShellSnippetAction {
     /// `$ menagerie cli COMMAND`: runs one command in a new session.
     OneShot(String),
     /// `NAME> COMMAND`: runs a command in the named shell, which stays open.
@@ -71,12 +71,12 @@ enum ConsoleAction {
 }
 
 /// Parses the steps on a page. A line without a prompt is output of the preceding step. Blank lines are ignored.
-fn steps(page: &str) -> Result<Vec<ConsoleStep>> {
-    let mut steps: Vec<ConsoleStep> = Vec::new();
+fn steps(page: &str) -> Result<Vec<ShellSnippetStep>> {
+    let mut steps: Vec<ShellSnippetStep> = Vec::new();
     for block in fenced(page).iter().filter(|block| block.language == "console") {
         for (number, line) in block.numbered().filter(|(_, line)| !line.is_empty()) {
             match action(line)? {
-                Some(action) => steps.push(ConsoleStep { line: number, action, expected: Vec::new() }),
+                Some(action) => steps.push(ShellSnippetStep { line: number, action, expected: Vec::new() }),
                 None => steps.last_mut().ok_or("output before the first prompt")?.expected.push(line.to_owned()),
             }
         }
@@ -84,43 +84,43 @@ fn steps(page: &str) -> Result<Vec<ConsoleStep>> {
     Ok(steps)
 }
 
-fn action(line: &str) -> Result<Option<ConsoleAction>> {
+fn action(line: &str) -> Result<Option<ShellSnippetAction>> {
     if let Some(command) = line.strip_prefix("$ ") {
         let command = command.strip_prefix("menagerie cli ").ok_or_else(|| format!("cannot run `{line}`"))?;
-        return Ok(Some(ConsoleAction::OneShot(command.to_owned())));
+        return Ok(Some(ShellSnippetAction::OneShot(command.to_owned())));
     }
     let Some((name, command)) = line.split_once('>') else { return Ok(None) };
     if name.is_empty() || !name.chars().all(|character| character.is_ascii_lowercase() || character.is_ascii_digit()) {
         return Ok(None);
     }
     Ok(Some(match command.trim() {
-        "" => ConsoleAction::AwaitOutput(name.to_owned()),
-        command => ConsoleAction::Run(name.to_owned(), command.to_owned()),
+        "" => ShellSnippetAction::AwaitOutput(name.to_owned()),
+        command => ShellSnippetAction::Run(name.to_owned(), command.to_owned()),
     }))
 }
 
 /// Runs the steps of one page and returns a description of each output mismatch.
-async fn run_steps(steps: &[ConsoleStep]) -> Result<Vec<String>> {
+async fn run_steps(steps: &[ShellSnippetStep]) -> Result<Vec<String>> {
     let server = Server::start().await?;
     let hosts = server.connect_string();
     let mut shells: BTreeMap<&str, TestShell> = BTreeMap::new();
     let mut failures = Vec::new();
     for step in steps {
         let printed = match &step.action {
-            ConsoleAction::OneShot(command) => {
+            ShellSnippetAction::OneShot(command) => {
                 let mut test_shell = TestShell::open(&hosts).await?;
                 let printed = test_shell.run_command(command).await;
                 test_shell.shell.close().await;
                 printed
             }
-            ConsoleAction::Run(name, command) => {
+            ShellSnippetAction::Run(name, command) => {
                 if !shells.contains_key(name.as_str()) {
                     shells.insert(name, TestShell::open(&hosts).await?);
                 }
                 let test_shell = shells.get_mut(name.as_str()).ok_or("no window")?;
                 test_shell.run_command(command).await
             }
-            ConsoleAction::AwaitOutput(name) => {
+            ShellSnippetAction::AwaitOutput(name) => {
                 let test_shell = shells.get_mut(name.as_str()).ok_or("waiting on a shell that is not open")?;
                 test_shell.take_async_output(step.expected.len()).await
             }
@@ -227,11 +227,11 @@ fn matches_line(expected: &str, line: &str) -> bool {
 fn page_is_parsed_into_commands_and_expected_output() -> Result {
     let page = "text\n```console\n$ menagerie cli ls /\n[a]\nalice> get -w /a\n\n1\nalice>\nchanged\n```\n> quoted\n\
                 ```sh\n$ x\n```\n";
-    let step = |line, action, expected: &str| ConsoleStep { line, action, expected: vec![expected.to_owned()] };
+    let step = |line, action, expected: &str| ShellSnippetStep { line, action, expected: vec![expected.to_owned()] };
     let expected = [
-        step(3, ConsoleAction::OneShot("ls /".into()), "[a]"),
-        step(5, ConsoleAction::Run("alice".into(), "get -w /a".into()), "1"),
-        step(8, ConsoleAction::AwaitOutput("alice".into()), "changed"),
+        step(3, ShellSnippetAction::OneShot("ls /".into()), "[a]"),
+        step(5, ShellSnippetAction::Run("alice".into(), "get -w /a".into()), "1"),
+        step(8, ShellSnippetAction::AwaitOutput("alice".into()), "changed"),
     ];
     assert_eq!(steps(page)?, expected);
     assert!(steps("```console\n$ rm -rf /\n```").is_err());

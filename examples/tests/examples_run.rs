@@ -93,14 +93,14 @@ const DEMO_TIMEOUT: Duration = Duration::from_mins(1);
 const SHORT_SESSION_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A process that runs one role of the master-worker example. It is killed on drop.
-struct RoleProcess {
+struct MasterWorkerProcess {
     child: Child,
     lines: Receiver<String>,
 }
 
-impl RoleProcess {
+impl MasterWorkerProcess {
     fn start(hosts: &str, arguments: &[&str]) -> Self {
-        RoleProcess::start_with(hosts, DEMO_TIMEOUT, arguments)
+        MasterWorkerProcess::start_with(hosts, DEMO_TIMEOUT, arguments)
     }
 
     fn start_with(hosts: &str, session_timeout: Duration, arguments: &[&str]) -> Self {
@@ -112,7 +112,7 @@ impl RoleProcess {
         let (sender, lines) = mpsc::channel();
         // The thread exits when the process ends or the receiver is dropped.
         std::thread::spawn(move || output.lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));
-        RoleProcess { child, lines }
+        MasterWorkerProcess { child, lines }
     }
 
     /// Reads output until a line contains `text`. Panics if the process exits or stays silent for too long.
@@ -140,7 +140,7 @@ impl RoleProcess {
     }
 }
 
-impl Drop for RoleProcess {
+impl Drop for MasterWorkerProcess {
     fn drop(&mut self) {
         // Both calls succeed even if the process has already exited.
         self.child.kill().unwrap();
@@ -154,16 +154,16 @@ fn separate_role_processes_survive_master_and_worker_kills() {
     let server = Server::builder().tick_time(Duration::from_millis(200)).max_session_timeout(DEMO_TIMEOUT);
     let server = runtime.block_on(server.start()).unwrap();
     let hosts = server.connect_string();
-    let mut master = RoleProcess::start_with(&hosts, SHORT_SESSION_TIMEOUT, &["master", "--name", "m1"]);
+    let mut master = MasterWorkerProcess::start_with(&hosts, SHORT_SESSION_TIMEOUT, &["master", "--name", "m1"]);
     master.wait_for_line("m1 is the master now");
-    let mut standby = RoleProcess::start(&hosts, &["master", "--name", "m2"]);
-    let mut first_worker = RoleProcess::start_with(&hosts, SHORT_SESSION_TIMEOUT, &["worker", "--name", "w1"]);
+    let mut standby = MasterWorkerProcess::start(&hosts, &["master", "--name", "m2"]);
+    let mut first_worker = MasterWorkerProcess::start_with(&hosts, SHORT_SESSION_TIMEOUT, &["worker", "--name", "w1"]);
     first_worker.wait_for_line("w1 is registered");
-    let mut submit = RoleProcess::start(&hosts, &["submit", "3", "4", "5", "6", "7", "8"]);
+    let mut submit = MasterWorkerProcess::start(&hosts, &["submit", "3", "4", "5", "6", "7", "8"]);
     first_worker.wait_for_line("w1 finished");
     drop(master);
     drop(first_worker);
-    let _worker = RoleProcess::start(&hosts, &["worker", "--name", "w2"]);
+    let _worker = MasterWorkerProcess::start(&hosts, &["worker", "--name", "w2"]);
     standby.wait_for_line("m2 is the master now");
     for squared in ["3² = 9", "4² = 16", "5² = 25", "6² = 36", "7² = 49", "8² = 64"] {
         submit.wait_for_line(squared);
@@ -188,7 +188,7 @@ fn master_worker_commands_in_the_book_work() {
     let mut members = Vec::new();
     for command in typed("cargo run -p menagerie-examples --bin master_worker -- ") {
         let words: Vec<_> = command.split(' ').collect();
-        let mut process = RoleProcess::start(&hosts, &words);
+        let mut process = MasterWorkerProcess::start(&hosts, &words);
         match words[..] {
             // The second master stays on standby, so there is no output to wait for.
             ["master", ..] if !members.is_empty() => members.push(process),

@@ -14,12 +14,12 @@ const RUST_VERSION: &str = env!("CARGO_PKG_RUST_VERSION");
 
 /// The output of `cargo metadata`.
 #[derive(Deserialize)]
-struct Metadata {
-    packages: Vec<Package>,
+struct CargoMetadata {
+    packages: Vec<CargoPackage>,
 }
 
 #[derive(Deserialize)]
-struct Package {
+struct CargoPackage {
     name: String,
     version: String,
     rust_version: Option<String>,
@@ -69,7 +69,7 @@ fn published_packages_contain_the_files_that_they_use() -> TestResult {
     let from_manifest = Regex::new(r#"CARGO_MANIFEST_DIR"\)[^";]*"/?([^"{]+)"#)?;
     let published: Vec<_> = packages()?.into_iter().filter(|package| package.publish.is_none()).collect();
     assert_eq!(published.len(), 4);
-    for Package { name, manifest_path, .. } in published {
+    for CargoPackage { name, manifest_path, .. } in published {
         let list = cargo(&["package", "--list", "--allow-dirty", "--exclude-lockfile", "--package", &name])?;
         let files: BTreeSet<&Path> = list.lines().map(Path::new).collect();
         let mut needed = vec![PathBuf::from("README.md"), PathBuf::from("LICENSE")];
@@ -89,8 +89,8 @@ fn published_packages_contain_the_files_that_they_use() -> TestResult {
     Ok(())
 }
 
-fn packages() -> TestResult<Vec<Package>> {
-    let metadata: Metadata = serde_json::from_str(&cargo(&["metadata", "--no-deps", "--format-version", "1"])?)?;
+fn packages() -> TestResult<Vec<CargoPackage>> {
+    let metadata: CargoMetadata = serde_json::from_str(&cargo(&["metadata", "--no-deps", "--format-version", "1"])?)?;
     Ok(metadata.packages)
 }
 

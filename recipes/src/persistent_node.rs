@@ -81,7 +81,7 @@ pub enum PersistentNodeKind {
 }
 
 /// A sender that is dropped once the attempt to delete the `touch` child has ended, whether or not it succeeded.
-type TouchNodeDeletedSignal = oneshot::Sender<()>;
+type TouchCleanupNotifier = oneshot::Sender<()>;
 
 /// A handle that keeps a znode in place. See [the module](self) for its guarantees.
 ///
@@ -105,7 +105,7 @@ pub struct PersistentNode {
     node: NodeKeeper,
     /// The stop signal for the task that refreshes a TTL znode, or `None` for other kinds of znode. Using or dropping
     /// it stops the periodic writes and deletes the `touch` child.
-    touching: Option<oneshot::Sender<TouchNodeDeletedSignal>>,
+    touching: Option<oneshot::Sender<TouchCleanupNotifier>>,
 }
 
 impl PersistentNode {
@@ -255,7 +255,7 @@ async fn start_touching(
     child: String,
     ttl: Duration,
     keep_parent: NodeKeepAliveGuard,
-) -> Result<oneshot::Sender<TouchNodeDeletedSignal>, Error> {
+) -> Result<oneshot::Sender<TouchCleanupNotifier>, Error> {
     let target = CleanupTarget::Unique(child.clone());
     let cleanup = CleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
     touch(client, &child, ttl).await?;
@@ -269,7 +269,7 @@ async fn keep_touching(
     child: String,
     ttl: Duration,
     cleanup: CleanupGuard,
-    stop_rx: oneshot::Receiver<TouchNodeDeletedSignal>,
+    stop_rx: oneshot::Receiver<TouchCleanupNotifier>,
     keep_parent: NodeKeepAliveGuard,
 ) {
     let touches = async {

@@ -12,13 +12,13 @@ use menagerie_recipes::{Error, with_client};
 
 /// A copy of the cached tree that is rebuilt from events alone.
 #[derive(Debug, Default)]
-struct CacheMirror {
+struct CacheEventReplayer {
     known: BTreeMap<String, String>,
     /// A short description of each event received.
     log: Vec<String>,
 }
 
-impl CacheMirror {
+impl CacheEventReplayer {
     /// Applies events until one has the description `wanted`.
     async fn apply_until(&mut self, events: &mut CacheEventStream<String>, wanted: &str) -> TestResult {
         loop {
@@ -162,7 +162,7 @@ async fn replaying_events_reproduces_the_snapshot() -> TestResult {
     let (service, client) = start_with_client().await?;
     let root = create_tree(&service, &client).await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut early, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut early, mut mirror) = (cache.events(), CacheEventReplayer::default());
     soon("the cache is ready", cache.ready()).await??;
     // Write faster than the cache can read. Later changes overwrite some of the earlier ones.
     let writer = service.client().await?;
@@ -180,7 +180,7 @@ async fn replaying_events_reproduces_the_snapshot() -> TestResult {
     mirror.apply_until(&mut early, "+z-end=!").await?;
     assert_eq!(mirror.known, read_subtree(&service, &root).await?);
     // A late subscriber first receives the current contents as events.
-    let (mut late, mut late_mirror) = (cache.events(), CacheMirror::default());
+    let (mut late, mut late_mirror) = (cache.events(), CacheEventReplayer::default());
     late_mirror.apply_until(&mut late, "Resynced").await?;
     assert_eq!(late_mirror.known, contents(&cache.snapshot()));
     Ok(())
@@ -193,7 +193,7 @@ async fn cache_waits_for_a_missing_root() -> TestResult {
     let cache = text_cache(&client, &root).await?;
     soon("the cache is ready although its root is missing", cache.ready()).await??;
     assert!(cache.snapshot().is_empty());
-    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     service.create_znode(&root).await?;
     create(&client, &format!("{root}/x"), "1").await?;
@@ -208,7 +208,7 @@ async fn undecodable_payload_yields_an_error_and_hides_only_that_znode() -> Test
     let root = create_tree(&service, &client).await?;
     let bad = format!("{root}/a");
     let cache = text_cache(&client, &root).depth(1).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();
 
@@ -233,7 +233,7 @@ async fn unreadable_znode_yields_an_error() -> TestResult {
     let root = create_tree(&service, &client).await?;
     service.set_permissions(&format!("{root}/a"), "cdwa").await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     assert_eq!(mirror.take_log(), ["+tree=r", &format!("GetData {root}/a: NOAUTH"), "+b=2", "Resynced"]);
     Ok(())
@@ -247,7 +247,7 @@ async fn scenario_20_znode_recreated_during_a_partition_is_detected() -> TestRes
     let root = create_tree(&service, &other).await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     let old = cache.get(&format!("{root}/b")).ok_or("no b")?;
     mirror.take_log();
@@ -266,7 +266,7 @@ async fn scenario_20_znode_recreated_during_a_partition_is_detected() -> TestRes
     assert_eq!((new.stat.czxid, new.value.as_str()), (stat.czxid, "2"));
     assert!(cache.is_current());
     // Regression test: a late subscriber first received `Suspended` for a disconnection that had already ended.
-    let mut late = CacheMirror::default();
+    let mut late = CacheEventReplayer::default();
     late.apply_until(&mut cache.events(), "Resynced").await?;
     assert!(late.take_log().iter().all(|description| description != "Suspended"));
     Ok(())
@@ -279,7 +279,7 @@ async fn scenario_21_cache_resyncs_after_each_reconnect() -> TestResult {
     let (client, proxy) = service.client_with_proxy().await?;
     let session = client.session_id();
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     for round in 0..5 {
         proxy.partition().await;
@@ -329,7 +329,7 @@ async fn initial_load_survives_connection_loss() -> TestResult {
             let cache = text_cache(&client, &root).await?;
             soon("the cache is ready", cache.ready()).await??;
             assert!(!proxy.is_armed(), "{fault:?} did not fire");
-            let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+            let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
             let new = format!("{root}/{}", uuid::Uuid::new_v4());
             create(&other, &new, "").await?;
             mirror.apply_until(&mut events, &format!("+{}=", name(&new))).await?;
@@ -349,7 +349,7 @@ async fn scenario_15_cache_follows_a_reaped_and_recreated_root() -> TestResult {
     client.create(&root, "", CreateMode::Container).await?;
     create(&client, &format!("{root}/a"), "1").await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();
     client.delete(&format!("{root}/a"), Version::Any).await?;
@@ -369,7 +369,7 @@ async fn cache_resyncs_in_a_new_session() -> TestResult {
     let root = create_tree(&service, &other).await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let cache = with_client(client.clone(), CacheBuilder::new(&root, Text).into_future()).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();
     proxy.partition().await;
@@ -390,7 +390,7 @@ async fn cache_stops_when_its_client_is_closed() -> TestResult {
     let (service, client) = start_with_client().await?;
     let root = create_tree(&service, &client).await?;
     let cache = text_cache(&client, &root).await?;
-    let (mut events, mut mirror) = (cache.events(), CacheMirror::default());
+    let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     client.close().await?;
     let mut ended = false;
@@ -416,7 +416,7 @@ async fn dropped_cache_releases_its_watch_and_session() -> TestResult {
     drop(cache);
     // An event stream alone keeps the cache running.
     create(&client, &format!("{root}/late"), "").await?;
-    CacheMirror::default().apply_until(&mut events, "+late=").await?;
+    CacheEventReplayer::default().apply_until(&mut events, "+late=").await?;
     drop(events);
     service.assert_no_watches().await?;
     let one_node = text_cache(&client, &root).depth(0).await?;

@@ -21,7 +21,7 @@ use menagerie_recipes::{Error, RwLock};
 
 /// The connection failure to inject during a sweep.
 #[derive(Debug, Clone, Copy)]
-enum ConnectionFailure {
+enum InjectedConnectionFault {
     None,
     /// The connection breaks when the future is dropped.
     CutAtDrop,
@@ -53,22 +53,22 @@ const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 const MAX_POLLS: usize = 120;
 
 /// The cases without an injected request fault: dropping the future alone, and dropping it as the connection breaks.
-const DROP_FAILURES: [ConnectionFailure; 2] = [ConnectionFailure::None, ConnectionFailure::CutAtDrop];
+const DROP_FAILURES: [InjectedConnectionFault; 2] = [InjectedConnectionFault::None, InjectedConnectionFault::CutAtDrop];
 
 /// The faults for the requests of a wait queue: a lost reply to each of `create`, `getData` and `getChildren`, and a
 /// `create` that never reaches the server.
-const QUEUE_FAILURES: [ConnectionFailure; 4] = [
-    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::Create2)),
-    ConnectionFailure::Fault(ProxyFault::BeforeRequest(OpCode::Create2)),
-    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::GetData)),
-    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::GetChildren)),
+const QUEUE_FAILURES: [InjectedConnectionFault; 4] = [
+    InjectedConnectionFault::Fault(ProxyFault::BeforeReply(OpCode::Create2)),
+    InjectedConnectionFault::Fault(ProxyFault::BeforeRequest(OpCode::Create2)),
+    InjectedConnectionFault::Fault(ProxyFault::BeforeReply(OpCode::GetData)),
+    InjectedConnectionFault::Fault(ProxyFault::BeforeReply(OpCode::GetChildren)),
 ];
 
 /// The faults for acquisitions that use a `multi`: its lost reply, its lost request, and a lost reply to a `delete`.
-const MULTI_FAILURES: [ConnectionFailure; 3] = [
-    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::Multi)),
-    ConnectionFailure::Fault(ProxyFault::BeforeRequest(OpCode::Multi)),
-    ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::Delete)),
+const MULTI_FAILURES: [InjectedConnectionFault; 3] = [
+    InjectedConnectionFault::Fault(ProxyFault::BeforeReply(OpCode::Multi)),
+    InjectedConnectionFault::Fault(ProxyFault::BeforeRequest(OpCode::Multi)),
+    InjectedConnectionFault::Fault(ProxyFault::BeforeReply(OpCode::Delete)),
 ];
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -164,7 +164,7 @@ fn acquire_exclusive(client: &Client, path: &str) -> AcquireFuture {
 async fn sweep(
     acquire: fn(&Client, &str) -> AcquireFuture,
     expected: AcquireOutcome,
-    failures: &[&[ConnectionFailure]],
+    failures: &[&[InjectedConnectionFault]],
 ) -> TestResult {
     // Use one task per sweep. In a joined future, waking one sweep would also poll the others.
     let sweeps: Vec<_> =
@@ -178,7 +178,7 @@ async fn sweep(
 async fn sweep_one(
     acquire: fn(&Client, &str) -> AcquireFuture,
     expected: AcquireOutcome,
-    failure: ConnectionFailure,
+    failure: InjectedConnectionFault,
 ) -> TestResult {
     let (service, holder) = start_with_client().await?;
     for polls in 1.. {
@@ -200,12 +200,12 @@ async fn drop_after(
     acquire: fn(&Client, &str) -> AcquireFuture,
     path: &str,
     expected: AcquireOutcome,
-    failure: ConnectionFailure,
+    failure: InjectedConnectionFault,
     polls: usize,
 ) -> TestResult<bool> {
     let guard = if expected == AcquireOutcome::Acquired { None } else { Some(acquire(holder, path).await?) };
     if expected == AcquireOutcome::Acquired
-        && matches!(failure, ConnectionFailure::Fault(ProxyFault::BeforeReply(OpCode::Create2)))
+        && matches!(failure, InjectedConnectionFault::Fault(ProxyFault::BeforeReply(OpCode::Create2)))
     {
         // Create the parent first, so that the lost reply belongs to the contender's create and not to a create that
         // failed with `NoNode`.
@@ -215,12 +215,12 @@ async fn drop_after(
     let client = proxy.client().await?;
     let (nodes, watches) = (contender_znodes(holder, path).await?, service.watches().await?);
 
-    if let ConnectionFailure::Fault(fault) = failure {
+    if let InjectedConnectionFault::Fault(fault) = failure {
         proxy.inject(fault);
     }
     let idle = if expected == AcquireOutcome::Blocked { IDLE_TIMEOUT } else { WAIT_TIMEOUT };
     let polled = poll_times(acquire(&client, path), polls, idle).await;
-    if matches!(failure, ConnectionFailure::CutAtDrop) {
+    if matches!(failure, InjectedConnectionFault::CutAtDrop) {
         proxy.cut();
     }
     let context = format!("after {polls} polls with {failure:?}");

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
-use crate::support::task_cluster::{TaskCluster, completed, failure};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, failure};
 use crate::support::{
     LONG_SESSION_TIMEOUT, ProxyFault, TestResult, eventually, soon, wait_for_fault, wait_for_requests,
 };
@@ -17,7 +17,7 @@ use menagerie_recipes::master_worker::{TaskStatus, WorkerEvent};
 const WAITING: TaskStatus = TaskStatus::Waiting { attempts: 0, last_error: None };
 
 /// Deletes a subtree in one transaction, like the shell's `deleteall`.
-async fn delete_all(cluster: &TaskCluster, relative_path: &str) -> TestResult {
+async fn delete_all(cluster: &MasterWorkerFixture, relative_path: &str) -> TestResult {
     let operator = cluster.service.client().await?;
     loop {
         let mut paths = vec![cluster.path(relative_path)];
@@ -37,7 +37,7 @@ async fn delete_all(cluster: &TaskCluster, relative_path: &str) -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_dead_workers_task_is_reassigned_and_its_late_result_is_rejected() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (_master, mut first) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let handle = tasks.submit_raw("square", "5").await?;
@@ -68,7 +68,7 @@ async fn scenario_24_dead_workers_task_is_reassigned_and_its_late_result_is_reje
 /// A worker must not overwrite a result that another worker has committed. Its session stays alive here.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn late_worker_with_a_live_session_cannot_overwrite_a_result() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let operator = cluster.service.client().await?;
     let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let handle = cluster.tasks().await?.submit_raw("square", "5").await?;
@@ -92,7 +92,7 @@ async fn late_worker_with_a_live_session_cannot_overwrite_a_result() -> TestResu
 /// the same path and version in both attempts, so only the task's version tells them apart.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn earlier_attempt_is_fenced_when_the_task_returns_to_the_same_worker() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let submit = cluster.tasks().await?.submit_raw("hang", "").timeout(Duration::from_millis(1));
     let handle = submit.backoff(Duration::from_hours(1), Duration::from_hours(1)).await?;
@@ -115,7 +115,7 @@ async fn earlier_attempt_is_fenced_when_the_task_returns_to_the_same_worker() ->
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> TestResult {
     for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
-        let cluster = TaskCluster::start().await?;
+        let cluster = MasterWorkerFixture::start().await?;
         let tasks = cluster.tasks().await?;
         let mut first = cluster.master("m1").await?;
         first.elected().await?;
@@ -146,7 +146,7 @@ async fn scenario_24_master_crash_during_assignment_assigns_the_task_once() -> T
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_24_master_and_worker_die_together_and_nothing_is_lost() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let mut first_master = cluster.master("m1").await?;
     assert_eq!(first_master.elected().await?, 1);
@@ -172,7 +172,7 @@ async fn scenario_24_master_and_worker_die_together_and_nothing_is_lost() -> Tes
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deposed_master_cannot_assign_tasks() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let operator = cluster.service.client().await?;
     let mut master = cluster.master("m1").await?;
     assert_eq!(master.elected().await?, 1);
@@ -191,7 +191,7 @@ async fn deposed_master_cannot_assign_tasks() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_replies_do_not_duplicate_tasks_or_results() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (mut master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     master.joined(1).await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
@@ -224,7 +224,7 @@ async fn lost_replies_do_not_duplicate_tasks_or_results() -> TestResult {
 /// stale, so it treated the task as unassigned and also gave it to a third worker.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_reassignment_reply_assigns_the_task_once() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (mut master, mut first) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let handle = tasks.submit_raw("square", "6").await?;
@@ -251,7 +251,7 @@ async fn lost_reassignment_reply_assigns_the_task_once() -> TestResult {
 /// and reran it in a loop.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_retries_a_denied_result_without_rerunning_the_task() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker_with(|worker| worker.concurrency(2)).await?;
@@ -271,7 +271,7 @@ async fn worker_retries_a_denied_result_without_rerunning_the_task() -> TestResu
 /// Regression test: a failure message too large for a znode was retried forever, so the worker's slot was never freed.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn oversized_failure_message_is_truncated() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let (_, message) = failure(&cluster.tasks().await?.submit_raw("long", "-2000000").await?).await?;
     assert!(message.starts_with("xxx") && message.ends_with('…'), "{message}");
@@ -282,7 +282,7 @@ async fn oversized_failure_message_is_truncated() -> TestResult {
 /// The master kept choosing that worker and stopped checking whether the other workers had finished.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let _master = cluster.master("m1").await?;
     let (_closed, open) = (cluster.worker("w1").await?, cluster.worker("w2").await?);
@@ -307,7 +307,7 @@ async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResul
 /// permanently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn masters_and_workers_survive_session_expiry() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (mut master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     assert_eq!(master.elected().await?, 1);
@@ -336,7 +336,7 @@ async fn masters_and_workers_survive_session_expiry() -> TestResult {
 /// and reran the task with the same token. An external resource could then not fence off the old process.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn restarted_worker_reruns_task_with_higher_token() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let handle = cluster.tasks().await?.submit_raw("hang", "").await?;
     let mut last = None;
     for attempt in 1..=3 {
@@ -357,7 +357,7 @@ async fn restarted_worker_reruns_task_with_higher_token() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_retries_an_unreadable_task_with_backoff() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let operator = cluster.service.client().await?;
     let worker = cluster.worker("w1").await?;
     cluster.wait_for_children("assign", 1).await?;
@@ -381,7 +381,7 @@ async fn worker_retries_an_unreadable_task_with_backoff() -> TestResult {
 /// it had read.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let handle = tasks.submit_raw("echo", "5").await?;
@@ -400,7 +400,7 @@ async fn result_is_returned_even_if_the_task_cannot_be_deleted() -> TestResult {
 async fn oversized_delete_of_a_finished_task_is_logged() -> TestResult {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
-    let mut cluster = TaskCluster::start().await?;
+    let mut cluster = MasterWorkerFixture::start().await?;
     cluster.root.push_str(&"x".repeat(500));
     let name = cluster.tasks().await?.submit_raw("echo", "5").await?.name().to_owned();
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
@@ -420,7 +420,7 @@ async fn oversized_delete_of_a_finished_task_is_logged() -> TestResult {
 async fn oversized_delete_of_an_expired_znode_is_logged() -> TestResult {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let path = cluster.path(&format!("dead/{}", "x".repeat(4000)));
     // The read of this znode fits. The delete does not, because its multi has three more operations.
     let client = client_with_request_limit(&cluster, path.len() + 64).await?;
@@ -433,7 +433,7 @@ async fn oversized_delete_of_an_expired_znode_is_logged() -> TestResult {
 }
 
 /// Connects a client that runs on the test's thread, so that the test can capture its log events.
-async fn client_with_request_limit(cluster: &TaskCluster, bytes: usize) -> TestResult<Client> {
+async fn client_with_request_limit(cluster: &MasterWorkerFixture, bytes: usize) -> TestResult<Client> {
     let builder = Client::builder().hosts(cluster.service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
     Ok(builder.dedicated_thread(false).max_request_bytes(bytes).connect().await?)
 }
@@ -442,7 +442,7 @@ async fn client_with_request_limit(cluster: &TaskCluster, bytes: usize) -> TestR
 /// result and while deleting the task.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancelled_collection_does_not_lose_the_result() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let name = cluster.tasks().await?.submit_raw("echo", "5").await?.name().to_owned();
     let (client, proxy) = cluster.service.client_with_proxy().await?;
@@ -460,7 +460,7 @@ async fn cancelled_collection_does_not_lose_the_result() -> TestResult {
 /// every worker that was waiting for its name.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn deleted_directories_are_recreated() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let masters = [cluster.master("m1").await?, cluster.master("m2").await?];
     let mut first = cluster.worker("w1").await?;
@@ -479,7 +479,7 @@ async fn deleted_directories_are_recreated() -> TestResult {
 /// Regression test: a single unreadable znode stopped every master.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn master_skips_unreadable_znodes() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (operator, tasks) = (cluster.service.client().await?, cluster.tasks().await?);
     // Submit the task and make it unreadable before any master starts.
     let secret = tasks.submit_raw("echo", "1").await?;
@@ -501,7 +501,7 @@ async fn master_skips_unreadable_znodes() -> TestResult {
 /// checks the ACL before it checks for an existing znode.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn worker_needs_no_create_permission_for_existing_directories() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let mut master = cluster.master("m1").await?;
     master.elected().await?;
     cluster.set_permissions("", "rd").await?;
@@ -511,7 +511,7 @@ async fn worker_needs_no_create_permission_for_existing_directories() -> TestRes
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tasks_wait_for_free_slots_and_for_workers_of_their_kind() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let unsupported = tasks.submit_raw("unheard-of", "").await?;
     let handles = [tasks.submit_raw("square", "1").await?, tasks.submit_raw("square", "2").await?];
@@ -531,7 +531,7 @@ async fn tasks_wait_for_free_slots_and_for_workers_of_their_kind() -> TestResult
 /// `Master`.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn records_typed_in_the_shell_work_with_the_real_components() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let mut master = cluster.master("m1").await?;
     master.elected().await?;
     let shell = cluster.service.client().await?.chroot(&cluster.root)?;
@@ -563,7 +563,7 @@ async fn records_typed_in_the_shell_work_with_the_real_components() -> TestResul
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn stopped_master_and_worker_leave_no_znode_or_watch() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let mut master = cluster.master("m1").await?;
     master.elected().await?;
     let (standby, worker) = (cluster.master("m2").await?, cluster.worker("w1").await?);

@@ -6,7 +6,7 @@ use std::ops::ControlFlow;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::subscriber::set_subscriber;
-use crate::support::task_cluster::{TaskCluster, completed};
+use crate::support::task_cluster::{MasterWorkerFixture, completed};
 use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
@@ -324,7 +324,7 @@ async fn lock_spans_record_position_and_token() -> TestResult {
 async fn task_has_linked_spans_and_metrics() -> TestResult {
     let subscriber = RecordingSubscriber::default();
     let _guard = set_subscriber(subscriber.clone());
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let _master = cluster.master("m1").await?;
     let task = cluster.tasks().await?.submit_raw("echo", "").trace_context("00-abc-01").await?;
     let backlog = async || Ok(subscriber.values("gauge.menagerie_recipes.task_backlog").pop());

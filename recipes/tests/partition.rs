@@ -28,12 +28,12 @@ fn join_immediately(client: &Client, path: &str, id: &str, count: usize) -> Part
     Partition::join(path, id, items(count)).on(client).rebalance_delay(Duration::ZERO).release_within(None)
 }
 
-type HeldItems = BTreeMap<String, FencingToken>;
+type HeldItemFencingTokens = BTreeMap<String, FencingToken>;
 
 /// A partition member whose work holds each item until it is recalled.
 struct PartitionWorker {
     /// The items that the work currently holds.
-    holding: Arc<Mutex<HeldItems>>,
+    holding: Arc<Mutex<HeldItemFencingTokens>>,
     /// Every item that the work has held, in order.
     history: Arc<Mutex<Vec<(String, FencingToken)>>>,
     assignment: watch::Receiver<PartitionAssignment>,
@@ -42,7 +42,7 @@ struct PartitionWorker {
 }
 
 /// Removes an item from the held set when its work finishes or is cancelled.
-struct HeldItemGuard(Arc<Mutex<HeldItems>>, String);
+struct HeldItemGuard(Arc<Mutex<HeldItemFencingTokens>>, String);
 
 impl Drop for HeldItemGuard {
     fn drop(&mut self) {
@@ -52,7 +52,7 @@ impl Drop for HeldItemGuard {
 
 impl PartitionWorker {
     fn start(mut shares: PartitionShareStream) -> Self {
-        let (holding, history) = (Arc::<Mutex<HeldItems>>::default(), Arc::<Mutex<Vec<_>>>::default());
+        let (holding, history) = (Arc::<Mutex<HeldItemFencingTokens>>::default(), Arc::<Mutex<Vec<_>>>::default());
         let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());
         let (now, ever) = (Arc::clone(&holding), Arc::clone(&history));
         let task = tokio::spawn(async move {
@@ -78,7 +78,7 @@ impl PartitionWorker {
         PartitionWorker { holding, history, assignment, stop, task }
     }
 
-    fn holding(&self) -> HeldItems {
+    fn holding(&self) -> HeldItemFencingTokens {
         lock_ignoring_poison(&self.holding).clone()
     }
 
@@ -89,9 +89,9 @@ impl PartitionWorker {
 }
 
 /// Waits until each of the `count` items is held by exactly one of the workers.
-async fn wait_until_stable(workers: &[&PartitionWorker], count: usize) -> TestResult<Vec<HeldItems>> {
+async fn wait_until_stable(workers: &[&PartitionWorker], count: usize) -> TestResult<Vec<HeldItemFencingTokens>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
-    let is_complete = |held: &Vec<HeldItems>| {
+    let is_complete = |held: &Vec<HeldItemFencingTokens>| {
         let mut all: Vec<_> = held.iter().flat_map(|holding| holding.keys().cloned()).collect();
         all.sort_unstable();
         all == items(count)
@@ -100,9 +100,12 @@ async fn wait_until_stable(workers: &[&PartitionWorker], count: usize) -> TestRe
 }
 
 /// Waits until each worker holds the number of items given in `parts`, and then calls [`wait_until_stable`].
-async fn wait_for_distribution(workers: &[&PartitionWorker], parts: &[usize]) -> TestResult<Vec<HeldItems>> {
+async fn wait_for_distribution(
+    workers: &[&PartitionWorker],
+    parts: &[usize],
+) -> TestResult<Vec<HeldItemFencingTokens>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
-    let is_right = |held: &Vec<HeldItems>| held.iter().map(BTreeMap::len).eq(parts.iter().copied());
+    let is_right = |held: &Vec<HeldItemFencingTokens>| held.iter().map(BTreeMap::len).eq(parts.iter().copied());
     eventually("each member holds the expected number of items", held, is_right).await?;
     wait_until_stable(workers, parts.iter().sum()).await
 }
@@ -158,8 +161,8 @@ async fn membership_change_moves_few_items() -> TestResult {
         assert!(before.keys().eq(after.keys()), "the original assignment must be restored");
     }
     // An item with an unchanged token was never released.
-    let kept = |earlier: &[HeldItems], later: &[HeldItems]| {
-        let stays = |(one, other): (&HeldItems, &HeldItems)| {
+    let kept = |earlier: &[HeldItemFencingTokens], later: &[HeldItemFencingTokens]| {
+        let stays = |(one, other): (&HeldItemFencingTokens, &HeldItemFencingTokens)| {
             one.iter().filter(|(item, token)| other.get(*item) == Some(token)).count()
         };
         earlier.iter().zip(later).map(stays).sum::<usize>()

@@ -119,7 +119,7 @@ impl ChurnMember {
 
 /// The disruption applied to one member in a round.
 #[derive(Debug, Clone, Copy)]
-enum MemberFault {
+enum PartitionMemberFault {
     Leave,
     /// The member's task is aborted, and a new member joins with the same name.
     Abort,
@@ -153,26 +153,26 @@ impl ChurnHarness {
         Ok(member.name)
     }
 
-    async fn disrupt(&mut self, fault: MemberFault, index: usize) -> TestResult {
+    async fn disrupt(&mut self, fault: PartitionMemberFault, index: usize) -> TestResult {
         match fault {
-            MemberFault::Leave => {
+            PartitionMemberFault::Leave => {
                 let name = self.leave(index).await?;
                 self.join(name).await?;
             }
-            MemberFault::Abort => {
+            PartitionMemberFault::Abort => {
                 let member = self.members.remove(index);
                 member.task.abort();
                 self.join(member.name).await?;
                 self.proxies.push(member.proxy);
             }
-            MemberFault::Disconnect => self.members[index].proxy.cut(),
-            MemberFault::Partition => {
+            PartitionMemberFault::Disconnect => self.members[index].proxy.cut(),
+            PartitionMemberFault::Partition => {
                 self.members[index].proxy.partition().await;
                 let name = self.leave((index + 1) % MEMBERS.len()).await?;
                 self.members.iter().for_each(|member| member.proxy.heal());
                 self.join(name).await?;
             }
-            MemberFault::Expire => {
+            PartitionMemberFault::Expire => {
                 let ChurnMember { client, proxy, .. } = &self.members[index];
                 let session = client.bind_session();
                 soon("the session is established", session.states().wait_for(State::is_connected)).await?;
@@ -203,7 +203,7 @@ impl ChurnHarness {
     }
 }
 
-async fn churn(faults: &[MemberFault]) -> TestResult<Arc<OwnershipOracle>> {
+async fn churn(faults: &[PartitionMemberFault]) -> TestResult<Arc<OwnershipOracle>> {
     let service = TestService::start().await?;
     let oracle = Arc::new(OwnershipOracle::default());
     let client = service.client().await?;
@@ -242,15 +242,26 @@ async fn churn(faults: &[MemberFault]) -> TestResult<Arc<OwnershipOracle>> {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_on_an_item_never_overlaps_under_joins_leaves_and_disconnects() -> TestResult {
-    let oracle =
-        churn(&[MemberFault::Leave, MemberFault::Disconnect, MemberFault::Abort, MemberFault::Partition]).await?;
+    let oracle = churn(&[
+        PartitionMemberFault::Leave,
+        PartitionMemberFault::Disconnect,
+        PartitionMemberFault::Abort,
+        PartitionMemberFault::Partition,
+    ])
+    .await?;
     assert_eq!(oracle.max_active.load(Ordering::SeqCst), 1, "work must not overlap unless a session expires");
     Ok(())
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fencing_prevents_stale_writes_under_session_expiry() -> TestResult {
-    churn(&[MemberFault::Expire, MemberFault::Leave, MemberFault::Partition, MemberFault::Expire, MemberFault::Abort])
-        .await?;
+    churn(&[
+        PartitionMemberFault::Expire,
+        PartitionMemberFault::Leave,
+        PartitionMemberFault::Partition,
+        PartitionMemberFault::Expire,
+        PartitionMemberFault::Abort,
+    ])
+    .await?;
     Ok(())
 }

@@ -4,7 +4,7 @@ use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::task_cluster::TaskCluster;
+use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, soon, start_with_proxy, total_requests,
     wait_for_children, wait_for_requests,
@@ -158,7 +158,7 @@ async fn partition_member_fails_if_its_release_is_refused() -> TestResult {
 /// deletion of its own znode.
 #[tokio::test]
 async fn deposed_master_fails_if_its_release_is_refused() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let mut master = cluster.master("m1").await?;
     master.elected().await?;
     cluster.set_permissions("", "crwa").await?;

@@ -25,17 +25,17 @@ const COUNTED_OPS: [OpCode; 11] = [
 ];
 
 /// A client whose requests are counted by a proxy.
-struct CountedClient {
+struct RequestCountingClient {
     client: Client,
     proxy: FaultProxy,
     /// The expected cumulative number of requests, by opcode name.
     expected_totals: BTreeMap<String, usize>,
 }
 
-impl CountedClient {
+impl RequestCountingClient {
     async fn open(service: &TestService) -> TestResult<Self> {
         let (client, proxy) = service.client_with_proxy().await?;
-        Ok(CountedClient { client, proxy, expected_totals: BTreeMap::new() })
+        Ok(RequestCountingClient { client, proxy, expected_totals: BTreeMap::new() })
     }
 
     /// Waits until the client has sent exactly the `expected` requests since the previous call.
@@ -67,7 +67,7 @@ async fn lock_costs_four_requests() -> TestResult {
     let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("lock"));
     Lock::acquire(&path).on(&other).await?.release().await?;
-    let mut requests = CountedClient::open(&service).await?;
+    let mut requests = RequestCountingClient::open(&service).await?;
     let guard = Lock::acquire(&path).on(&requests.client).await?;
     // Create the contender znode, list the queue, and watch the new znode so that the holder notices its deletion.
     requests.expect_requests("acquire", &[OpCode::Create2, OpCode::GetChildren, OpCode::GetData]).await?;
@@ -81,7 +81,7 @@ async fn leadership_costs_four_requests() -> TestResult {
     let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("leader"));
     Election::campaign(&path, "host-1").on(&other).await?.resign().await?;
-    let mut requests = CountedClient::open(&service).await?;
+    let mut requests = RequestCountingClient::open(&service).await?;
     let leader = Election::campaign(&path, "host-2").on(&requests.client).await?;
     // A campaign sends the same three requests as a lock acquisition.
     requests.expect_requests("campaign", &[OpCode::Create2, OpCode::GetChildren, OpCode::GetData]).await?;
@@ -95,7 +95,7 @@ async fn permit_costs_eight_requests() -> TestResult {
     let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("pool"));
     Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&other).acquire().await?.release().await?;
-    let mut requests = CountedClient::open(&service).await?;
+    let mut requests = RequestCountingClient::open(&service).await?;
     let permit = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&requests.client).acquire().await?;
     // Create the queue znode, read the configured permit count, list the queue, list and watch the leases, swap the
     // queue znode for a lease, check that no lock uses the path, and watch the lease.
@@ -111,7 +111,7 @@ async fn membership_costs_five_requests() -> TestResult {
     let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("group"));
     Group::join(&path, "host-1").on(&other).await?.leave().await?;
-    let mut requests = CountedClient::open(&service).await?;
+    let mut requests = RequestCountingClient::open(&service).await?;
     let member = Group::join(&path, "host-2").on(&requests.client).await?;
     // Create the member znode, and watch it so that it can be recreated.
     requests.expect_requests("join", &[OpCode::Create2, OpCode::GetData]).await?;
@@ -126,7 +126,7 @@ async fn unique_name_costs_two_requests() -> TestResult {
     let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("ids"));
     Sequence::next(&path).on(&other).await?;
-    let mut requests = CountedClient::open(&service).await?;
+    let mut requests = RequestCountingClient::open(&service).await?;
     Sequence::next(&path).on(&requests.client).await?;
     // `Sequence::next` creates a sequential znode and deletes it.
     requests.expect_requests("next", &[OpCode::Create2, OpCode::Delete]).await?;
@@ -138,7 +138,7 @@ async fn counter_addition_costs_three_requests() -> TestResult {
     let service = TestService::start().await?;
     let (other, path) = (service.client().await?, service.path("count"));
     Counter::at(&path).on(&other).add(1).await?;
-    let mut requests = CountedClient::open(&service).await?;
+    let mut requests = RequestCountingClient::open(&service).await?;
     Counter::at(&path).on(&requests.client).add(1).await?;
     // Read the value, write the new value with a receipt, and delete the receipt. After a lost reply, the receipt
     // proves that the write was applied.

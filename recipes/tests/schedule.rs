@@ -32,24 +32,24 @@ fn at(seconds: i64) -> Timestamp {
     Timestamp::constant(START + seconds, 0)
 }
 
-type Runners = JoinSet<Result<(), Error>>;
+type ScheduleRunnerTasks = JoinSet<Result<(), Error>>;
 
 /// A run that ends when the test sends its result.
-type PendingRun = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
+type PendingScheduledRun = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
 
 /// A schedule that ticks at the start of every hour of a manual clock.
-struct Hourly {
+struct HourlyScheduleFixture {
     schedule: Schedule,
     clock: watch::Sender<Timestamp>,
-    started: (mpsc::Sender<PendingRun>, mpsc::Receiver<PendingRun>),
-    runners: Runners,
+    started: (mpsc::Sender<PendingScheduledRun>, mpsc::Receiver<PendingScheduledRun>),
+    runners: ScheduleRunnerTasks,
 }
 
-impl Hourly {
+impl HourlyScheduleFixture {
     async fn start(service: &TestService, client: &Client, options: fn(Schedule) -> Schedule) -> TestResult<Self> {
         let (clock, time) = watch::channel(at(0));
         let schedule = options(Schedule::at(service.path("hourly"), "@hourly")?.on(client).manual_clock(time));
-        let mut hourly = Hourly { schedule, clock, started: mpsc::channel(16), runners: JoinSet::new() };
+        let mut hourly = HourlyScheduleFixture { schedule, clock, started: mpsc::channel(16), runners: JoinSet::new() };
         hourly.add_runner(pending());
         hourly.outcomes(&[]).await?;
         Ok(hourly)
@@ -65,11 +65,11 @@ impl Hourly {
         self.runners.spawn(async move { schedule.run_until(shutdown, handler).await });
     }
 
-    async fn next_run(&mut self) -> TestResult<PendingRun> {
+    async fn next_run(&mut self) -> TestResult<PendingScheduledRun> {
         Ok(soon("a run starts", self.started.1.recv()).await?.ok_or("the channel is closed")?)
     }
 
-    async fn run_at(&mut self, seconds: i64) -> TestResult<PendingRun> {
+    async fn run_at(&mut self, seconds: i64) -> TestResult<PendingScheduledRun> {
         self.clock.send_replace(at(seconds));
         self.next_run().await
     }
@@ -119,7 +119,7 @@ fn invalid_expressions_are_rejected_at_once() {
 async fn forbid_delays_the_latest_tick_and_reports_the_others() -> TestResult {
     use ScheduleTickOutcome::{Failed, Missed, Running};
     let (service, client) = start_with_client().await?;
-    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
     let (first, finish) = hourly.run_at(HOUR).await?;
     hourly.clock.send_replace(at(4 * HOUR));
     assert_eq!(hourly.outcomes(&[Running, Missed]).await?.missed, 2);
@@ -134,8 +134,10 @@ async fn forbid_delays_the_latest_tick_and_reports_the_others() -> TestResult {
 async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
     use ScheduleTickOutcome::{Running, Succeeded};
     let (service, client) = start_with_client().await?;
-    let mut hourly =
-        Hourly::start(&service, &client, |schedule| schedule.overlap(ScheduleOverlapPolicy::Allow).history(1)).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| {
+        schedule.overlap(ScheduleOverlapPolicy::Allow).history(1)
+    })
+    .await?;
     let _first = hourly.run_at(HOUR).await?;
     for hour in [2, 3] {
         drop(hourly.run_at(hour * HOUR).await?);
@@ -149,7 +151,7 @@ async fn replace_waits_for_the_stopped_run() -> TestResult {
     let (service, client) = start_with_client().await?;
     let options =
         |schedule: Schedule| schedule.overlap(ScheduleOverlapPolicy::Replace).stop_grace(Duration::from_hours(1));
-    let mut hourly = Hourly::start(&service, &client, options).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
     let (first, finish) = hourly.run_at(HOUR).await?;
     hourly.clock.send_replace(at(2 * HOUR));
     soon("the first run is asked to stop", first.stop_requested()).await?;
@@ -164,7 +166,7 @@ async fn replace_waits_for_the_stopped_run() -> TestResult {
 async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestResult {
     let (service, client) = start_with_client().await?;
     let options = |schedule: Schedule| schedule.starting_deadline(Duration::from_mins(1));
-    let mut hourly = Hourly::start(&service, &client, options).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
     hourly.clock.send_replace(at(HOUR + 61));
     hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
     hourly.runners.shutdown().await;
@@ -182,7 +184,7 @@ async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestRe
 #[tokio::test]
 async fn lost_reply_starts_the_tick_once() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     drop(hourly.run_at(HOUR).await?);
     wait_for_fault(&proxy).await?;
@@ -196,7 +198,8 @@ async fn lost_reply_starts_the_tick_once() -> TestResult {
 #[tokio::test]
 async fn runner_fails_if_it_cannot_release_a_lost_leadership() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let mut hourly = Hourly::start(&service, &client, |schedule| schedule.loss_policy(LossPolicy::Suspended)).await?;
+    let mut hourly =
+        HourlyScheduleFixture::start(&service, &client, |schedule| schedule.loss_policy(LossPolicy::Suspended)).await?;
     service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
     proxy.cut();
     let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;
@@ -207,7 +210,7 @@ async fn runner_fails_if_it_cannot_release_a_lost_leadership() -> TestResult {
 #[tokio::test]
 async fn interrupted_run_is_retried_three_times_and_submits_one_task() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let mut hourly = Hourly::start(&service, &client, Schedule::retry_interrupted).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, Schedule::retry_interrupted).await?;
     let tasks = TaskClient::new().root(service.path("jobs")).on(&client);
     hourly.clock.send_replace(at(HOUR));
     let mut names = Vec::new();
@@ -229,7 +232,7 @@ async fn interrupted_run_is_retried_three_times_and_submits_one_task() -> TestRe
 #[tokio::test]
 async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
     hourly.runners.shutdown().await;
     let (stop, stopped) = oneshot::channel::<()>();
     hourly.add_runner(async move { stopped.await.unwrap_or(()) });
@@ -248,7 +251,7 @@ async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
 #[tokio::test]
 async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
     hourly.runners.shutdown().await;
     let (stop, stopped) = oneshot::channel::<()>();
     hourly.add_runner(async move { stopped.await.unwrap_or(()) });
@@ -266,7 +269,7 @@ async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {
 #[tokio::test]
 async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
     hourly.runners.shutdown().await;
     hourly.clock.send_replace(at(3 * HOUR));
     let daily = Schedule::at(service.path("hourly"), "@daily")?;
@@ -282,7 +285,7 @@ async fn due_tick_is_reported_as_missed_when_the_expression_changes() -> TestRes
 #[tokio::test]
 async fn new_expression_has_no_ticks_in_the_past() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let mut hourly = Hourly::start(&service, &client, |schedule| schedule).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
     hourly.runners.shutdown().await;
     hourly.clock.send_replace(at(HOUR / 2));
     let changed = Schedule::at(service.path("hourly"), "10 * * * *")?;
@@ -294,16 +297,16 @@ async fn new_expression_has_no_ticks_in_the_past() -> TestResult {
 }
 
 /// The three processes of the year-long test. Their clocks differ by up to 40 minutes.
-struct Fleet {
+struct ScheduleProcesses {
     service: TestService,
     schedule: Schedule,
     clocks: [watch::Sender<Timestamp>; 3],
-    processes: [Option<(Client, Runners)>; 3],
+    processes: [Option<(Client, ScheduleRunnerTasks)>; 3],
     /// The tick and the fencing token of every call of a handler.
     calls: Arc<Mutex<Vec<(Timestamp, i64)>>>,
 }
 
-impl Fleet {
+impl ScheduleProcesses {
     fn set_time(&self, seconds: i64) {
         for (clock, skew) in self.clocks.iter().zip([-1200, 0, 1200]) {
             clock.send_replace(at(seconds + skew));
@@ -352,8 +355,13 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
     let schedule = Schedule::at(service.path("nightly"), "30 2 * * *")?.time_zone(TimeZone::posix(BERLIN)?);
     let schedule = schedule.on(&observer).history(8);
     let (clocks, runners) = ([0; 3].map(|_| watch::Sender::new(at(0))), service.path("nightly/runners"));
-    let mut fleet =
-        Fleet { service, schedule: schedule.clone(), clocks, processes: [None, None, None], calls: Arc::default() };
+    let mut fleet = ScheduleProcesses {
+        service,
+        schedule: schedule.clone(),
+        clocks,
+        processes: [None, None, None],
+        calls: Arc::default(),
+    };
     fleet.restart(0).await?;
     wait_for_status(&schedule, |_| true).await?;
 

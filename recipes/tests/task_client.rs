@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use crate::support::task_cluster::{TaskCluster, completed};
+use crate::support::task_cluster::{MasterWorkerFixture, completed};
 use crate::support::{FaultProxy, ProxyFault, TestResult, TestService, expire_and_wait, soon, wait_for_fault};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
@@ -25,7 +25,7 @@ async fn fill_backlog(tasks: &TaskClient, count: usize) -> TestResult {
 /// outcome. `submit` reported the expiry, and the caller submitted the task a second time.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_is_submitted_once_when_the_session_expires_during_submit() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let other = cluster.tasks().await?;
     fill_backlog(&other, 1).await?;
     for (round, fault) in LOST_MESSAGES.into_iter().enumerate() {
@@ -51,7 +51,7 @@ async fn task_is_submitted_once_when_the_session_expires_during_submit() -> Test
 /// had been created.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submit_is_indeterminate_if_the_outcome_cannot_be_read() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     fill_backlog(&cluster.tasks().await?, 1).await?;
     // The client may not read the znodes that it creates.
     let proxy = FaultProxy::start(cluster.service.hosts()).await?;
@@ -67,7 +67,7 @@ async fn submit_is_indeterminate_if_the_outcome_cannot_be_read() -> TestResult {
 /// before the client reconnects. The client cannot tell whether the submit was applied, so it must not repeat it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submit_is_not_repeated_after_its_receipt_has_expired() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let _master = cluster.master_with(|master| master.result_ttl(Duration::ZERO)).await?;
     let mut worker = cluster.worker("w1").await?;
     worker.registered().await?;
@@ -90,7 +90,7 @@ async fn submit_is_not_repeated_after_its_receipt_has_expired() -> TestResult {
 /// Regression test: after a failover, each pending submit read every task to find its own, and the master did the same.
 #[tokio::test]
 async fn failover_during_pending_submits_costs_few_requests() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let other = cluster.tasks().await?;
     fill_backlog(&other, 10_000).await?;
     let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
@@ -168,7 +168,7 @@ async fn leader_crash_during_pending_submits_costs_few_requests() -> TestResult 
 async fn cost_per_task_does_not_grow_with_the_backlog() -> TestResult {
     for count in [500, 5000] {
         // The paths are short, because every event and most replies contain one.
-        let mut cluster = TaskCluster::start().await?;
+        let mut cluster = MasterWorkerFixture::start().await?;
         cluster.root = format!("/{}", &cluster.root[6..12]);
         let mut master = cluster.master("m1").await?;
         master.elected().await?;
@@ -193,7 +193,7 @@ async fn cost_per_task_does_not_grow_with_the_backlog() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_client_receives_nothing_about_other_tasks() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let _master = cluster.master("m1").await?;
     let _worker = cluster.worker_with(|worker| worker.concurrency(64)).await?;
     let (client, proxy) = cluster.service.client_with_proxy().await?;
@@ -212,7 +212,7 @@ async fn waiting_client_receives_nothing_about_other_tasks() -> TestResult {
 /// Regression test: awaited handles failed when the session expired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn handles_and_streams_continue_after_session_expiry() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let client = cluster.service.client().await?;
     let tasks = cluster.tasks_on(&client);
     let bound = cluster.tasks_on(&client.bind_session());
@@ -239,7 +239,7 @@ async fn handles_and_streams_continue_after_session_expiry() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn results_arrive_in_completion_order_and_survive_a_dropped_stream() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let mut names = vec![tasks.submit_raw("square", "3").await?.name().to_owned()];
     let echoes = tasks.submit_all_raw("echo", ["a", "b", "c"]).await?;

@@ -5,7 +5,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
-use crate::support::task_cluster::{TaskCluster, completed, failure, number};
+use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, number};
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually,
     lock_ignoring_poison, skip_time, soon,
@@ -24,15 +24,15 @@ const SHORT: Duration = Duration::from_millis(1);
 
 /// A task whose first field selects how it fails, and whose second field is the first attempt that succeeds.
 #[derive(Serialize, Deserialize)]
-struct Flaky(String, u32);
+struct FlakyTask(String, u32);
 
-impl TaskKind for Flaky {
+impl TaskKind for FlakyTask {
     const NAME: &str = "flaky";
     type Output = u32;
 }
 
 fn handle_flaky(worker: Worker) -> Worker {
-    worker.handle(async |Flaky(how, until), ctx| {
+    worker.handle(async |FlakyTask(how, until), ctx| {
         if ctx.attempt() < until {
             match how.as_str() {
                 "box" => Err(Box::<dyn std::error::Error>::from("boxed"))?,
@@ -48,10 +48,10 @@ fn handle_flaky(worker: Worker) -> Worker {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn errors_panics_and_timeouts_are_retried_until_the_attempts_are_used() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker_with(handle_flaky).await?);
     let tasks = cluster.tasks().await?;
-    let submit = |how: &str, until| tasks.submit(Flaky(how.into(), until)).backoff(SHORT, SHORT).timeout(SHORT);
+    let submit = |how: &str, until| tasks.submit(FlakyTask(how.into(), until)).backoff(SHORT, SHORT).timeout(SHORT);
     let cases = [
         ("box", "boxed"),
         ("anyhow", "context: cause"),
@@ -73,7 +73,7 @@ async fn errors_panics_and_timeouts_are_retried_until_the_attempts_are_used() ->
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letter_outlives_the_outcome_and_is_requeued_once() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = cluster.tasks_on(&client);
@@ -96,18 +96,18 @@ async fn dead_letter_outlives_the_outcome_and_is_requeued_once() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn dead_letter_is_decoded_and_requeued_only_as_its_own_kind() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, worker) = (cluster.master("m1").await?, cluster.worker_with(handle_flaky).await?);
     let tasks = cluster.tasks().await?;
     failure(&tasks.submit_raw("long", "-1").await?).await?;
-    failure(&tasks.submit(Flaky("permanent".into(), 7)).await?).await?;
+    failure(&tasks.submit(FlakyTask("permanent".into(), 7)).await?).await?;
     let letters = tasks.dead_letters().await?;
-    assert!(matches!(letters[0].input::<Flaky>(), Err(Error::Invalid(_))));
-    assert!(matches!(tasks.requeue::<Flaky>(&letters[0].task).await, Err(Error::Invalid(_))));
-    assert_eq!(letters[1].input::<Flaky>()?.1, 7);
+    assert!(matches!(letters[0].input::<FlakyTask>(), Err(Error::Invalid(_))));
+    assert!(matches!(tasks.requeue::<FlakyTask>(&letters[0].task).await, Err(Error::Invalid(_))));
+    assert_eq!(letters[1].input::<FlakyTask>()?.1, 7);
     worker.shut_down().await?;
-    let _worker = cluster.spawn(Worker::new().handle(async |Flaky(_, until), _| Ok(until))).await?;
-    assert_eq!(completed(&tasks.requeue::<Flaky>(&letters[1].task).await?).await?.output, 7);
+    let _worker = cluster.spawn(Worker::new().handle(async |FlakyTask(_, until), _| Ok(until))).await?;
+    assert_eq!(completed(&tasks.requeue::<FlakyTask>(&letters[1].task).await?).await?.output, 7);
     assert_eq!(tasks.dead_letters().await?, &letters[..1]);
     Ok(())
 }
@@ -122,7 +122,7 @@ fn statuses_are_displayed_in_words() {
 /// Regression test: a task that crashed its process killed one worker after another, forever.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn poison_task_dies_alone_and_the_tasks_beside_it_lose_no_attempt() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let poison = tasks.submit_raw("hang", "").await?;
     let innocent =
@@ -158,7 +158,7 @@ async fn poison_task_dies_alone_and_the_tasks_beside_it_lose_no_attempt() -> Tes
 /// remaining task as the sole cause of the worker's death.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn last_task_of_a_shared_death_is_not_blamed_by_the_next_master() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     // Each task is too large to share a multi with the other.
     let submit = || tasks.submit_raw("hang", vec![b'x'; 200_000]).max_attempts(1).into_future();
@@ -183,7 +183,7 @@ async fn last_task_of_a_shared_death_is_not_blamed_by_the_next_master() -> TestR
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_and_running_tasks_are_cancelled() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     let tasks = cluster.tasks_on(&client);
@@ -205,7 +205,7 @@ async fn waiting_and_running_tasks_are_cancelled() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn cancellation_that_races_with_the_result_leaves_one_outcome() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let _master = cluster.master("m1").await?;
     let mut worker = cluster.worker_with(|worker| worker.concurrency(40)).await?;
     let tasks = cluster.tasks().await?;
@@ -230,7 +230,7 @@ async fn cancellation_that_races_with_the_result_leaves_one_outcome() -> TestRes
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn tasks_start_by_priority_and_not_before_their_delay() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (tasks, delay, start) = (cluster.tasks().await?, Duration::from_millis(300), Instant::now());
     let never = tasks.submit_raw("square", "0").priority(9).delay(Duration::MAX).await?;
     let delayed = tasks.submit_raw("echo", "").delay(delay).await?;
@@ -252,7 +252,7 @@ async fn tasks_start_by_priority_and_not_before_their_delay() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn submitters_of_one_key_share_one_task_until_it_expires() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let (one, other) = (cluster.tasks().await?, cluster.tasks().await?);
     cluster.allow_completions(10);
@@ -274,7 +274,7 @@ async fn submitters_of_one_key_share_one_task_until_it_expires() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn uncollected_outcomes_dead_letters_and_receipts_expire() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let kept = tasks.submit_raw("echo", "kept").result_ttl(Duration::from_hours(1)).await?;
     tasks.submit_raw("echo", "").await?.cancel().await?;
@@ -298,7 +298,7 @@ async fn uncollected_outcomes_dead_letters_and_receipts_expire() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn status_stream_reports_coalesced_progress() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let handle = tasks.submit_raw("square", "3").await?;
     let mut statuses = handle.status();
@@ -325,7 +325,7 @@ async fn status_stream_reports_coalesced_progress() -> TestResult {
 /// The master subtracts `prefetch` from `slots` to find out whether a worker would start a task at once.
 #[tokio::test]
 async fn worker_advertises_its_prefetch_in_its_record() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let _master = cluster.master("m1").await?;
     let _worker = cluster.worker_with(|worker| worker.name("w1").concurrency(2).prefetch(3)).await?;
     cluster.wait_for_children("workers", 1).await?;
@@ -337,7 +337,7 @@ async fn worker_advertises_its_prefetch_in_its_record() -> TestResult {
 /// Regression test: a draining worker still received new tasks.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn draining_worker_hands_back_unstarted_tasks_and_finishes_the_rest() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let submit = || tasks.submit_raw("square", "2").max_attempts(1);
     let (running, prefetched) = (submit().await?, submit().await?);
@@ -363,7 +363,7 @@ async fn draining_worker_hands_back_unstarted_tasks_and_finishes_the_rest() -> T
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_that_outlasts_the_grace_period_loses_no_attempt() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let _master = cluster.master("m1").await?;
     drop(cluster.tasks().await?.submit_raw("hang", "").max_attempts(1).await?);
     for _ in 0..2 {
@@ -377,7 +377,7 @@ async fn task_that_outlasts_the_grace_period_loses_no_attempt() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn only_started_handlers_are_reported_as_interrupted() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (running, _prefetched) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("hang", "").await?);
     let _master = cluster.master("m1").await?;
@@ -392,7 +392,7 @@ async fn only_started_handlers_are_reported_as_interrupted() -> TestResult {
 
 #[tokio::test]
 async fn prefetched_task_is_not_reported_as_interrupted_by_an_outage() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let (running, _prefetched) = (tasks.submit_raw("hang", "").await?, tasks.submit_raw("hang", "").await?);
     let master = cluster.master("m1").await?;
@@ -412,7 +412,7 @@ async fn prefetched_task_is_not_reported_as_interrupted_by_an_outage() -> TestRe
 /// a dead letter.
 #[tokio::test]
 async fn outage_that_the_session_survives_uses_no_attempt() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let task = cluster.tasks().await?.submit_raw("square", "3").max_attempts(1).await?;
     let (master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let first = worker.started().await?;
@@ -443,7 +443,7 @@ async fn two_handlers_for_one_kind_are_rejected() -> TestResult {
 /// Regression test: a missing task was reported as a lost znode, and a missing dead letter as `NONODE`.
 #[tokio::test]
 async fn errors_say_why_a_task_or_a_dead_letter_may_be_missing() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let task = tasks.attach_raw("task-7").await?;
     for error in [task.result().await.err(), task.status().try_next().await.err()] {
@@ -458,14 +458,14 @@ async fn errors_say_why_a_task_or_a_dead_letter_may_be_missing() -> TestResult {
 /// Regression test: workers were named after their host, so a second one on the same host never registered.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn two_workers_with_default_names_both_register() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let _workers = [cluster.worker_with(|worker| worker).await?, cluster.worker_with(|worker| worker).await?];
     cluster.wait_for_children("workers", 2).await.map(drop)
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn timed_out_blocking_handler_keeps_its_slot_until_it_returns() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (release, released) = std::sync::mpsc::channel::<()>();
     let released = Mutex::new(released);
     let block = move |input, _| lock_ignoring_poison(&released).recv().map(|()| input).map_err(HandlerError::from);
@@ -488,7 +488,7 @@ fn handlers_that_block_every_runtime_thread_start_once() -> TestResult {
     let runtime = || tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build();
     let (outside, starved) = (runtime()?, runtime()?);
     let outcome = outside.block_on(async {
-        let cluster = TaskCluster::start().await?;
+        let cluster = MasterWorkerFixture::start().await?;
         let hosts = cluster.service.hosts().to_owned();
         let builder = Client::builder().hosts(&hosts).session_timeout(SHORT_SESSION_TIMEOUT);
         let client = starved.spawn(builder.clone().connect()).await??;
@@ -537,7 +537,7 @@ async fn oversized_inputs_and_outputs_fail_only_their_own_tasks() -> TestResult 
     for limit in [0xf_ffff, 100_000] {
         let server = Server::builder().max_request_bytes(limit).max_session_timeout(Duration::from_mins(1));
         let server = server.start().await?;
-        let cluster = TaskCluster::on(TestService::external(server.connect_string()));
+        let cluster = MasterWorkerFixture::on(TestService::external(server.connect_string()));
         let tasks = cluster.tasks().await?;
         // The third input fits, but would leave no room for an error message.
         let inputs = [1, limit + 1, limit - 1000, limit / 2].map(|length| vec![b'x'; length]);
@@ -561,7 +561,7 @@ async fn oversized_inputs_and_outputs_fail_only_their_own_tasks() -> TestResult 
 /// Reading these 18 tasks in one `multi_read` would exceed Menagerie's reply size limit, so the batch must be split.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn large_tasks_are_read_in_smaller_batches() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let inputs = (0..18).map(|_| vec![b'x'; 1_000_000]);
     let results = cluster.tasks().await?.submit_all_raw("count", inputs).await?;
     let _master = cluster.master("m1").await?;
@@ -577,7 +577,7 @@ async fn large_tasks_are_read_in_smaller_batches() -> TestResult {
 /// their cancellation, so the outcome never expired if the task was delayed or had no worker.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_cancelled_while_the_master_is_disconnected_expires() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let tasks = cluster.tasks().await?;
     let waiting = tasks.submit_raw("echo", "").delay(Duration::MAX).result_ttl(SHORT).await?;
@@ -594,7 +594,7 @@ async fn task_cancelled_while_the_master_is_disconnected_expires() -> TestResult
 /// the new task for the old one, and applied the old delay to it.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn task_replaced_while_the_master_is_disconnected_runs() -> TestResult {
-    let cluster = TaskCluster::start().await?;
+    let cluster = MasterWorkerFixture::start().await?;
     let (master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
     let tasks = cluster.tasks().await?;
     let old = tasks.submit_raw("echo", "old").key("k").delay(Duration::MAX).await?;

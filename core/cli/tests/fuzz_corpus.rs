@@ -20,7 +20,7 @@ use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, ConnectResponse, CreateRequest,
     CreateTtlRequest, GetDataResponse, MultiOp, MultiRequest, MultiResponse, MultiResult, OperatorAction,
-    OperatorActionResponse, PathRecord, PathRequest, PathVersionRequest, RateLimit, ReconfigRequest, ReplyHeader,
+    OperatorActionResponse, PathRecord, PathVersionRequest, PathWatchRequest, RateLimit, ReconfigRequest, ReplyHeader,
     RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatcherEvent,
 };
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Stat, frame};
@@ -269,14 +269,14 @@ fn requests(with_connect: bool) -> Vec<u8> {
         SetAclRequest { path: path.clone(), acl: Acl::read_only(), version: 0 }.encode(out);
     });
     for op in [OpCode::Exists, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2] {
-        add_request(op, &|out| PathRequest { path: path.clone(), watch: true }.encode(out));
+        add_request(op, &|out| PathWatchRequest { path: path.clone(), watch: true }.encode(out));
     }
     for op in [OpCode::GetAcl, OpCode::Sync, OpCode::GetAllChildrenNumber, OpCode::GetEphemerals] {
         add_request(op, &|out| PathRecord { path: path.clone() }.encode(out));
     }
     add_request(OpCode::Multi, &|out| multi_request().encode(out));
     add_request(OpCode::MultiRead, &|out| {
-        MultiRequest { ops: vec![MultiOp::GetData(PathRequest { path: path.clone(), watch: false })] }.encode(out);
+        MultiRequest { ops: vec![MultiOp::GetData(PathWatchRequest { path: path.clone(), watch: false })] }.encode(out);
     });
     add_request(OpCode::AddWatch, &|out| AddWatchRequest { path: path.clone(), mode: 1 }.encode(out));
     for op in [OpCode::CheckWatches, OpCode::RemoveWatches] {

@@ -14,13 +14,13 @@ use tempfile::TempDir;
 use crate::program::{menagerie, read_until, send_signal, stderr_lines};
 
 /// A server process that has sent `READY=1`.
-struct ServiceProcess {
+struct SystemdServiceProcess {
     process: Child,
     manager: UnixDatagram,
     home: TempDir,
 }
 
-impl ServiceProcess {
+impl SystemdServiceProcess {
     fn start(settings: &str) -> Self {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join("zoo.cfg"), format!("dataDir={}\n{settings}", home.path().display())).unwrap();
@@ -29,7 +29,7 @@ impl ServiceProcess {
         manager.set_read_timeout(Some(Duration::from_mins(2))).unwrap();
         let mut command = menagerie();
         command.args(["server", "--from-env"]).env("ZOO_CONF_DIR", home.path()).env("NOTIFY_SOCKET", socket);
-        let service = ServiceProcess { process: command.stderr(Stdio::piped()).spawn().unwrap(), manager, home };
+        let service = SystemdServiceProcess { process: command.stderr(Stdio::piped()).spawn().unwrap(), manager, home };
         assert_eq!(service.notification(), "READY=1");
         service
     }
@@ -54,7 +54,7 @@ impl ServiceProcess {
     }
 }
 
-impl Drop for ServiceProcess {
+impl Drop for SystemdServiceProcess {
     fn drop(&mut self) {
         // The process may have exited already.
         let _ = self.process.kill();
@@ -68,7 +68,7 @@ fn client_port(port: u16) -> String {
 
 #[test]
 fn a_server_is_healthy_from_ready_until_it_stops() {
-    let mut service = ServiceProcess::start(&client_port(port::free().unwrap()));
+    let mut service = SystemdServiceProcess::start(&client_port(port::free().unwrap()));
     service.assert_command("status", 0, "  standalone  Menagerie ");
     service.assert_command("health", 0, "healthy, standalone");
     assert!(service.home.path().join("autopurge").exists());
@@ -80,7 +80,7 @@ fn a_server_is_healthy_from_ready_until_it_stops() {
 #[test]
 fn a_member_without_a_quorum_is_ready_and_not_healthy() {
     let [quorum, election, clients] = [(); 3].map(|()| port::free().unwrap());
-    let service = ServiceProcess::start(&format!(
+    let service = SystemdServiceProcess::start(&format!(
         "initLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:{quorum}:{election};127.0.0.1:{clients}\n\
          server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"
     ));
@@ -90,7 +90,7 @@ fn a_member_without_a_quorum_is_ready_and_not_healthy() {
 #[tokio::test(flavor = "multi_thread")]
 async fn server_with_a_full_disk_is_unhealthy_and_can_be_stopped() {
     let port = port::free().unwrap();
-    let mut service = ServiceProcess::start(&format!("{}minFreeDiskInKb={}", client_port(port), i64::MAX));
+    let mut service = SystemdServiceProcess::start(&format!("{}minFreeDiskInKb={}", client_port(port), i64::MAX));
     // Creating a session is a write, so it blocks on the full disk.
     let client = Client::builder().hosts(format!("127.0.0.1:{port}")).connect_lazily().unwrap();
     let mut log = stderr_lines(&mut service.process);
@@ -129,9 +129,9 @@ fn with_only_a_secure_port(
     own: &tempfile::NamedTempFile,
     trusted: &tempfile::NamedTempFile,
     auth: &str,
-) -> ServiceProcess {
+) -> SystemdServiceProcess {
     let (port, own, trusted) = (port::free().unwrap(), own.path().display(), trusted.path().display());
-    ServiceProcess::start(&format!(
+    SystemdServiceProcess::start(&format!(
         "secureClientPortAddress=127.0.0.1\nsecureClientPort={port}\nssl.keyStore.location={own}\n\
          ssl.trustStore.location={trusted}\nssl.clientAuth={auth}"
     ))

@@ -12,7 +12,7 @@ use tokio::sync::oneshot;
 
 use super::chroot::Chroot;
 use super::error::ClientErrorCause;
-use super::session::request::RawResult;
+use super::session::request::RawCallResult;
 use super::task::chroot_state::{self, ChrootStatus};
 use super::watch::WatchEventReceiver;
 use super::{CreatedNode, Error};
@@ -31,10 +31,10 @@ pub struct Call<T> {
 }
 
 /// Function that converts the raw reply into the call's result.
-pub(super) type ReplyDecoder<T> = fn(&mut ReplyDecodeContext, RawResult) -> Result<T, Error>;
+pub(super) type ReplyDecoder<T> = fn(&mut ReplyDecodeContext, RawCallResult) -> Result<T, Error>;
 
 enum CallState {
-    Waiting(ReplyDecodeContext, oneshot::Receiver<RawResult>),
+    Waiting(ReplyDecodeContext, oneshot::Receiver<RawCallResult>),
     Failed(Error),
     Done,
 }
@@ -90,7 +90,7 @@ impl ReplyDecodeContext {
     }
 
     /// Decodes the reply body.
-    pub(super) fn decode<R: Decode>(&self, result: RawResult) -> Result<R, Error> {
+    pub(super) fn decode<R: Decode>(&self, result: RawCallResult) -> Result<R, Error> {
         R::from_bytes(&result.map_err(|cause| self.error(cause))?).map_err(|error| self.decode_error(error))
     }
 
@@ -111,7 +111,7 @@ impl ReplyDecodeContext {
 impl<T> Call<T> {
     pub(super) fn waiting(
         meta: ReplyDecodeContext,
-        result: oneshot::Receiver<RawResult>,
+        result: oneshot::Receiver<RawCallResult>,
         decode_reply: ReplyDecoder<T>,
     ) -> Self {
         Call { state: CallState::Waiting(meta, result), decode_reply }
@@ -193,7 +193,7 @@ impl<T> fmt::Debug for Call<T> {
 }
 
 /// Maps NONODE to `None`, for operations where a missing znode is a normal result.
-pub(super) fn missing_is_none(result: RawResult) -> Result<Option<Bytes>, ClientErrorCause> {
+pub(super) fn missing_is_none(result: RawCallResult) -> Result<Option<Bytes>, ClientErrorCause> {
     match result {
         Ok(record) => Ok(Some(record)),
         Err(ClientErrorCause::Code { code: ErrorCode::NoNode, .. }) => Ok(None),

@@ -16,7 +16,7 @@ use super::session::request::{
 use super::task::chain::ClientSessionChain;
 use super::task::chroot_state::ChrootStatus;
 use super::task::close_delay::ClientCloseDelayGuard;
-use super::task::completion::CallCompletion;
+use super::task::completion::CallResultSender;
 use super::task::event_queue::WatchEventQueue;
 use super::task::executor::ClientTaskSpawner;
 use super::task::extensions::ClientExtensionMap;
@@ -258,7 +258,7 @@ impl Client {
     /// # Cancel safety
     /// Dropping the future does not cancel the close.
     pub async fn close(&self) -> Result<(), Error> {
-        let (completion, receiver) = CallCompletion::channel(self.trace(OpCode::CloseSession, ""));
+        let (completion, receiver) = CallResultSender::channel(self.trace(OpCode::CloseSession, ""));
         let chain = Arc::clone(&self.inner.chain);
         self.inner.executor.after_close_delays(move || chain.close(Some(completion)));
         let result = receiver.await;
@@ -292,7 +292,7 @@ impl Client {
     /// # Cancel safety
     /// Dropping the future does not cancel the shutdown.
     pub async fn detach(&self) -> Result<SessionCredentials, Error> {
-        let (completion, receiver) = CallCompletion::channel(self.trace(OpCode::CloseSession, ""));
+        let (completion, receiver) = CallResultSender::channel(self.trace(OpCode::CloseSession, ""));
         let shared = self.shared();
         if shared.commands.send(SessionCommand::Detach(Some(completion))).is_err() {
             return Err(Error::new(shared.end_cause()));
@@ -435,7 +435,7 @@ impl Client {
         if let Err(error) = self.check_request_size(op, path, &request.frame) {
             return Call::failed(error);
         }
-        let (completion, receiver) = CallCompletion::channel(self.trace(op, path));
+        let (completion, receiver) = CallResultSender::channel(self.trace(op, path));
         let chroot_status = self.inner.chroot_status.clone();
         let is_chroot_check = |chroot_status: &Arc<ChrootStatus>| {
             op == OpCode::Exists && *self.chroot.to_server_path(path) == *chroot_status.path()

@@ -60,7 +60,7 @@ pub use builder::ClientBuilder;
 pub use call::Call;
 pub use created::CreatedNode;
 pub use error::Error;
-pub use error::connect_failure::{ConnectFailure, HostFailure};
+pub use error::connect_failure::{ConnectFailure, HostConnectFailure};
 pub use error::unavailable::{AwaitedResourceGuard, ClientUnavailableReason};
 pub use event::{EventKind, WatchedEvent};
 pub use handle::{Client, WeakClient};

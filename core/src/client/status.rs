@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::task::published::SessionTaskStatus;
-use super::{AwaitedResourceGuard, Client, ClientUnavailableReason, ConnectFailure, HostFailure, State};
+use super::{AwaitedResourceGuard, Client, ClientUnavailableReason, ConnectFailure, HostConnectFailure, State};
 use crate::wire::Zxid;
 
 /// A snapshot of a session. See [`Client::status`].
@@ -123,6 +123,6 @@ impl Client {
     }
 }
 
-fn is_refusal(host: &HostFailure) -> bool {
+fn is_refusal(host: &HostConnectFailure) -> bool {
     matches!(host.failure, ConnectFailure::Refused | ConnectFailure::UnknownHost)
 }

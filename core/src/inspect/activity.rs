@@ -231,7 +231,7 @@ pub struct TrafficRankings {
     /// The heaviest sessions.
     pub clients: Vec<SessionTrafficReport>,
     /// The heaviest identities.
-    pub identities: Vec<IdentityActivity>,
+    pub identities: Vec<IdentityTrafficReport>,
     /// The heaviest paths. A request counts for only one entry, so entries can be added up.
     pub paths: Vec<PathActivity>,
 }
@@ -296,7 +296,7 @@ pub struct SessionTrafficReport {
 /// The traffic of all sessions with one identity.
 #[derive(Debug, Clone, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct IdentityActivity {
+pub struct IdentityTrafficReport {
     /// The identity, as in [`ClientDetails::identity`]. `None` if it is hidden.
     pub identity: Option<String>,
     /// The requests of the identity's sessions, and the watch events that they received.
@@ -308,7 +308,7 @@ pub struct IdentityActivity {
     pub path: Option<String>,
 }
 
-impl IdentityActivity {
+impl IdentityTrafficReport {
     /// Adds up the entries of several members by identity, heaviest first. Hidden identities become one entry.
     pub fn merge<'a>(entries: impl Iterator<Item = &'a Self>) -> Vec<Self> {
         let mut entries: Vec<&Self> = entries.collect();
@@ -326,7 +326,7 @@ impl IdentityActivity {
                 below.map(|part| weight(part)).sum::<f64>() > weight(&sum) / 2.0
             };
             let path = prefixes.filter(covers_most).max_by_key(|prefix| prefix.len()).map(str::to_owned);
-            IdentityActivity { path, ..sum }
+            IdentityTrafficReport { path, ..sum }
         });
         let mut merged: Vec<Self> = merged.collect();
         merged.sort_by(|a, b| weight(b).total_cmp(&weight(a)));
@@ -366,13 +366,13 @@ pub struct SlowRequest {
     /// The time from reading the request to producing its reply, in milliseconds.
     pub total_ms: u64,
     /// The parts of `total_ms`. `None` for a `sync`, and if the stages of the transaction are no longer known.
-    pub split: Option<LatencySplit>,
+    pub split: Option<LatencyBreakdown>,
 }
 
 /// The stages of a request on the member that received it, in milliseconds. They add up to its latency.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct LatencySplit {
+pub struct LatencyBreakdown {
     /// The time from reading the request until this member proposed the write or received its proposal. On a learner,
     /// this includes the trip to the leader. For a read, it is the whole latency: the wait behind earlier requests of
     /// the connection.
@@ -454,9 +454,9 @@ mod tests {
         for (heaviest, expected) in [(15.0, "/app"), (25.0, "/app/a")] {
             let entries = [("/app/a", heaviest), ("/app/b", 10.0), ("/other", 10.0)].map(|(path, requests_per_s)| {
                 let rates = TrafficRates { requests_per_s, ..TrafficRates::default() };
-                IdentityActivity { rates, path: Some(path.to_owned()), ..IdentityActivity::default() }
+                IdentityTrafficReport { rates, path: Some(path.to_owned()), ..IdentityTrafficReport::default() }
             });
-            let merged = IdentityActivity::merge(entries.iter());
+            let merged = IdentityTrafficReport::merge(entries.iter());
             assert_eq!(merged.iter().map(|entry| entry.path.as_deref()).collect::<Vec<_>>(), [Some(expected)]);
         }
     }

@@ -20,7 +20,7 @@ const MIN_UNCONFIRMED_TICKS: u64 = 5;
 
 /// The results of checking the tree's digest.
 #[derive(Debug, Default)]
-pub(super) struct DigestCheck {
+pub(super) struct TreeDigestCheckState {
     /// Whether the tree may reflect transactions after the last applied one. Such a tree is never served.
     pub(super) is_fuzzy: bool,
     /// Whether new clients are refused: the leader's comparison of the members' trees is outstanding, or has found this
@@ -28,12 +28,12 @@ pub(super) struct DigestCheck {
     pub(super) awaits_verdict: bool,
     is_disputed: bool,
     /// Set while the latest digest in a transaction differs from the tree's.
-    mismatches: Option<DigestMismatchRun>,
+    mismatches: Option<DigestMismatchStreak>,
 }
 
 /// Consecutive transactions whose digests differed from the tree's.
 #[derive(Debug, Default)]
-struct DigestMismatchRun {
+struct DigestMismatchStreak {
     txns: u64,
     /// The time of the first mismatch, or of the start of serving if that is later, in monotonic milliseconds.
     since_ms: u64,
@@ -42,17 +42,17 @@ struct DigestMismatchRun {
     is_refuted: bool,
 }
 
-impl DigestCheck {
+impl TreeDigestCheckState {
     /// Compares a recovered tree with the last digest in its log. They differ if the log ends before all changes in a
     /// fuzzy snapshot.
     pub(super) fn after_recovery(tree: &DataTree, log: &RecentLog) -> Self {
         let mut entries = log.after(log.base()).rev();
         let logged = entries.find_map(|entry| digest_in(&TxnRecord::from_bytes(&entry.payload).ok()?));
         let differs = logged.is_some_and(|logged| logged != tree.digest());
-        DigestCheck {
+        TreeDigestCheckState {
             is_fuzzy: differs,
-            mismatches: differs.then(DigestMismatchRun::default),
-            ..DigestCheck::default()
+            mismatches: differs.then(DigestMismatchStreak::default),
+            ..TreeDigestCheckState::default()
         }
     }
 }
@@ -70,8 +70,10 @@ impl Replica {
         }
         let now_ms = self.now.monotonic_ms;
         let is_reliable = self.is_leader() || self.peer.compares_digests();
-        let run =
-            self.digests.mismatches.get_or_insert_with(|| DigestMismatchRun { since_ms: now_ms, ..Default::default() });
+        let run = self
+            .digests
+            .mismatches
+            .get_or_insert_with(|| DigestMismatchStreak { since_ms: now_ms, ..Default::default() });
         run.txns += 1;
         let has_lasted =
             run.txns >= MIN_UNCONFIRMED_TXNS && now_ms - run.since_ms >= MIN_UNCONFIRMED_TICKS * self.config.tick_ms;
@@ -94,7 +96,7 @@ impl Replica {
         self.publish_tree_status();
     }
 
-    /// Reports the result of [`DigestCheck::after_recovery`] to Zab and to other threads.
+    /// Reports the result of [`TreeDigestCheckState::after_recovery`] to Zab and to other threads.
     pub(super) fn report_recovered_digest(&mut self) {
         if self.digests.mismatches.is_some() {
             self.peer.handle(self.now.monotonic_ms, ZabInput::DigestMismatch);
@@ -104,7 +106,7 @@ impl Replica {
 
     /// Discards all digest check results, because the tree is about to be replaced by one from a fuzzy snapshot.
     pub(super) fn reset_digest_check(&mut self) {
-        self.digests = DigestCheck { is_fuzzy: true, ..DigestCheck::default() };
+        self.digests = TreeDigestCheckState { is_fuzzy: true, ..TreeDigestCheckState::default() };
         self.publish_tree_status();
     }
 
@@ -118,7 +120,7 @@ impl Replica {
         }
         self.digests.awaits_verdict = false;
         if let Some(run) = &mut self.digests.mismatches {
-            *run = DigestMismatchRun { since_ms: self.now.monotonic_ms, ..DigestMismatchRun::default() };
+            *run = DigestMismatchStreak { since_ms: self.now.monotonic_ms, ..DigestMismatchStreak::default() };
             self.request_verdict();
         }
         self.publish_tree_status();
@@ -176,7 +178,7 @@ impl Replica {
     }
 
     fn publish_tree_status(&self) {
-        let DigestCheck { is_fuzzy, is_disputed, mismatches, .. } = &self.digests;
+        let TreeDigestCheckState { is_fuzzy, is_disputed, mismatches, .. } = &self.digests;
         self.shared.set_tree_status(if *is_fuzzy {
             TreeIntegrityStatus::Fuzzy
         } else if *is_disputed {

@@ -8,7 +8,7 @@
 //! The following limits apply to a session only while another session with a lighter load has written within
 //! `ACTIVE_MS`:
 //!
-//! - a connection may have writes of cost `WINDOW_COST` in flight, plus a burst ([`WriteWindow`]);
+//! - a connection may have writes of cost `WINDOW_COST` in flight, plus a burst ([`InFlightWriteWindow`]);
 //! - a request above `HUGE_COST` delays the session's next such request, in proportion to its cost. It cannot be
 //!   interrupted, so the only way to keep it out of other clients' 99th percentile is to make it rare.
 
@@ -64,7 +64,7 @@ pub enum WriteWindowAdmission {
 
 /// The cost of one connection's writes in flight.
 #[derive(Debug, Default)]
-pub struct WriteWindow {
+pub struct InFlightWriteWindow {
     in_flight: u64,
     /// The tokens that are missing from the burst bucket.
     burst_used: u64,
@@ -72,7 +72,7 @@ pub struct WriteWindow {
     answered_ms: u64,
 }
 
-impl WriteWindow {
+impl InFlightWriteWindow {
     /// Estimates the cost of a write request of `bytes` bytes from its size. See also [`Self::min_cost`].
     pub fn estimate(op: OpCode, bytes: usize) -> u64 {
         let bytes_per_cost = if op == OpCode::Multi { MULTI_BYTES_PER_COST } else { WRITE_BYTES_PER_COST };
@@ -155,12 +155,12 @@ struct SessionFairnessState {
     /// The two light sessions that wrote last, latest first, each with the end of its activity. Two are enough to find
     /// one that differs from any given session.
     light: [(i64, u64); 2],
-    heavy: BTreeMap<i64, HeavySession>,
+    heavy: BTreeMap<i64, HeavySessionLoad>,
     next_prune_ms: u64,
 }
 
 #[derive(Debug, Default)]
-struct HeavySession {
+struct HeavySessionLoad {
     peak_cost: u64,
     heavy_until_ms: u64,
     active_until_ms: u64,
@@ -250,7 +250,7 @@ impl SessionFairnessState {
     fn pause_end_ms(&self, session: i64, now_ms: u64) -> Option<u64> {
         let (peak_cost, repaid_ms) = self.heavy.get(&session).map_or((0, 0), |own| (own.peak_cost, own.repaid_ms));
         let is_lighter =
-            |other: &HeavySession| other.active_until_ms > now_ms && other.peak_cost * LIGHTER_FACTOR <= peak_cost;
+            |other: &HeavySessionLoad| other.active_until_ms > now_ms && other.peak_cost * LIGHTER_FACTOR <= peak_cost;
         (self.has_light_writer(session, now_ms) || self.heavy.values().any(is_lighter))
             .then(|| repaid_ms.saturating_sub(PAUSE_ALLOWANCE_MS))
     }
@@ -267,7 +267,7 @@ mod tests {
     const SECOND_COST: u64 = HUGE_COST + 1_000 * COST_PER_PAUSE_MS;
 
     /// Dispatches up to 1,000 small writes, and returns how many were admitted.
-    fn fill(window: &mut WriteWindow, load: &SessionFairnessTracker, now_ms: u64) -> u64 {
+    fn fill(window: &mut InFlightWriteWindow, load: &SessionFairnessTracker, now_ms: u64) -> u64 {
         let mut admitted = 0;
         while admitted < 1_000 && window.admit(load, GREEDY, 1, now_ms) == Now {
             window.add(1, now_ms);
@@ -284,7 +284,7 @@ mod tests {
         // The version has the same bytes as the opcode.
         let check = MultiOp::Check(PathVersionRequest { path: "/a".into(), version: OpCode::RemoveRecursive.code() });
         let remove = MultiOp::RemoveRecursive(RemoveRecursiveRequest { path: "/a".into(), limit: 1 });
-        let min_cost = |ops| WriteWindow::min_cost(OpCode::Multi, &MultiRequest { ops }.to_bytes());
+        let min_cost = |ops| InFlightWriteWindow::min_cost(OpCode::Multi, &MultiRequest { ops }.to_bytes());
         assert_eq!((min_cost(vec![check.clone()]), min_cost(vec![check, remove])), (0, HUGE_COST));
     }
 
@@ -292,16 +292,16 @@ mod tests {
     fn flood_is_unrestricted_alone_and_among_equals() {
         let load = SessionFairnessTracker::default();
         load.record_writes([(GREEDY, 1)], 0);
-        assert_eq!(fill(&mut WriteWindow::default(), &load, 0), 1_000);
+        assert_eq!(fill(&mut InFlightWriteWindow::default(), &load, 0), 1_000);
         load.record_writes([(3, 1)], 0);
         load.record_writes([(3, 1); 100], 1);
         load.record_writes([(3, 1)], 2);
-        assert_eq!(fill(&mut WriteWindow::default(), &load, 2), 1_000);
+        assert_eq!(fill(&mut InFlightWriteWindow::default(), &load, 2), 1_000);
     }
 
     #[test]
     fn flood_gets_one_burst_and_then_a_small_window_while_a_light_session_writes() {
-        let (load, mut window) = (SessionFairnessTracker::default(), WriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), InFlightWriteWindow::default());
         load.record_writes([(POLITE, 1), (GREEDY, 1)], 0);
         assert_eq!(fill(&mut window, &load, 0), WINDOW_COST + MAX_BURST_COST);
         window.remove(WINDOW_COST + MAX_BURST_COST, 500);
@@ -313,7 +313,7 @@ mod tests {
 
     #[test]
     fn huge_writes_go_one_at_a_time_and_pause_once_the_allowance_is_used() {
-        let (load, mut window) = (SessionFairnessTracker::default(), WriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), InFlightWriteWindow::default());
         for _ in 0..3 {
             assert_eq!(window.admit(&load, GREEDY, HUGE_COST, 0), Now);
             load.record_writes([(GREEDY, SECOND_COST), (POLITE, 1)], 0);
@@ -328,7 +328,7 @@ mod tests {
 
     #[test]
     fn pause_is_limited_and_applies_only_beside_a_lighter_session() {
-        let (load, mut window) = (SessionFairnessTracker::default(), WriteWindow::default());
+        let (load, mut window) = (SessionFairnessTracker::default(), InFlightWriteWindow::default());
         load.record_writes([(GREEDY, 100 * SECOND_COST), (3, 50 * SECOND_COST)], 0);
         assert_eq!(window.admit(&load, GREEDY, HUGE_COST, 0), Now);
         load.record_writes([(4, 10 * MAX_LIGHT_COST)], 0);

@@ -57,7 +57,7 @@ use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Secret, Zxid};
 use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq, ZabPeer, ZabRole};
 use backlog::ZabOutputBacklog;
-use digests::DigestCheck;
+use digests::TreeDigestCheckState;
 use extension_writes::MultiOpResultKind;
 use freshness::StalenessTracker;
 use learner::SessionTouchTimer;
@@ -239,7 +239,7 @@ pub struct Replica {
     now: MonotonicAndWallTime,
     /// The zxid of the last transaction applied to the tree.
     applied: Zxid,
-    digests: DigestCheck,
+    digests: TreeDigestCheckState,
     /// Whether [`ReplicaOutput::FatalError`] has been emitted.
     failed: bool,
     work: ReplicaCpuCostCounter,
@@ -281,7 +281,7 @@ impl Replica {
         shared: std::sync::Arc<SharedReplicaState>,
         now: MonotonicAndWallTime,
     ) -> Result<Self, EpochError> {
-        let digests = DigestCheck::after_recovery(&shared.tree(), &recovered.log);
+        let digests = TreeDigestCheckState::after_recovery(&shared.tree(), &recovered.log);
         let protects_sessions = config.session_secret.is_some();
         let ensemble = zab::ZabConfig { compares_digests: config.digest_enabled, protects_sessions, ..ensemble };
         let peer = ZabPeer::new(ensemble, recovered, now.monotonic_ms)?;
@@ -319,7 +319,7 @@ impl Replica {
             shared,
             now,
             applied,
-            digests: DigestCheck::default(),
+            digests: TreeDigestCheckState::default(),
             failed: false,
             work: ReplicaCpuCostCounter::default(),
             pending_reload: None,

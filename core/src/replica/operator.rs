@@ -9,8 +9,8 @@
 //! | `CONNECTIONLOSS` | there is no leader |
 //! | `UNIMPLEMENTED` | the leader is not known to be a Menagerie server |
 //! | `UNKNOWNSESSION` | the leader does not know the session to end |
-//! | `NEWCONFIGNOQUORUM` | [`TransferError::NoSuccessor`] |
-//! | `RECONFIGINPROGRESS` | [`TransferError::Busy`] |
+//! | `NEWCONFIGNOQUORUM` | [`LeadershipTransferError::NoSuccessor`] |
+//! | `RECONFIGINPROGRESS` | [`LeadershipTransferError::Busy`] |
 
 use bytes::Bytes;
 
@@ -23,7 +23,7 @@ use crate::wire::jute::Encode;
 use crate::wire::proto::OperatorAction;
 use crate::wire::txn::Txn;
 use crate::wire::{ErrorCode, Id, OpCode, Zxid};
-use crate::zab::{TransferError, ZabInput, ZabRole};
+use crate::zab::{LeadershipTransferError, ZabInput, ZabRole};
 
 /// The cxid of an operator action's transaction. Client libraries do not use this value.
 const ACTION_CXID: i32 = i32::MIN + 2;
@@ -71,8 +71,8 @@ impl Replica {
             OperatorAction::EndSession { session } => self.end_session(session).map(|()| no_write),
             OperatorAction::MoveLeader { to } => {
                 self.peer.check_transfer(to).map_err(|error| match error {
-                    TransferError::Busy => ErrorCode::ReconfigInProgress,
-                    TransferError::NoSuccessor => ErrorCode::NewConfigNoQuorum,
+                    LeadershipTransferError::Busy => ErrorCode::ReconfigInProgress,
+                    LeadershipTransferError::NoSuccessor => ErrorCode::NewConfigNoQuorum,
                 })?;
                 transfer = Some(ZabInput::TransferLeadership { to });
                 Ok(no_write)

@@ -183,9 +183,9 @@ mod tests {
 
     /// Records each message as its unshared bytes and its shared body.
     #[derive(Default)]
-    struct QueueSink(Mutex<Vec<(Bytes, Option<Bytes>)>>);
+    struct RecordingReplySink(Mutex<Vec<(Bytes, Option<Bytes>)>>);
 
-    impl ReplyAndWatchEventSink for QueueSink {
+    impl ReplyAndWatchEventSink for RecordingReplySink {
         fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
 
         fn reply(&self, _: ConnId, frames: Bytes, _: bool) {
@@ -198,7 +198,7 @@ mod tests {
     }
 
     /// Adds a reply to `batch`, and returns its frame.
-    fn add(batch: &mut ReplyBatch, sink: &QueueSink, xid: i32, body: &[u8]) -> Bytes {
+    fn add(batch: &mut ReplyBatch, sink: &RecordingReplySink, xid: i32, body: &[u8]) -> Bytes {
         let frame = reply(xid, Zxid::ZERO, 0, body.len(), |out| out.extend_from_slice(body));
         let out = batch.buffer_for(1, sink);
         let start = out.len();
@@ -211,7 +211,7 @@ mod tests {
     /// overflowed the message queue, which closed the connection.
     #[test]
     fn equal_large_replies_share_their_body() {
-        let (mut batch, sink) = (ReplyBatch::default(), QueueSink::default());
+        let (mut batch, sink) = (ReplyBatch::default(), RecordingReplySink::default());
         let bodies = [vec![], vec![1; 20_000], vec![0; 10], vec![2; 20_000]];
         let sent: Vec<Bytes> = (0..40).map(|xid| add(&mut batch, &sink, xid, &bodies[xid as usize % 4])).collect();
         batch.release_shared();
@@ -226,7 +226,7 @@ mod tests {
 
     #[test]
     fn replies_beyond_the_limit_are_not_shared() {
-        let (mut batch, sink) = (ReplyBatch::default(), QueueSink::default());
+        let (mut batch, sink) = (ReplyBatch::default(), RecordingReplySink::default());
         for version in 0..3 {
             add(&mut batch, &sink, 1, &vec![version; MAX_SHARED_BYTES / 2]);
         }

@@ -15,7 +15,7 @@ use crate::zab::{self, WriteSeq};
 
 /// Error indicating that the event loop has stopped or must stop.
 #[derive(Debug)]
-pub(super) struct LoopStopped;
+pub(super) struct EventLoopStoppedError;
 
 /// The sending half of the event channel. Client events are processed in the order of sending, and so are all other
 /// events, but the latter may overtake client events.
@@ -40,8 +40,8 @@ pub(super) fn open() -> (LoopEventSender, LoopEventReceiver) {
 
 impl LoopEventSender {
     /// Queues an event and schedules the event loop.
-    pub(super) fn send(&self, event: LoopEvent) -> Result<(), LoopStopped> {
-        self.queue.send(event).map_err(|_| LoopStopped)?;
+    pub(super) fn send(&self, event: LoopEvent) -> Result<(), EventLoopStoppedError> {
+        self.queue.send(event).map_err(|_| EventLoopStoppedError)?;
         self.sent.notify_one();
         Ok(())
     }

@@ -19,8 +19,8 @@ use super::context::damage::{self, DataLossReporter};
 use super::context::registry::{ConnectionEventSink, ConnectionRegistry};
 use super::context::stored_membership;
 use super::context::throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
-use super::disk::dispatch::DiskDispatcher;
-use super::disk::history::{LogHistoryReaders, LogHistorySettings};
+use super::disk::dispatch::SharedDiskWorker;
+use super::disk::history::{LogHistoryReaders, TxnLogReadSettings};
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::SpaceReclaimer;
 use super::disk::recover::{RecoveredState, directories, recover, recover_options};
@@ -29,10 +29,10 @@ use super::disk::snapshotter::Snapshotter;
 use super::disk::space::DiskSpaceMonitor;
 use super::disk::writer::DiskWorker;
 use super::driver::event_loop::EventLoop;
-use super::driver::group_commit::GroupCommit;
+use super::driver::group_commit::GroupCommitPolicy;
 use super::driver::held_proposals::GroupCommitProposalBuffer;
 use super::driver::loop_task;
-use super::driver::peers::{LocalReconfigTargets, ReceivedSnapshots, ZabNetworkOutputExecutor};
+use super::driver::peers::{LocalReconfigResources, ReceivedSnapshots, ZabNetworkDriver};
 use super::frontend::client_port::ClientPorts;
 use super::frontend::listener;
 use super::mailbox::{self, LoopEvent, LoopEventReceiver, LoopEventSender};
@@ -89,7 +89,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
         None => None,
     };
     let resources =
-        PreRecoveryServerResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
+        ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver };
     // `assemble` may write a snapshot, which blocks.
     let mut server = blocking(move || assemble(config, member, resources, recovered, peers, write_throttle)).await?;
     // Without a plaintext port, `address` returns the TLS port.
@@ -119,7 +119,8 @@ fn open_http(
     config: &ServerConfig,
 ) -> Result<impl FnOnce(&Arc<ServerContext>, Option<PeerDiagnosticsExchange>) -> Option<SocketAddr> + use<>, ServerError>
 {
-    super::admin::HttpPorts::open(config).map(|ports| |context: &Arc<ServerContext>, peers| ports.serve(context, peers))
+    super::admin::BoundHttpListeners::open(config)
+        .map(|ports| |context: &Arc<ServerContext>, peers| ports.serve(context, peers))
 }
 
 /// Warns if an HTTP port is configured but not compiled in. ZooKeeper also keeps running without its HTTP library.
@@ -144,7 +145,7 @@ async fn blocking<T: Send + 'static>(
 }
 
 /// The resources that startup creates independently of the recovered state.
-struct PreRecoveryServerResources {
+struct ServerStartupResources {
     executor: ServerTaskExecutor,
     address: Option<watch::Receiver<SocketAddr>>,
     secure_address: Option<SocketAddr>,
@@ -163,7 +164,7 @@ async fn open_quorum(
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
     executor: &TaskSpawner,
-) -> Result<ZabNetworkOutputExecutor, ServerError> {
+) -> Result<ZabNetworkDriver, ServerError> {
     let snapshots = ReceivedSnapshots::new(version_dir(&config.data_dir), recover_options(config), events.clone());
     let snapshots = Arc::new(snapshots);
     // Send errors are ignored, because they only occur while the server is stopping.
@@ -174,26 +175,26 @@ async fn open_quorum(
     let files = config.config_file.clone().zip(config.server_id).filter(|_| config.reconfig_enabled);
     let files = files.map(|(file, server_id)| DynamicConfigFiles::new(file, server_id));
     let quorum = Arc::new(quorum);
-    let location = LogHistorySettings {
+    let location = TxnLogReadSettings {
         snapshot_dir: version_dir(&config.data_dir),
         log_dir: version_dir(&config.data_log_dir),
         max_entry_bytes: config.max_entry_bytes(),
     };
     let readers = LogHistoryReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
-    let own = LocalReconfigTargets { id: config.server_id, files, client_port, write_throttle };
-    Ok(ZabNetworkOutputExecutor::new(quorum, snapshots, history, own))
+    let own = LocalReconfigResources { id: config.server_id, files, client_port, write_throttle };
+    Ok(ZabNetworkDriver::new(quorum, snapshots, history, own))
 }
 
 fn assemble(
     config: ServerConfig,
     member: Option<MemberSettings>,
-    resources: PreRecoveryServerResources,
+    resources: ServerStartupResources,
     recovered: RecoveredState,
-    peers: Option<ZabNetworkOutputExecutor>,
+    peers: Option<ZabNetworkDriver>,
     write_throttle: WriteThrottle,
 ) -> Result<Server, ServerError> {
-    let PreRecoveryServerResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
+    let ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
         resources;
     let (reporter, damage) = DataLossReporter::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
@@ -203,7 +204,7 @@ fn assemble(
     let snapshotter = Arc::clone(&writer.snapshotter);
     let restart_requested = writer.restart_requested.clone().unwrap_or_default();
     let ((role, roles), read_only) = (watch::channel(replica.role()), Arc::default());
-    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(ZabNetworkOutputExecutor::quorum);
+    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(ZabNetworkDriver::quorum);
     let (scrubbing, stop_scrubbing) = mpsc::channel();
     let event_loop = EventLoop {
         replica,
@@ -220,7 +221,7 @@ fn assemble(
         meter: EnsembleMetricsRecorder::new(clock.monotonic_ms()),
         resigned: None,
         tasks: Vec::new(),
-        group_commit: config.adaptive_commit_delay.then(|| GroupCommit::new(Instant::now())),
+        group_commit: config.adaptive_commit_delay.then(|| GroupCommitPolicy::new(Instant::now())),
         held: GroupCommitProposalBuffer::default(),
         new_proposals: 0,
         release_ms: u64::MAX,
@@ -426,7 +427,7 @@ fn start_write_path(
     writer: DiskWorker,
     failed: &CancellationToken,
 ) -> Result<std::thread::JoinHandle<()>, ServerError> {
-    let (disk, disk_failed) = (DiskDispatcher::new(writer), failed.clone().drop_guard());
+    let (disk, disk_failed) = (SharedDiskWorker::new(writer), failed.clone().drop_guard());
     executor.spawn(ExecutorTaskClass::Log, disk.clone().run_log_task(executor.clone()));
     let disk_thread = spawn("menagerie-disk", move || {
         let _failed = disk_failed;

@@ -32,13 +32,13 @@ pub enum DiscardedHistoryRetention {
 }
 
 /// A subdirectory of both data directories that receives the data removed by one sync.
-pub(super) struct DiscardDirectory<'a> {
+pub(super) struct DiscardedHistoryDir<'a> {
     disk: &'a dyn Disk,
     name: String,
     retention: DiscardedHistoryRetention,
 }
 
-impl<'a> DiscardDirectory<'a> {
+impl<'a> DiscardedHistoryDir<'a> {
     /// Chooses a subdirectory name that is unused in both `dirs`. For [`DiscardedHistoryRetention::Latest`], reuses
     /// `<prefix>.latest` and deletes its earlier contents.
     pub(super) fn new(
@@ -51,7 +51,7 @@ impl<'a> DiscardDirectory<'a> {
         if retention == DiscardedHistoryRetention::Latest {
             let name = latest(prefix);
             dirs.iter().try_for_each(|dir| clear(disk, &dir.join(&name)))?;
-            return Ok(DiscardDirectory { disk, name, retention });
+            return Ok(DiscardedHistoryDir { disk, name, retention });
         }
         let (mut name, mut attempt) = (format!("{prefix}.{:x}", zxid.0), 1);
         let is_used = |dir: &Path, name: &str| list_file_names(disk, &dir.join(name)).map(|files| !files.is_empty());
@@ -59,7 +59,7 @@ impl<'a> DiscardDirectory<'a> {
             attempt += 1;
             name = format!("{prefix}.{:x}.{attempt}", zxid.0);
         }
-        Ok(DiscardDirectory { disk, name, retention })
+        Ok(DiscardedHistoryDir { disk, name, retention })
     }
 
     /// Durably moves `files`, which are in `dir`, into this subdirectory of `dir`.

@@ -12,7 +12,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::discarded::{DiscardDirectory, DiscardedHistoryRetention, REPLACED};
+use super::discarded::{DiscardedHistoryDir, DiscardedHistoryRetention, REPLACED};
 use super::disk::{TEMPORARY_PREFIX, sync_dir};
 use super::file_names::{install_files, install_name, log_files, snapshot_files, snapshot_name};
 use super::snapshot::{self, SnapshotImage};
@@ -141,7 +141,7 @@ pub(super) fn finish_with(
     } else if !(snapshots.is_empty() && logs.is_empty()) {
         // Move snapshots before logs, newest first. ZooKeeper ignores `install.<zxid>`, so if it is started midway, it
         // finds either the old state or logs without a snapshot, which it rejects.
-        let aside = DiscardDirectory::new(disk, [snap_dir, log_dir], REPLACED, zxid, retention)?;
+        let aside = DiscardedHistoryDir::new(disk, [snap_dir, log_dir], REPLACED, zxid, retention)?;
         aside.add(snap_dir, &snapshots.into_iter().rev().map(|file| file.path).collect::<Vec<_>>())?;
         aside.add(log_dir, &logs)?;
         aside.warn([snap_dir, log_dir])?;

@@ -81,7 +81,7 @@ pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport}
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
 pub use scrub::{FileDamage, ScrubPacer, ScrubTarget};
 pub use startup::{LocalHistoryIntegrity, StartedStorage, StorageStartOptions, start};
-pub use store::{DurableStore, StoreOptions};
+pub use store::{DurableStore, DurableStoreOptions};
 pub use trigger::{RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
 pub use txn_log::{TxnLog, TxnLogOptions};
 pub use watermarks::{WATERMARKS_FILE, durable_zxids};

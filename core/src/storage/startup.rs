@@ -11,10 +11,10 @@ use std::sync::Arc;
 use super::backup::{Backup, RestoreOptions};
 use super::epochs::{read_epochs, set_history_lost};
 use super::file_names::{install_name, log_files, snapshot_files};
-use super::watermarks::{DurableZxidWatermarkWriter, DurableZxidWatermarks};
+use super::watermarks::{DurableZxidWatermarks, WatermarkFileWriter};
 use super::{
-    Disk, DurableStore, EpochFile, Error, RecoveredData, RecoveryReport, StoreOptions, commit_marker, damage, disk,
-    install, recovery,
+    Disk, DurableStore, DurableStoreOptions, EpochFile, Error, RecoveredData, RecoveryReport, commit_marker, damage,
+    disk, install, recovery,
 };
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
@@ -36,7 +36,7 @@ pub struct StorageStartOptions {
     /// Whether the operator has declared the server new, with the `initialize` marker file.
     pub is_declared_new: bool,
     /// Options for reading and writing the files.
-    pub store: StoreOptions,
+    pub store: DurableStoreOptions,
 }
 
 /// Whether a server's files still hold the transactions that it has acknowledged.
@@ -223,7 +223,7 @@ impl StorageStartupContext<'_> {
         let oldest_snapshot = snapshot_files(disk, self.snap_dir)?.first().map(|file| file.zxid);
         let oldest = oldest_log.into_iter().chain(oldest_snapshot).min().unwrap_or(Zxid::ZERO);
         marks.ends.retain(|end| *end >= oldest);
-        let mut writer = DurableZxidWatermarkWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
+        let mut writer = WatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
         match writer.replace() {
             // A server must be able to start on a full disk, so that it can purge. Its first write tries again.
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::StorageFull => {}
@@ -235,7 +235,7 @@ impl StorageStartupContext<'_> {
     fn open_lost(&self, reason: String) -> Result<StartedStorage, Error> {
         let marks = self.watermarks()?;
         let (accepted, current) = self.known_epochs(&marks)?;
-        let writer = DurableZxidWatermarkWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
+        let writer = WatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
         let data = RecoveredData {
             tree: DataTree::with_seed(self.options.store.recover.seed),
             sessions: BTreeMap::new(),

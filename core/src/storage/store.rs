@@ -9,9 +9,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 use super::base_snapshot::{base_snapshot, check_replay};
-use super::discarded::{DiscardDirectory, DiscardedHistoryRetention, TRUNCATED};
+use super::discarded::{DiscardedHistoryDir, DiscardedHistoryRetention, TRUNCATED};
 use super::install::{self, ReceivedSnapshot};
-use super::watermarks::DurableZxidWatermarkWriter;
+use super::watermarks::WatermarkFileWriter;
 use super::{
     Disk, EpochFile, Error, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions, commit_marker, damage,
     recovery,
@@ -20,7 +20,7 @@ use crate::wire::Zxid;
 
 /// Options for a [`DurableStore`].
 #[derive(Debug, Clone, Default)]
-pub struct StoreOptions {
+pub struct DurableStoreOptions {
     /// Options for writing the transaction log.
     pub log: TxnLogOptions,
     /// Options for reading snapshots and logs.
@@ -38,10 +38,10 @@ pub struct DurableStore {
     disk: Arc<dyn Disk>,
     snap_dir: PathBuf,
     log_dir: PathBuf,
-    options: StoreOptions,
+    options: DurableStoreOptions,
     log: TxnLog,
     /// `None` unless the store was opened by [`start`](super::start).
-    watermarks: Option<DurableZxidWatermarkWriter>,
+    watermarks: Option<WatermarkFileWriter>,
     /// The accepted epoch of a member whose loss is evident only from its damaged files. The loss is recorded in the
     /// epoch files before the first epoch write or snapshot installation, which could remove that evidence.
     unrecorded_loss: Option<u32>,
@@ -54,7 +54,12 @@ impl DurableStore {
     ///
     /// The directories must exist and must have been recovered, so that an interrupted [`DurableStore::install`] has
     /// been completed.
-    pub fn open(disk: Arc<dyn Disk>, snap_dir: PathBuf, log_dir: PathBuf, options: StoreOptions) -> DurableStore {
+    pub fn open(
+        disk: Arc<dyn Disk>,
+        snap_dir: PathBuf,
+        log_dir: PathBuf,
+        options: DurableStoreOptions,
+    ) -> DurableStore {
         let log = TxnLog::open(Arc::clone(&disk), log_dir.clone(), options.log.clone());
         DurableStore {
             disk,
@@ -70,7 +75,7 @@ impl DurableStore {
     }
 
     /// Makes the store maintain the watermarks. `unrecorded_loss` is the accepted epoch if the history is lost.
-    pub(super) fn with_watermarks(self, watermarks: DurableZxidWatermarkWriter, unrecorded_loss: Option<u32>) -> Self {
+    pub(super) fn with_watermarks(self, watermarks: WatermarkFileWriter, unrecorded_loss: Option<u32>) -> Self {
         DurableStore { watermarks: Some(watermarks), unrecorded_loss, ..self }
     }
 
@@ -109,7 +114,7 @@ impl DurableStore {
             store.sync_log()?;
             store.log.roll()?;
             // A snapshot follows, after which recovery no longer reads this log to refresh its watermarks.
-            store.update_watermarks(DurableZxidWatermarkWriter::sync)
+            store.update_watermarks(WatermarkFileWriter::sync)
         })
     }
 
@@ -170,7 +175,7 @@ impl DurableStore {
             store.update_watermarks(|marks| marks.lower(to))?;
             commit_marker::recover(store.disk.as_ref(), &store.snap_dir, to)?;
             let dirs = [store.snap_dir.as_path(), store.log_dir.as_path()];
-            let aside = DiscardDirectory::new(store.disk.as_ref(), dirs, TRUNCATED, to, store.retention)?;
+            let aside = DiscardedHistoryDir::new(store.disk.as_ref(), dirs, TRUNCATED, to, store.retention)?;
             // Move the snapshots first. The log alone still yields the same state, so a crash in between is harmless.
             aside.add(&store.snap_dir, &later)?;
             aside.add_log_tail(&store.disk, &store.log_dir, to, store.options.log.max_entry_bytes)?;
@@ -234,7 +239,7 @@ impl DurableStore {
     /// Syncs the log and then raises the watermarks, so that they cover every transaction that may be acknowledged.
     fn sync_log(&mut self) -> Result<(), Error> {
         self.log.sync()?;
-        self.update_watermarks(DurableZxidWatermarkWriter::write)
+        self.update_watermarks(WatermarkFileWriter::write)
     }
 
     fn record_loss(&mut self) -> Result<(), Error> {
@@ -253,7 +258,7 @@ impl DurableStore {
 
     fn update_watermarks(
         &mut self,
-        update: impl FnOnce(&mut DurableZxidWatermarkWriter) -> Result<(), Error>,
+        update: impl FnOnce(&mut WatermarkFileWriter) -> Result<(), Error>,
     ) -> Result<(), Error> {
         self.watermarks.as_mut().map_or(Ok(()), update)
     }

@@ -101,7 +101,7 @@ pub fn durable_zxids(disk: &dyn Disk, snap_dir: &Path) -> Result<Vec<Zxid>, Erro
 
 /// Keeps the watermark file up to date. Call its writing methods only when all noted transactions are durable.
 #[derive(Debug)]
-pub(super) struct DurableZxidWatermarkWriter {
+pub(super) struct WatermarkFileWriter {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     marks: DurableZxidWatermarks,
@@ -111,13 +111,13 @@ pub(super) struct DurableZxidWatermarkWriter {
     changed_from: Option<usize>,
 }
 
-impl DurableZxidWatermarkWriter {
+impl WatermarkFileWriter {
     /// Creates a writer for `marks`. Performs no I/O.
     pub(super) fn new(disk: Arc<dyn Disk>, snap_dir: &Path, marks: DurableZxidWatermarks) -> Self {
-        DurableZxidWatermarkWriter { disk, path: snap_dir.join(WATERMARKS_FILE), marks, file: None, changed_from: None }
+        WatermarkFileWriter { disk, path: snap_dir.join(WATERMARKS_FILE), marks, file: None, changed_from: None }
     }
 
-    /// Notes the new end of the log. [`DurableZxidWatermarkWriter::write`] records it once it is durable.
+    /// Notes the new end of the log. [`WatermarkFileWriter::write`] records it once it is durable.
     pub(super) fn note(&mut self, zxid: Zxid) {
         if zxid > self.marks.last() {
             self.marks.raise(zxid);

@@ -19,7 +19,7 @@ use crate::wire::quorum::{DigestVerdict, SessionTouch, ZabPacket};
 const MAX_TOUCHES: usize = 100_000;
 
 #[derive(Debug)]
-pub(super) struct PeerCore {
+pub(super) struct ZabPeerCore {
     pub(super) config: ZabConfig,
     pub(super) members: MembershipState,
     pub(super) epochs: Epochs,
@@ -34,9 +34,9 @@ pub(super) struct PeerCore {
     touches: BTreeMap<i64, i32>,
 }
 
-impl PeerCore {
+impl ZabPeerCore {
     pub(super) fn new(config: ZabConfig, members: MembershipState, epochs: Epochs, log: RecentLog) -> Self {
-        PeerCore {
+        ZabPeerCore {
             tree: TreeDigestEvidence { is_copy: config.is_unconfirmed_copy, ..TreeDigestEvidence::default() },
             config,
             members,

@@ -9,7 +9,7 @@
 //! The copy is safe for the same reason as an election: a history that ranks higher by `currentEpoch` and last zxid
 //! contains every committed transaction of one that ranks lower.
 
-use super::election::ElectionWinnerProgress;
+use super::election::FailedWinnerProgress;
 use super::leader::Leader;
 use super::learner::Learner;
 use super::peer::{RoleState, ZabPeer};
@@ -67,12 +67,12 @@ impl ZabPeer {
 
     /// Returns the progress that this member has made as an election winner that is not established yet. Returns `None`
     /// if it has neither copied a more recent history nor started to sync a quorum.
-    pub(super) fn join_progress(&self) -> Option<ElectionWinnerProgress> {
+    pub(super) fn join_progress(&self) -> Option<FailedWinnerProgress> {
         match &self.state {
             RoleState::Learning(learner) if learner.has_copied_history(&self.core) => {
-                Some(ElectionWinnerProgress::HistoryCopied)
+                Some(FailedWinnerProgress::HistoryCopied)
             }
-            RoleState::Leading(leader) if leader.is_synchronizing() => Some(ElectionWinnerProgress::EpochAccepted),
+            RoleState::Leading(leader) if leader.is_synchronizing() => Some(FailedWinnerProgress::EpochAccepted),
             _ => None,
         }
     }

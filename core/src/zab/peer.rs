@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 
-use super::core::PeerCore;
+use super::core::ZabPeerCore;
 use super::election::{ElectionVote, FastLeaderElection};
 use super::epoch::{EpochError, Epochs, MAX_EPOCH};
 use super::leader::{Leader, ReadIndexRequest};
@@ -57,7 +57,7 @@ pub(super) struct LeaderSyncRefusalCount {
 /// The Zab state machine of one ensemble member.
 #[derive(Debug)]
 pub struct ZabPeer {
-    pub(super) core: PeerCore,
+    pub(super) core: ZabPeerCore,
     pub(super) election: FastLeaderElection,
     pub(super) state: RoleState,
     pub(super) resignation: ZabShutdownState,
@@ -93,7 +93,7 @@ impl ZabPeer {
             return Err(EpochError::LogAboveAccepted { last: log.last(), accepted: epochs.accepted() });
         }
         let members = MembershipState::new(config.server_id, config.ensemble.clone());
-        let mut core = PeerCore::new(config, members, epochs, log);
+        let mut core = ZabPeerCore::new(config, members, epochs, log);
         core.oldest_snapshot = oldest_snapshot;
         core.log.assume_committed(core.log.provably_committed());
         core.recover_members();
@@ -109,12 +109,12 @@ impl ZabPeer {
         let members = MembershipState::standalone(server_id);
         // A standalone server has no learners to sync, so the window keeps no committed entries.
         let log = RecentLog::new(last, Vec::new(), 0, 0);
-        let mut peer = Self::looking(PeerCore::new(config, members, Epochs::default(), log));
+        let mut peer = Self::looking(ZabPeerCore::new(config, members, Epochs::default(), log));
         peer.state = RoleState::Leading(Box::new(Leader::standalone(&peer.core, now_ms)));
         peer
     }
 
-    fn looking(core: PeerCore) -> Self {
+    fn looking(core: ZabPeerCore) -> Self {
         let election = FastLeaderElection::new(&core.config, &core.members);
         let (state, resignation) = (RoleState::Looking, ZabShutdownState::None);
         ZabPeer {

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::ZabOutput;
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 
-impl PeerCore {
+impl ZabPeerCore {
     /// Returns the configuration that `payload` proposes, if it is a reconfig transaction.
     pub(in crate::zab) fn members_in(&self, zxid: Zxid, payload: &Bytes) -> Option<EnsembleConfig> {
         let members = self.config.parse_reconfig?(payload)?;

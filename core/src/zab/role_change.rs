@@ -4,10 +4,10 @@
 use bytes::Bytes;
 
 use crate::wire::ensemble::EnsembleConfig;
-use crate::zab::leader::TransferStep;
+use crate::zab::leader::LeadershipTransferStep;
 use crate::zab::learner::Learner;
 use crate::zab::peer::{RoleState, ZabPeer, ZabShutdownState};
-use crate::zab::{ProposeError, RoleExitReason, ServerId, TransferError};
+use crate::zab::{LeadershipTransferError, ProposeError, RoleExitReason, ServerId};
 
 impl ZabPeer {
     /// Returns the active configuration.
@@ -38,10 +38,10 @@ impl ZabPeer {
     ///
     /// # Errors
     /// The reason why the input would be ignored.
-    pub fn check_transfer(&self, to: Option<ServerId>) -> Result<(), TransferError> {
+    pub fn check_transfer(&self, to: Option<ServerId>) -> Result<(), LeadershipTransferError> {
         match &self.state {
             RoleState::Leading(leader) => leader.check_transfer(&self.core, to),
-            RoleState::Looking | RoleState::Learning(_) => Err(TransferError::Busy),
+            RoleState::Looking | RoleState::Learning(_) => Err(LeadershipTransferError::Busy),
         }
     }
 
@@ -49,7 +49,7 @@ impl ZabPeer {
     /// steps down, and votes for the successor if that follower has the whole log.
     pub(in crate::zab) fn conclude_transfer(&mut self, now_ms: u64) {
         let RoleState::Leading(leader) = &mut self.state else { return };
-        let TransferStep::StepDown { successor } = leader.advance_transfer(&self.core) else { return };
+        let LeadershipTransferStep::StepDown { successor } = leader.advance_transfer(&self.core) else { return };
         self.election.nominee = successor;
         self.restart_election(now_ms, RoleExitReason::Transferred);
         self.election.nominee = None;

@@ -9,8 +9,8 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, PathRequest,
-    PathVersionRequest, ReplyHeader, RequestHeader, SetDataRequest, WatcherEvent, xid,
+    AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, PathVersionRequest,
+    PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest, WatcherEvent, xid,
 };
 use menagerie_core::wire::{Acl, AddWatchMode, ErrorCode, OpCode, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -84,7 +84,7 @@ fn set(xid: i32, path: &str, data: &'static [u8]) -> Bytes {
 }
 
 fn get(xid: i32, path: &str, watch: bool) -> Bytes {
-    request(xid, OpCode::GetData, &PathRequest { path: path.into(), watch })
+    request(xid, OpCode::GetData, &PathWatchRequest { path: path.into(), watch })
 }
 
 /// The connect response includes the `readOnly` byte only if the connect request did.

@@ -15,7 +15,7 @@ use menagerie_core::storage::{
 };
 use menagerie_core::wire::Zxid;
 
-use super::support::{HistoryStep, TxnHistory, dump};
+use super::support::{GeneratedClientOp, TxnGenerator, dump};
 
 #[test]
 fn truncated_or_modified_backup_is_rejected() {
@@ -36,7 +36,7 @@ fn truncated_or_modified_backup_is_rejected() {
 
 #[test]
 fn fuzzy_snapshot_is_accepted_only_on_request() {
-    let ((disk, [dir, _]), mut history) = (disk(), TxnHistory::new());
+    let ((disk, [dir, _]), mut history) = (disk(), TxnGenerator::new());
     let cursor = SnapshotCursor::new(&history.tree);
     history.step(&step(1));
     let options = SnapshotOptions { compression: Some(Compression::Gzip), ..SnapshotOptions::default() };
@@ -69,7 +69,7 @@ fn a_crash_during_a_restore_leaves_the_old_state_or_the_new_one() {
     let mut finished = 0;
     for (failing, crash) in (0..60).flat_map(|failing| crashes.map(|crash| (failing, crash))) {
         let (mem, [snapshots, logs]) = disk();
-        let (disk, mut old): (Arc<dyn Disk>, TxnHistory) = (Arc::new(mem.clone()), TxnHistory::new());
+        let (disk, mut old): (Arc<dyn Disk>, TxnGenerator) = (Arc::new(mem.clone()), TxnGenerator::new());
         backup(0).write(&mem, snapshots, false).unwrap();
         let mut log =
             TxnLog::open(Arc::clone(&disk), logs, TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() });
@@ -105,15 +105,15 @@ fn disk() -> (MemDisk, [&'static Path; 2]) {
     (disk, dirs)
 }
 
-fn step(at: u8) -> HistoryStep {
+fn step(at: u8) -> GeneratedClientOp {
     match at {
-        0 => HistoryStep::OpenSession { session: 1 },
-        name => HistoryStep::Create { parent: 0, name, kind: 0, data: Some(vec![name; 5]), acl: name },
+        0 => GeneratedClientOp::OpenSession { session: 1 },
+        name => GeneratedClientOp::Create { parent: 0, name, kind: 0, data: Some(vec![name; 5]), acl: name },
     }
 }
 
 fn backup(steps: u8) -> Backup {
-    let mut history = TxnHistory::new();
+    let mut history = TxnGenerator::new();
     (0..steps).for_each(|at| drop(history.step(&step(at))));
     Backup { tree: history.tree, sessions: history.sessions }
 }

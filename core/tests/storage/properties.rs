@@ -17,7 +17,7 @@ use menagerie_core::wire::{Acl, StatPersisted, Zxid};
 use proptest::collection::vec;
 use proptest::prelude::*;
 
-use super::support::{DumpedNode, HistoryStep, TxnHistory, dump};
+use super::support::{DumpedNode, GeneratedClientOp, TxnGenerator, dump};
 
 const DIR: &str = "/data";
 const OPTIONS: TxnLogOptions = TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
@@ -26,17 +26,17 @@ fn data() -> impl Strategy<Value = Option<Vec<u8>>> {
     proptest::option::of(vec(any::<u8>(), 0..20))
 }
 
-fn step() -> impl Strategy<Value = HistoryStep> {
+fn step() -> impl Strategy<Value = GeneratedClientOp> {
     prop_oneof![
         6 => (any::<usize>(), any::<u8>(), any::<u8>(), data(), any::<u8>())
-            .prop_map(|(parent, name, kind, data, acl)| HistoryStep::Create { parent, name, kind, data, acl }),
-        3 => any::<usize>().prop_map(|node| HistoryStep::Delete { node }),
-        3 => (any::<usize>(), data()).prop_map(|(node, data)| HistoryStep::Set { node, data }),
-        1 => (any::<usize>(), any::<u8>()).prop_map(|(node, acl)| HistoryStep::SetAcl { node, acl }),
+            .prop_map(|(parent, name, kind, data, acl)| GeneratedClientOp::Create { parent, name, kind, data, acl }),
+        3 => any::<usize>().prop_map(|node| GeneratedClientOp::Delete { node }),
+        3 => (any::<usize>(), data()).prop_map(|(node, data)| GeneratedClientOp::Set { node, data }),
+        1 => (any::<usize>(), any::<u8>()).prop_map(|(node, acl)| GeneratedClientOp::SetAcl { node, acl }),
         1 => (any::<usize>(), any::<u8>(), any::<bool>())
-            .prop_map(|(parent, name, failing)| HistoryStep::Multi { parent, name, failing }),
-        1 => (0u8..4).prop_map(|session| HistoryStep::OpenSession { session }),
-        1 => (0u8..4).prop_map(|session| HistoryStep::CloseSession { session }),
+            .prop_map(|(parent, name, failing)| GeneratedClientOp::Multi { parent, name, failing }),
+        1 => (0u8..4).prop_map(|session| GeneratedClientOp::OpenSession { session }),
+        1 => (0u8..4).prop_map(|session| GeneratedClientOp::CloseSession { session }),
     ]
 }
 
@@ -168,7 +168,7 @@ fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
     recover(disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap()
 }
 
-fn write_snapshot(disk: &Arc<dyn Disk>, history: &TxnHistory) {
+fn write_snapshot(disk: &Arc<dyn Disk>, history: &TxnGenerator) {
     let cursor = SnapshotCursor::new(&history.tree);
     let options = snapshot::SnapshotOptions::default();
     let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
@@ -180,7 +180,7 @@ proptest! {
 
     #[test]
     fn tree_matches_a_naive_model(steps in vec(step(), 1..80)) {
-        let mut history = TxnHistory::new();
+        let mut history = TxnGenerator::new();
         let mut model = TreeModel::of(&history.tree);
         for step in &steps {
             let record = history.step(step);
@@ -192,7 +192,7 @@ proptest! {
     /// Replaying any suffix of a history onto a tree that already contains it changes nothing.
     #[test]
     fn replay_is_idempotent(steps in vec(step(), 1..60), from in any::<prop::sample::Index>()) {
-        let mut history = TxnHistory::new();
+        let mut history = TxnGenerator::new();
         let records: Vec<TxnRecord> = steps.iter().map(|step| history.step(step)).collect();
         let expected = dump(&history.tree);
         for record in &records[from.index(records.len())..] {
@@ -216,7 +216,7 @@ proptest! {
     ) {
         let (mem, _) = disk();
         let mut choices = choices.into_iter().cycle();
-        let mut history = TxnHistory::new();
+        let mut history = TxnGenerator::new();
         let mut states = vec![dump(&history.tree)];
         let mut disk: Arc<dyn Disk> = Arc::new(mem.clone());
         write_snapshot(&disk, &history);
@@ -244,17 +244,17 @@ proptest! {
             prop_assert_eq!(recovered.report.digests.mismatched, 0);
             prop_assert!(recovered.report.gaps.is_empty());
             states.truncate(last + 1);
-            history = TxnHistory { tree: recovered.tree, sessions: recovered.sessions, zxid: recovered.last_zxid, changes: Vec::new() };
+            history = TxnGenerator { tree: recovered.tree, sessions: recovered.sessions, zxid: recovered.last_zxid, changes: Vec::new() };
         }
     }
 
     #[test]
     fn readers_do_not_panic_on_arbitrary_bytes(bytes in vec(any::<u8>(), 0..400), at in any::<prop::sample::Index>(), flips in vec((any::<prop::sample::Index>(), any::<u8>()), 0..4)) {
         let (mem, disk) = disk();
-        let mut history = TxnHistory::new();
+        let mut history = TxnGenerator::new();
         let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
         for name in 0..5 {
-            let step = HistoryStep::Create { parent: 0, name, kind: 0, data: Some(vec![name]), acl: name };
+            let step = GeneratedClientOp::Create { parent: 0, name, kind: 0, data: Some(vec![name]), acl: name };
             let entry = history.entry(&step);
             log.append(history.zxid, &entry).unwrap();
         }
@@ -279,11 +279,15 @@ proptest! {
     }
 }
 
-fn check_fuzzy_snapshot(before: &[HistoryStep], during: Vec<(HistoryStep, usize)>, after: &[HistoryStep]) {
+fn check_fuzzy_snapshot(
+    before: &[GeneratedClientOp],
+    during: Vec<(GeneratedClientOp, usize)>,
+    after: &[GeneratedClientOp],
+) {
     let (_, disk) = disk();
     let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
-    let mut history = TxnHistory::new();
-    let mut record = |history: &mut TxnHistory, step: &HistoryStep| {
+    let mut history = TxnGenerator::new();
+    let mut record = |history: &mut TxnGenerator, step: &GeneratedClientOp| {
         let entry = history.entry(step);
         log.append(history.zxid, &entry).unwrap();
         log.sync().unwrap();
@@ -321,7 +325,7 @@ fn check_fuzzy_snapshot(before: &[HistoryStep], during: Vec<(HistoryStep, usize)
 /// when the first is replayed.
 #[test]
 fn a_snapshot_begun_before_the_first_transaction_is_fuzzy_too() {
-    let multi = HistoryStep::Multi { parent: 0, name: 30, failing: false };
+    let multi = GeneratedClientOp::Multi { parent: 0, name: 30, failing: false };
     check_fuzzy_snapshot(&[], vec![(multi, 2)], &[]);
 }
 
@@ -330,9 +334,9 @@ fn a_snapshot_begun_before_the_first_transaction_is_fuzzy_too() {
 #[test]
 fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
     let (_, disk) = disk();
-    let mut history = TxnHistory::new();
+    let mut history = TxnGenerator::new();
     for name in 0..3 {
-        history.step(&HistoryStep::Create { parent: 0, name, kind: 0, data: None, acl: 0 });
+        history.step(&GeneratedClientOp::Create { parent: 0, name, kind: 0, data: None, acl: 0 });
     }
     let write = |is_logged: bool| {
         let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotOptions::default());
@@ -356,14 +360,14 @@ fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
 #[test]
 fn a_log_torn_at_any_byte_recovers_to_a_prefix() {
     let (mem, disk) = disk();
-    let mut history = TxnHistory::new();
+    let mut history = TxnGenerator::new();
     write_snapshot(&disk, &history);
     let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
     let mut ends = vec![(16, dump(&history.tree))];
     for n in 0..6u8 {
         let step = match n {
-            3 => HistoryStep::Set { node: 1, data: None },
-            _ => HistoryStep::Create { parent: usize::from(n), name: n, kind: n, data: Some(vec![n; 9]), acl: n },
+            3 => GeneratedClientOp::Set { node: 1, data: None },
+            _ => GeneratedClientOp::Create { parent: usize::from(n), name: n, kind: n, data: Some(vec![n; 9]), acl: n },
         };
         let entry = history.entry(&step);
         log.append(history.zxid, &entry).unwrap();
@@ -388,11 +392,11 @@ fn a_log_torn_at_any_byte_recovers_to_a_prefix() {
 #[test]
 fn torn_record_in_an_earlier_log_file_is_corruption() {
     let (mem, disk) = disk();
-    let mut history = TxnHistory::new();
+    let mut history = TxnGenerator::new();
     write_snapshot(&disk, &history);
     let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
     for n in 0..4u8 {
-        let entry = history.entry(&HistoryStep::OpenSession { session: n });
+        let entry = history.entry(&GeneratedClientOp::OpenSession { session: n });
         log.append(history.zxid, &entry).unwrap();
         if n % 2 == 1 {
             log.roll().unwrap();
@@ -412,9 +416,9 @@ fn iterator_seeks_into_a_log_of_100_000_entries() {
     let (_, disk) = disk();
     let options = TxnLogOptions { force_sync: false, ..OPTIONS };
     let mut log = TxnLog::open(disk.clone(), DIR, options);
-    let mut history = TxnHistory::new();
+    let mut history = TxnGenerator::new();
     for _ in 0..100_000 {
-        let entry = history.entry(&HistoryStep::OpenSession { session: 1 });
+        let entry = history.entry(&GeneratedClientOp::OpenSession { session: 1 });
         log.append(history.zxid, &entry).unwrap();
     }
     log.sync().unwrap();

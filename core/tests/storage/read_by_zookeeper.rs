@@ -20,11 +20,12 @@ use menagerie_core::storage::{
 };
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AuthPacket, ConnectRequest, GetAclResponse, GetDataResponse, PathRecord, PathRequest, ReplyHeader, RequestHeader,
+    AuthPacket, ConnectRequest, GetAclResponse, GetDataResponse, PathRecord, PathWatchRequest, ReplyHeader,
+    RequestHeader,
 };
 use menagerie_core::wire::{Acl, OpCode, Stat};
 
-use super::support::{HistoryStep, TxnHistory, dump};
+use super::support::{GeneratedClientOp, TxnGenerator, dump};
 
 const JARS: [&str; 2] = ["/usr/share/java/zookeeper.jar", "/usr/share/java/slf4j-simple.jar"];
 const TEST_TIMEOUT: Duration = Duration::from_mins(1);
@@ -142,7 +143,7 @@ impl RawSession {
     }
 
     fn read_node(&mut self, path: &str) -> (Option<Bytes>, Stat, Vec<Acl>) {
-        let get = PathRequest { path: path.to_owned(), watch: false };
+        let get = PathWatchRequest { path: path.to_owned(), watch: false };
         let (error, data) = self.call(OpCode::GetData, 1, &get.to_bytes());
         assert_eq!(error, 0, "getData {path}");
         let data = GetDataResponse::from_bytes(&data).unwrap();
@@ -167,8 +168,8 @@ impl RawSession {
 }
 
 /// Writes a history of znode and session transactions, rolling the log and taking fuzzy snapshots along the way.
-fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnHistory {
-    let mut history = TxnHistory::new();
+fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnGenerator {
+    let mut history = TxnGenerator::new();
     let mut log =
         TxnLog::open(disk.clone(), dir, TxnLogOptions { pre_alloc_bytes: 1 << 16, ..TxnLogOptions::default() });
     let policy = SnapshotPolicy { max_txns: 100, ..SnapshotPolicy::default() };
@@ -178,7 +179,7 @@ fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnHistory {
     let exact = snapshot::SnapshotOptions::default();
     snapshot::write(disk.as_ref(), dir, fresh, &history.sessions, &exact, |visit| visit(&history.tree)).unwrap();
     let mut number = 0usize;
-    let mut next = |history: &mut TxnHistory, log: &mut TxnLog| {
+    let mut next = |history: &mut TxnGenerator, log: &mut TxnLog| {
         let entry = history.entry(&step(number));
         log.append(history.zxid, &entry).unwrap();
         log.sync().unwrap();
@@ -201,19 +202,25 @@ fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnHistory {
     history
 }
 
-fn step(number: usize) -> HistoryStep {
+fn step(number: usize) -> GeneratedClientOp {
     let (name, mixed) = (number as u8, number.wrapping_mul(2_654_435_761) >> 7);
     match number % 11 {
-        0 => HistoryStep::OpenSession { session: name },
+        0 => GeneratedClientOp::OpenSession { session: name },
         1..6 => {
             let data = (!mixed.is_multiple_of(5)).then(|| vec![name; mixed % 40]);
-            HistoryStep::Create { parent: mixed, name: (mixed >> 3) as u8, kind: (mixed >> 5) as u8, data, acl: name }
+            GeneratedClientOp::Create {
+                parent: mixed,
+                name: (mixed >> 3) as u8,
+                kind: (mixed >> 5) as u8,
+                data,
+                acl: name,
+            }
         }
-        6 => HistoryStep::Set { node: mixed, data: Some(vec![name; mixed % 60]) },
-        7 => HistoryStep::SetAcl { node: mixed, acl: (mixed >> 3) as u8 },
-        8 => HistoryStep::Multi { parent: mixed, name, failing: number.is_multiple_of(3) },
-        9 if number > 200 => HistoryStep::CloseSession { session: (number - 198) as u8 },
-        _ => HistoryStep::Delete { node: mixed },
+        6 => GeneratedClientOp::Set { node: mixed, data: Some(vec![name; mixed % 60]) },
+        7 => GeneratedClientOp::SetAcl { node: mixed, acl: (mixed >> 3) as u8 },
+        8 => GeneratedClientOp::Multi { parent: mixed, name, failing: number.is_multiple_of(3) },
+        9 if number > 200 => GeneratedClientOp::CloseSession { session: (number - 198) as u8 },
+        _ => GeneratedClientOp::Delete { node: mixed },
     }
 }
 

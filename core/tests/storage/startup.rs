@@ -9,12 +9,12 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::{
-    self, Disk, DurableStore, Error, LocalHistoryIntegrity, MemDisk, StartedStorage, StorageRecoveryOptions,
-    StorageStartOptions, StoreOptions, TxnLog, TxnLogOptions, snapshot,
+    self, Disk, DurableStore, DurableStoreOptions, Error, LocalHistoryIntegrity, MemDisk, StartedStorage,
+    StorageRecoveryOptions, StorageStartOptions, TxnLog, TxnLogOptions, snapshot,
 };
 use menagerie_core::wire::Zxid;
 
-use super::support::{HistoryStep, TxnHistory};
+use super::support::{GeneratedClientOp, TxnGenerator};
 
 const SNAP: &str = "/data";
 const LOG: &str = "/logs";
@@ -24,7 +24,7 @@ const INTACT: LocalHistoryIntegrity = LocalHistoryIntegrity::Intact { accepted: 
 
 fn options() -> StorageStartOptions {
     let log = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
-    let store = StoreOptions { log, recover: StorageRecoveryOptions::default() };
+    let store = DurableStoreOptions { log, recover: StorageRecoveryOptions::default() };
     StorageStartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
 }
 
@@ -48,19 +48,19 @@ fn empty_disk() -> MemDisk {
     mem
 }
 
-fn write_snapshot(mem: &MemDisk, history: &TxnHistory) {
+fn write_snapshot(mem: &MemDisk, history: &TxnGenerator) {
     let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotOptions::default());
     snapshot::write(mem, Path::new(SNAP), cursor, &history.sessions, &options, |visit| visit(&history.tree)).unwrap();
 }
 
-fn next_entry(history: &mut TxnHistory) -> bytes::Bytes {
-    history.entry(&HistoryStep::OpenSession { session: history.zxid.counter() as u8 })
+fn next_entry(history: &mut TxnGenerator) -> bytes::Bytes {
+    history.entry(&GeneratedClientOp::OpenSession { session: history.zxid.counter() as u8 })
 }
 
 /// Returns the disk and the history of a member that has four transactions in each of three epochs, in one log file per
 /// epoch.
-fn member() -> (MemDisk, TxnHistory) {
-    let (mem, mut history) = (empty_disk(), TxnHistory::new());
+fn member() -> (MemDisk, TxnGenerator) {
+    let (mem, mut history) = (empty_disk(), TxnGenerator::new());
     write_snapshot(&mem, &history);
     for epoch in 1..=3 {
         let mut store = start(&mem).store;
@@ -86,7 +86,7 @@ fn is_lost(mem: &MemDisk) -> bool {
 }
 
 /// Performs a member's writes for a SNAP sync with the leader of epoch 4.
-fn resync(mem: &MemDisk, store: &mut DurableStore, history: &TxnHistory) -> Result<(), Error> {
+fn resync(mem: &MemDisk, store: &mut DurableStore, history: &TxnGenerator) -> Result<(), Error> {
     let mut image = Vec::new();
     let cursor = SnapshotCursor::new(&history.tree);
     snapshot::write_stream(&mut image, cursor, &history.sessions, |visit| visit(&history.tree))?;
@@ -319,7 +319,7 @@ fn batch_costs_one_fsync() {
 /// later ones, and a power failure then left a gap before them.
 #[test]
 fn recovered_transactions_survive_a_power_failure() {
-    let (mem, mut history) = (empty_disk(), TxnHistory::new());
+    let (mem, mut history) = (empty_disk(), TxnGenerator::new());
     write_snapshot(&mem, &history);
     let mut log = TxnLog::open(shared(&mem), LOG, TxnLogOptions { force_sync: false, ..options().store.log });
     let entry = next_entry(&mut history);

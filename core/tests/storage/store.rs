@@ -15,13 +15,13 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    DiscardedHistoryRetention, Disk, DurableStore, EpochFile, Error, LogIterator, MemDisk, RecoveredData,
-    StorageRecoveryOptions, StoreOptions, TxnLogOptions, base_snapshot, purge_superseded, read_epochs,
+    DiscardedHistoryRetention, Disk, DurableStore, DurableStoreOptions, EpochFile, Error, LogIterator, MemDisk,
+    RecoveredData, StorageRecoveryOptions, TxnLogOptions, base_snapshot, purge_superseded, read_epochs,
     receive_snapshot, recover, snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
-use super::support::{DumpedNode, HistoryStep, TxnHistory, dump};
+use super::support::{DumpedNode, GeneratedClientOp, TxnGenerator, dump};
 use traced_disk::TracedDisk;
 
 const SNAP: &str = "/data/version-2";
@@ -48,7 +48,7 @@ impl StoreFixture {
             mem.create_dir_all(Path::new(dir)).unwrap();
         }
         let disk: Arc<dyn Disk> = Arc::new(mem.clone());
-        let mut history = TxnHistory::new();
+        let mut history = TxnGenerator::new();
         write_snapshot(&disk, &history);
         let mut store = open(&disk, log_dir);
         let mut states = vec![state_of(&history)];
@@ -90,21 +90,21 @@ impl StoreFixture {
 
 fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> DurableStore {
     let log = TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
-    let options = StoreOptions { log, recover: StorageRecoveryOptions::default() };
+    let options = DurableStoreOptions { log, recover: StorageRecoveryOptions::default() };
     DurableStore::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
 }
 
-fn step(at: i64) -> HistoryStep {
+fn step(at: i64) -> GeneratedClientOp {
     let (name, data) = (at as u8, Some(vec![at as u8; 20]));
     match at % 4 {
-        0 => HistoryStep::OpenSession { session: name },
-        1 => HistoryStep::Create { parent: 0, name, kind: 0, data, acl: name },
-        2 => HistoryStep::Create { parent: 1, name, kind: 4, data, acl: 0 },
-        _ => HistoryStep::Set { node: at as usize, data },
+        0 => GeneratedClientOp::OpenSession { session: name },
+        1 => GeneratedClientOp::Create { parent: 0, name, kind: 0, data, acl: name },
+        2 => GeneratedClientOp::Create { parent: 1, name, kind: 4, data, acl: 0 },
+        _ => GeneratedClientOp::Set { node: at as usize, data },
     }
 }
 
-fn state_of(history: &TxnHistory) -> StoreState {
+fn state_of(history: &TxnGenerator) -> StoreState {
     (history.zxid, dump(&history.tree), history.sessions.clone())
 }
 
@@ -114,7 +114,7 @@ fn state(recovered: &RecoveredData) -> StoreState {
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
 }
 
-fn write_snapshot(disk: &Arc<dyn Disk>, history: &TxnHistory) {
+fn write_snapshot(disk: &Arc<dyn Disk>, history: &TxnGenerator) {
     let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotOptions::default());
     let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
     snapshot::write(disk.as_ref(), Path::new(SNAP), cursor, &history.sessions, &options, with_tree).unwrap();
@@ -131,7 +131,7 @@ impl LeaderSnapshot {
     /// Builds a snapshot of a tree after `steps` transactions that follow zxid `from`. Its history is unrelated to the
     /// fixture's.
     fn new(from: Zxid, steps: i64) -> Self {
-        let mut history = TxnHistory::new();
+        let mut history = TxnGenerator::new();
         history.zxid = from;
         for at in 0..steps {
             history.step(&step(100 + 3 * at));
@@ -297,7 +297,7 @@ fn reload_returns_the_latest_written_state() {
     assert_eq!(fixture.files(), ["log.1", "log.6", "snapshot.0"]);
     assert_eq!(state(&fixture.store.reload().unwrap()), fixture.states[7]);
     // After the truncation, appends continue in a new log file.
-    let mut history = TxnHistory::new();
+    let mut history = TxnGenerator::new();
     (1..=7).for_each(|at| drop(history.step(&step(at))));
     let entry = history.entry(&step(1));
     fixture.store.append(Zxid(8), &entry).unwrap();
@@ -319,7 +319,7 @@ fn reload_returns_the_latest_written_state() {
 /// The next start loaded it, which brought back their effects.
 #[test]
 fn fuzzy_snapshot_without_a_digest_is_not_a_truncation_base() {
-    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnHistory::new());
+    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnGenerator::new());
     disk.create_dir_all(dir).unwrap();
     // The `mzxid` of the config znode is a config version, and must not count as a later transaction.
     history.tree.set_config(b"server.1=host:1:2", Zxid::new(1, 0), 0);
@@ -378,7 +378,7 @@ fn marking_history_lost_clears_the_epoch_and_keeps_the_data() {
 /// A fuzzy snapshot that started at zxid 8 and finished after zxid 11 contains the effects of transaction 11.
 #[test]
 fn truncation_removes_a_fuzzy_snapshot_with_later_transactions() {
-    let mut history = TxnHistory::new();
+    let mut history = TxnGenerator::new();
     let mut fixture = StoreFixture::new(SNAP);
     (1..=8).for_each(|at| drop(history.step(&step(at))));
     let cursor = SnapshotCursor::new(&history.tree);

@@ -45,9 +45,9 @@ fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
 }
 
 /// The client-visible state of a znode: data, `Stat` and ACL.
-type ServedNode = (Option<Bytes>, Stat, Vec<Acl>);
+type ClientVisibleZnode = (Option<Bytes>, Stat, Vec<Acl>);
 
-fn served(tree: &DataTree) -> BTreeMap<String, ServedNode> {
+fn served(tree: &DataTree) -> BTreeMap<String, ClientVisibleZnode> {
     let nodes = support::dump(tree).into_keys().map(|path| {
         let node = tree.node(&path).unwrap();
         let data = node.data().map(Bytes::copy_from_slice);
@@ -57,7 +57,7 @@ fn served(tree: &DataTree) -> BTreeMap<String, ServedNode> {
 }
 
 /// Returns the znodes that ZooKeeper served before it was killed.
-fn expected() -> BTreeMap<String, ServedNode> {
+fn expected() -> BTreeMap<String, ClientVisibleZnode> {
     let text = fs::read_to_string(vectors().join("tree.txt")).unwrap();
     let nodes = text.lines().map(|line| {
         let [path, data, stat, acl] = line.split(' ').collect::<Vec<_>>()[..] else { panic!("{line}") };
@@ -77,7 +77,7 @@ fn hex(text: &str) -> Bytes {
     pairs.map(|pair| u8::from_str_radix(pair, 16).unwrap()).collect()
 }
 
-fn assert_serves(tree: &DataTree, expected: &BTreeMap<String, ServedNode>) {
+fn assert_serves(tree: &DataTree, expected: &BTreeMap<String, ClientVisibleZnode>) {
     let found = served(tree);
     assert_eq!(found.keys().collect::<Vec<_>>(), expected.keys().collect::<Vec<_>>());
     for (path, node) in expected {

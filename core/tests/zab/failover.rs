@@ -4,7 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "tests may panic")]
 
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{ServerId, TransferError, ZabInput};
+use menagerie_core::zab::{LeadershipTransferError, ServerId, ZabInput};
 
 use super::network::TestNetwork;
 
@@ -102,13 +102,13 @@ fn transfer_to_a_silent_follower_does_not_stop_writes() {
     assert!(net.propose(leader, b"before"));
     net.deliver(leader, ZabInput::TransferLeadership { to: Some(silent) });
     let check = |net: &TestNetwork, to| net.members[&leader].peer.check_transfer(Some(to));
-    while check(&net, silent) == Err(TransferError::Busy) {
+    while check(&net, silent) == Err(LeadershipTransferError::Busy) {
         assert!(net.propose(leader, b"meanwhile"));
         net.advance_clock();
     }
     assert_eq!(net.leader(), Some(leader));
     assert_eq!(
         (check(&net, leader), check(&net, 9)),
-        (Err(TransferError::NoSuccessor), Err(TransferError::NoSuccessor))
+        (Err(LeadershipTransferError::NoSuccessor), Err(LeadershipTransferError::NoSuccessor))
     );
 }

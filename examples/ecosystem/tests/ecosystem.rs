@@ -22,7 +22,7 @@ const REPLACEMENTS: usize = 10;
 
 /// The progress of the balancer and its callers.
 #[derive(Default)]
-struct Progress {
+struct BalancerProgress {
     /// The number of instances that the balancer has removed.
     removals: usize,
     /// For each caller, the value of `removals` at the start of its last completed call.
@@ -36,7 +36,7 @@ struct Progress {
 async fn tonic_calls_succeed_while_instances_join_and_shut_down() -> Result {
     let service = TestService::server().await?;
     let (servers, caller) = (service.client().await?, service.client().await?);
-    let progress = watch::Sender::new(Progress::default());
+    let progress = watch::Sender::new(BalancerProgress::default());
     let observer = progress.clone();
     let resolver = ServiceResolver::<()>::at("/services", "health").on(&caller).await?;
     let balancer = balance(resolver.into_discover(connect).inspect(move |change| {
@@ -54,7 +54,7 @@ async fn tonic_calls_succeed_while_instances_join_and_shut_down() -> Result {
 async fn call_until_failure(
     balancer: &BalancedGrpcChannel,
     index: usize,
-    progress: &watch::Sender<Progress>,
+    progress: &watch::Sender<BalancerProgress>,
 ) -> Status {
     loop {
         let removals = progress.borrow().removals;
@@ -69,7 +69,7 @@ async fn call_until_failure(
 }
 
 /// Starts instances one by one, and shuts down the oldest whenever two are running.
-async fn replace_instances(client: &Client, progress: &watch::Sender<Progress>) -> Result {
+async fn replace_instances(client: &Client, progress: &watch::Sender<BalancerProgress>) -> Result {
     let (mut progress, mut instances) = (progress.subscribe(), VecDeque::<RegisteredGrpcServer>::new());
     for number in 0..REPLACEMENTS + 2 {
         if number >= 2 {
@@ -77,7 +77,7 @@ async fn replace_instances(client: &Client, progress: &watch::Sender<Progress>) 
             // on, a call could reach the instance only if the balancer still used it.
             let grace_period = async {
                 let has_drained =
-                    |progress: &Progress| progress.removals_before_call.iter().all(|seen| *seen >= number - 1);
+                    |progress: &BalancerProgress| progress.removals_before_call.iter().all(|seen| *seen >= number - 1);
                 assert!(progress.wait_for(has_drained).await.is_ok());
             };
             instances.pop_front().ok_or("no instance")?.shut_down(grace_period).await?;
@@ -115,20 +115,20 @@ async fn tonic_example_runs() -> Result {
 }
 
 /// A process of the axum example, which is killed on drop.
-struct WebProcess {
+struct AxumExampleProcess {
     child: Child,
     lines: Lines<BufReader<ChildStdout>>,
     address: String,
 }
 
-impl WebProcess {
+impl AxumExampleProcess {
     /// Starts a process whose grace period is so long that only a second signal ends it.
     async fn start(hosts: &str) -> Result<Self> {
         let mut command = Command::new(env!("CARGO_BIN_EXE_axum_service"));
         command.args(["127.0.0.1:0", "3600"]).env("MENAGERIE_CONNECT", hosts);
         let mut child = command.stdout(Stdio::piped()).stderr(Stdio::piped()).kill_on_drop(true).spawn()?;
         let lines = BufReader::new(child.stdout.take().ok_or("no output")?).lines();
-        let mut process = WebProcess { child, lines, address: String::new() };
+        let mut process = AxumExampleProcess { child, lines, address: String::new() };
         process.address = process.next_line("listening on ").await?;
         Ok(process)
     }
@@ -164,7 +164,7 @@ impl WebProcess {
 async fn axum_example_follows_its_session_and_its_configuration() -> Result {
     let service = TestService::server().await?;
     let (client, proxy) = (service.client().await?, FaultProxy::start(service.hosts()).await?);
-    let web = WebProcess::start(&proxy.hosts()).await?;
+    let web = AxumExampleProcess::start(&proxy.hosts()).await?;
     web.wait_for_response("/ready", "200 OK").await?;
     web.wait_for_response("/", "hello").await?;
     let resolver = ServiceResolver::<()>::at("/services", "web").on(&client).await?;
@@ -186,9 +186,9 @@ async fn axum_example_follows_its_session_and_its_configuration() -> Result {
 async fn axum_example_hands_over_its_job_and_drains_before_it_exits() -> Result {
     const JOB: &str = "running the leader's job in epoch ";
     let service = TestService::server().await?;
-    let mut first = WebProcess::start(service.hosts()).await?;
+    let mut first = AxumExampleProcess::start(service.hosts()).await?;
     let first_epoch = first.next_line(JOB).await?;
-    let mut second = WebProcess::start(service.hosts()).await?;
+    let mut second = AxumExampleProcess::start(service.hosts()).await?;
     eventually("both are candidates", || service.children("/web/leader"), |names| names.len() == 2).await?;
 
     first.terminate().await?;
@@ -205,7 +205,7 @@ async fn axum_example_hands_over_its_job_and_drains_before_it_exits() -> Result 
 #[tokio::test]
 async fn axum_example_logs_an_invalid_configuration_value() -> Result {
     let service = TestService::server().await?;
-    let mut web = WebProcess::start(service.hosts()).await?;
+    let mut web = AxumExampleProcess::start(service.hosts()).await?;
     let mut log = BufReader::new(web.child.stderr.take().ok_or("no log")?).lines();
     service.client().await?.set_data("/web/greeting", "not JSON", Version::Any).await?;
     while !soon("a warning", log.next_line()).await??.ok_or("no warning")?.contains("cannot read shared value") {}

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
-use super::history::{ClientHistoryEvent, ClientLog, ModelRequest, ModelResponse};
+use super::history::{ClientHistory, ClientHistoryEvent, ModelRequest, ModelResponse};
 use super::replay::ModelReplayResult;
 use super::{HistorySummary, HistoryViolation, violation};
 
@@ -20,7 +20,7 @@ enum ModelWatchKind {
 }
 
 struct ClientLogChecker<'a> {
-    log: &'a ClientLog,
+    log: &'a ClientHistory,
     replay: &'a ModelReplayResult,
     session: i64,
     in_flight: VecDeque<(i32, &'a ModelRequest)>,
@@ -35,7 +35,7 @@ struct ClientLogChecker<'a> {
 /// # Errors
 /// Returns the first violated invariant.
 pub fn check(
-    log: &ClientLog,
+    log: &ClientHistory,
     replay: &ModelReplayResult,
     summary: &mut HistorySummary,
 ) -> Result<(), HistoryViolation> {

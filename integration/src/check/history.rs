@@ -8,14 +8,14 @@ use menagerie_core::wire::{CreateMode, ErrorCode, WatchEventType, Zxid};
 #[derive(Clone, Debug, Default)]
 pub struct ConsistencyCheckHistory {
     /// One log per client.
-    pub clients: Vec<ClientLog>,
+    pub clients: Vec<ClientHistory>,
     /// All committed transactions in zxid order, starting with the first.
     pub committed: Vec<TxnRecord>,
 }
 
 /// The requests, replies and events of one client, which may use several sessions in sequence.
 #[derive(Clone, Debug, Default)]
-pub struct ClientLog {
+pub struct ClientHistory {
     /// The client's name, for violation messages.
     pub name: String,
     /// The entries, in the order in which the client recorded them.

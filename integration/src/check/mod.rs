@@ -1,6 +1,6 @@
 //! Checks a history against ZooKeeper's consistency guarantees.
 //!
-//! A history consists of the clients' logs ([`ClientLog`]) and the committed transactions from any member's log. It can
+//! A history consists of the clients' logs ([`ClientHistory`]) and the committed transactions from any member's log. It can
 //! come from a simulation or from real processes.
 //!
 //! ```text
@@ -32,7 +32,7 @@ mod tests;
 use std::fmt;
 
 pub use history::{
-    ClientHistoryEvent, ClientLog, ConsistencyCheckHistory, ModelRequest, ModelResponse, ModelStat,
+    ClientHistory, ClientHistoryEvent, ConsistencyCheckHistory, ModelRequest, ModelResponse, ModelStat,
     TimestampedClientEvent,
 };
 pub use model_client::SansIoRecordingClient;

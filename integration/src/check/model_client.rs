@@ -8,16 +8,18 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, Create2Response, CreateRequest, GetChildrenResponse, GetDataResponse, MultiOp,
-    MultiRequest, MultiResponse, MultiResult, PathRecord, PathRequest, PathVersionRequest, ReplyHeader, RequestHeader,
-    SetDataRequest, SetWatches, StatResponse, WatcherEvent, xid,
+    MultiRequest, MultiResponse, MultiResult, PathRecord, PathVersionRequest, PathWatchRequest, ReplyHeader,
+    RequestHeader, SetDataRequest, SetWatches, StatResponse, WatcherEvent, xid,
 };
 use menagerie_core::wire::{Acl, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
 
-use super::history::{ClientHistoryEvent, ClientLog, ModelRequest, ModelResponse, ModelStat, TimestampedClientEvent};
+use super::history::{
+    ClientHistory, ClientHistoryEvent, ModelRequest, ModelResponse, ModelStat, TimestampedClientEvent,
+};
 
 /// The kind of frame that a [`SansIoRecordingClient`] received, with its decoded content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RecordingClientFrame {
+pub enum ReceivedModelFrame {
     /// The handshake succeeded, and the session is open on this connection.
     Connected,
     /// The session has expired. The next handshake opens a new one.
@@ -36,7 +38,7 @@ pub enum RecordingClientFrame {
 /// A sans-I/O ZooKeeper client that records a log for the history checker.
 #[derive(Debug, Default)]
 pub struct SansIoRecordingClient {
-    log: ClientLog,
+    log: ClientHistory,
     timeout_ms: i32,
     session: i64,
     password: Option<Bytes>,
@@ -58,7 +60,7 @@ impl SansIoRecordingClient {
     /// Creates a client without a session, which will request the given session timeout.
     pub fn new(name: String, timeout_ms: i32) -> Self {
         SansIoRecordingClient {
-            log: ClientLog { name, entries: Vec::new() },
+            log: ClientHistory { name, entries: Vec::new() },
             timeout_ms,
             ..SansIoRecordingClient::default()
         }
@@ -80,7 +82,7 @@ impl SansIoRecordingClient {
     }
 
     /// Returns the log recorded so far.
-    pub fn log(&self) -> &ClientLog {
+    pub fn log(&self) -> &ClientHistory {
         &self.log
     }
 
@@ -154,7 +156,7 @@ impl SansIoRecordingClient {
     ///
     /// # Errors
     /// The frame is malformed, or its xid matches no outstanding request.
-    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<RecordingClientFrame, DecodeError> {
+    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<ReceivedModelFrame, DecodeError> {
         if !self.open {
             return self.on_connect_response(at, frame);
         }
@@ -164,28 +166,28 @@ impl SansIoRecordingClient {
             xid::NOTIFICATION => {
                 let WatcherEvent { kind, path, .. } = WatcherEvent::decode(&mut reader)?;
                 self.on_watch_event(at, zxid, WatchEventType::from_i32(kind).unwrap_or(WatchEventType::None), path);
-                Ok(RecordingClientFrame::Other)
+                Ok(ReceivedModelFrame::Other)
             }
             xid::PING => {
                 self.last_zxid = self.last_zxid.max(zxid);
                 self.record(at, ClientHistoryEvent::PingReply { zxid });
-                Ok(RecordingClientFrame::Other)
+                Ok(ReceivedModelFrame::Other)
             }
             _ => self.on_reply(at, xid, zxid, ErrorCode::from_i32(err), &mut reader),
         }
     }
 
-    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<RecordingClientFrame, DecodeError> {
+    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<ReceivedModelFrame, DecodeError> {
         let response = ConnectResponse::from_bytes(frame)?;
         if response.timeout_ms <= 0 {
             self.record(at, ClientHistoryEvent::SessionExpired);
             self.reset_session();
-            return Ok(RecordingClientFrame::SessionExpired);
+            return Ok(ReceivedModelFrame::SessionExpired);
         }
         self.open = true;
         (self.session, self.password) = (response.session_id, response.password);
         self.record(at, ClientHistoryEvent::Connected { session: self.session });
-        Ok(RecordingClientFrame::Connected)
+        Ok(ReceivedModelFrame::Connected)
     }
 
     fn on_watch_event(&mut self, at: u64, zxid: Zxid, kind: WatchEventType, path: String) {
@@ -210,7 +212,7 @@ impl SansIoRecordingClient {
         zxid: Zxid,
         code: ErrorCode,
         reader: &mut JuteReader<'_>,
-    ) -> Result<RecordingClientFrame, DecodeError> {
+    ) -> Result<ReceivedModelFrame, DecodeError> {
         // Out-of-order replies are accepted here. The checker detects them in the log.
         let index = self.in_flight.iter().position(|(sent_xid, _)| *sent_xid == xid);
         let Some((_, request)) = index.and_then(|index| self.in_flight.remove(index)) else {
@@ -221,7 +223,7 @@ impl SansIoRecordingClient {
         self.last_zxid = self.last_zxid.max(zxid);
         self.remember_watch(&request, &response);
         self.record(at, ClientHistoryEvent::Response { xid, zxid, response: response.clone() });
-        Ok(RecordingClientFrame::Response(request, response))
+        Ok(ReceivedModelFrame::Response(request, response))
     }
 
     fn decode_response(
@@ -303,7 +305,7 @@ fn encode_frame(xid: i32, request: &ModelRequest) -> Bytes {
 }
 
 fn encode_body(request: &ModelRequest) -> (OpCode, Bytes) {
-    let read = |path: &String, watch: &bool| PathRequest { path: path.clone(), watch: *watch }.to_bytes();
+    let read = |path: &String, watch: &bool| PathWatchRequest { path: path.clone(), watch: *watch }.to_bytes();
     match request {
         ModelRequest::Create { .. } => (OpCode::Create2, create(request).to_bytes()),
         ModelRequest::SetData { path, data, version } => (OpCode::SetData, set_data(path, data, *version).to_bytes()),

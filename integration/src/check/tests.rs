@@ -80,7 +80,7 @@ fn valid_history() -> ConsistencyCheckHistory {
         request(13, 3, get_a(false)),
         response(14, 3, 4, data(b"1", node(3, 4, 1, 0))),
     ];
-    let log = |name: &str, entries| ClientLog { name: name.into(), entries };
+    let log = |name: &str, entries| ClientHistory { name: name.into(), entries };
     let committed = vec![
         record(1, SESSION_1, 0, Txn::CreateSession { timeout_ms: 4000, password: None }),
         record(2, SESSION_2, 0, Txn::CreateSession { timeout_ms: 4000, password: None }),

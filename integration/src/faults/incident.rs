@@ -36,7 +36,7 @@ pub enum SlownessIncidentKind {
 
 /// Three members and their clients. Dropping it ends the incident and stops the members.
 #[derive(Debug)]
-pub struct SlownessIncidentFixture {
+pub struct SlowEnsembleFixture {
     /// The runtime on which the clients' tasks run.
     runtime: Runtime,
     strace: Option<KillOnDrop>,
@@ -46,13 +46,13 @@ pub struct SlownessIncidentFixture {
     pub console: AdminHttpClient,
 }
 
-impl SlownessIncidentFixture {
+impl SlowEnsembleFixture {
     /// Starts the members, and six clients that each read and write a znode of their own.
     pub fn start() -> TestResult<Self> {
         let (builder, [console, ..]) = http::three_members()?;
         // The dynamic configuration lists the client ports, so one member's address is enough to find the others.
         let ensemble = builder.dynamic().set("skipACL", "no").set("console.writable", "true").start()?;
-        let scene = SlownessIncidentFixture { runtime: Runtime::new()?, strace: None, ensemble, console };
+        let scene = SlowEnsembleFixture { runtime: Runtime::new()?, strace: None, ensemble, console };
         scene.runtime.block_on(async {
             let admin = scene.connect(1, "deploy").await?;
             for path in ["/app", "/app/workers", POLLED_PATH, WATCHED_PATH] {

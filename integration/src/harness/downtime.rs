@@ -8,11 +8,11 @@ use std::time::{Duration, Instant};
 /// Tracks when writes are acknowledged. Several writers can share one meter.
 #[derive(Debug, Default)]
 pub struct DowntimeMeter {
-    state: Mutex<DowntimeState>,
+    state: Mutex<DowntimeMeterState>,
 }
 
 #[derive(Debug, Default)]
-struct DowntimeState {
+struct DowntimeMeterState {
     acknowledged: u64,
     last_ack: Option<Instant>,
     longest: Duration,
@@ -69,7 +69,7 @@ impl DowntimeMeter {
         state.longest = Duration::ZERO;
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, DowntimeState> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, DowntimeMeterState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

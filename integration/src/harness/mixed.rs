@@ -8,7 +8,7 @@ use super::software::ServerSoftware;
 
 /// The composition of a mixed ensemble. Each member is one letter: `o` for Menagerie, `t` for ZooKeeper.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct MixedLayout {
+pub struct MixedEnsembleLayout {
     /// The voting members in id order: `o` for Menagerie, `t` for ZooKeeper.
     pub voters: &'static str,
     /// The observers, whose ids follow the voters' ids.
@@ -19,30 +19,30 @@ pub struct MixedLayout {
 
 /// Every mix of three voters with either software leading, plus the two layouts with one observer of the other
 /// software. The member with the highest id usually wins the first election, so the intended leader is the last voter.
-pub const MIXED_LAYOUTS: [MixedLayout; 6] = [
-    MixedLayout { voters: "tto", observers: "", leader: 'o' },
-    MixedLayout { voters: "ott", observers: "", leader: 't' },
-    MixedLayout { voters: "too", observers: "", leader: 'o' },
-    MixedLayout { voters: "oot", observers: "", leader: 't' },
-    MixedLayout { voters: "ttt", observers: "o", leader: 't' },
-    MixedLayout { voters: "ooo", observers: "t", leader: 'o' },
+pub const MIXED_LAYOUTS: [MixedEnsembleLayout; 6] = [
+    MixedEnsembleLayout { voters: "tto", observers: "", leader: 'o' },
+    MixedEnsembleLayout { voters: "ott", observers: "", leader: 't' },
+    MixedEnsembleLayout { voters: "too", observers: "", leader: 'o' },
+    MixedEnsembleLayout { voters: "oot", observers: "", leader: 't' },
+    MixedEnsembleLayout { voters: "ttt", observers: "o", leader: 't' },
+    MixedEnsembleLayout { voters: "ooo", observers: "t", leader: 'o' },
 ];
 
 /// Menagerie and ZooKeeper, both ready to start.
 #[derive(Clone, Debug)]
-pub struct SoftwarePair {
+pub struct ServerSoftwarePair {
     /// Menagerie, the letter `o` in a layout.
     pub menagerie: ServerSoftware,
     /// ZooKeeper, the letter `t` in a layout.
     pub zookeeper: ServerSoftware,
 }
 
-impl SoftwarePair {
+impl ServerSoftwarePair {
     /// Finds both servers. Prints a skip notice and returns `None` if ZooKeeper is not installed (see
     /// [`super::requirement`]).
     pub fn find() -> io::Result<Option<Self>> {
         let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(None) };
-        Ok(Some(SoftwarePair { menagerie: ServerSoftware::menagerie()?, zookeeper }))
+        Ok(Some(ServerSoftwarePair { menagerie: ServerSoftware::menagerie()?, zookeeper }))
     }
 
     /// Returns a builder with one member for each of `letters`.
@@ -60,7 +60,7 @@ pub fn letter(member: &MemberProcess) -> char {
     }
 }
 
-impl MixedLayout {
+impl MixedEnsembleLayout {
     /// Returns the name used in messages.
     pub fn name(&self) -> String {
         let observers = if self.observers.is_empty() { String::new() } else { format!("+{}", self.observers) };
@@ -68,7 +68,7 @@ impl MixedLayout {
     }
 
     /// Returns a builder for an ensemble with this layout.
-    pub fn builder(&self, pair: &SoftwarePair) -> io::Result<ProcessEnsembleBuilder> {
+    pub fn builder(&self, pair: &ServerSoftwarePair) -> io::Result<ProcessEnsembleBuilder> {
         let letters = [self.voters, self.observers].concat();
         let mut builder = pair.builder(&letters)?;
         for id in self.voters.len() + 1..=letters.len() {

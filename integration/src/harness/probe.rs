@@ -11,8 +11,9 @@ use menagerie_core::security::sasl::{DigestLogin, SaslServiceKind};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode};
 use menagerie_core::wire::proto::{
     AuthPacket, Create2Response, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
-    GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiResponse, MultiResult, PathRecord, PathRequest,
-    PathVersionRequest, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatcherEvent, WhoAmIResponse, xid,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiResponse, MultiResult, PathRecord,
+    PathVersionRequest, PathWatchRequest, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatcherEvent,
+    WhoAmIResponse, xid,
 };
 use menagerie_core::wire::{ErrorCode, OpCode, Secret, Stat, WatchEventType};
 
@@ -255,7 +256,7 @@ impl ReplyComparisonScript {
 
     /// Sends `getData` without a watch.
     pub fn get(&mut self, path: &str) -> TestResult {
-        self.send(&format!("get {path}"), OpCode::GetData, &PathRequest { path: path.into(), watch: false })
+        self.send(&format!("get {path}"), OpCode::GetData, &PathWatchRequest { path: path.into(), watch: false })
     }
 
     /// Sends `getACL`.

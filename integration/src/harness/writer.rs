@@ -175,15 +175,15 @@ impl WriteVerifyingClient {
 
 /// Several [`WriteVerifyingClient`]s that write in the background, in rounds.
 #[derive(Debug, Default)]
-pub struct WriterGroup {
-    /// The writers. Empty between [`WriterGroup::start_round`] and [`WriterGroup::stop`].
+pub struct BackgroundWriters {
+    /// The writers. Empty between [`BackgroundWriters::start_round`] and [`BackgroundWriters::stop`].
     pub idle: Vec<WriteVerifyingClient>,
     running: JoinSet<Result<WriteVerifyingClient, Error>>,
     stop: Arc<AtomicBool>,
     round: usize,
 }
 
-impl WriterGroup {
+impl BackgroundWriters {
     /// Connects `count` writers, named `writer-0` and so on.
     pub async fn connect(hosts: &str, count: usize) -> Result<Self, Error> {
         let mut writers = Self::default();
@@ -215,7 +215,7 @@ impl WriterGroup {
         Ok(self.idle.iter().map(WriteVerifyingClient::acknowledged).sum())
     }
 
-    /// Runs [`WriteVerifyingClient::check`] for every writer. Call it after [`WriterGroup::stop`].
+    /// Runs [`WriteVerifyingClient::check`] for every writer. Call it after [`BackgroundWriters::stop`].
     pub async fn check(&mut self, reader: &Client) -> Result<Vec<String>, Error> {
         // The reader's server may lag behind the leader.
         reader.sync("/").await?;

@@ -18,7 +18,7 @@ use super::options::SimOptions;
 use super::oracle::ConsensusOracle;
 use super::reconfig;
 use super::violation::{SimViolation, violated};
-use super::world::{LinkMessage, SYNC_LIMIT, SimDriver, SimEvent, SimKindState, SimMember, SimWorld, TICK_MS};
+use super::world::{SYNC_LIMIT, SimDriver, SimEvent, SimLinkMessage, SimMember, SimSpecificState, SimWorld, TICK_MS};
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
 const RECENT_LOG_ENTRIES: usize = 8;
@@ -74,7 +74,7 @@ pub struct ConsensusSimState {
 
 /// An event that only the consensus simulation has.
 #[derive(Debug)]
-pub enum ConsensusEvent {
+pub enum ConsensusSimEvent {
     /// A member resumes reading from a link.
     ResumeLink(SimMemberIndex, LinkId),
     /// A client sends a write to every member that considers itself the leader.
@@ -83,7 +83,7 @@ pub enum ConsensusEvent {
 
 /// The volatile state of a running member.
 #[derive(Debug)]
-pub struct ZabPeerProcess {
+pub struct SimZabMemberState {
     peer: ZabPeer,
     role: ZabRole,
     applied: Vec<EncodedTxn>,
@@ -94,15 +94,15 @@ pub struct ZabPeerProcess {
     /// Snapshots that have been received and not yet installed.
     snapshots: BTreeMap<LinkId, Vec<EncodedTxn>>,
     /// The links that backpressure has paused, with their unread messages.
-    paused_links: BTreeMap<LinkId, VecDeque<LinkMessage>>,
+    paused_links: BTreeMap<LinkId, VecDeque<SimLinkMessage>>,
     /// The time since which writes have been waiting without any fsync completing.
     disk_stalled_ms: Option<u64>,
 }
 
-impl SimKindState for ConsensusSimState {
+impl SimSpecificState for ConsensusSimState {
     type Bug = ConsensusBug;
-    type Event = ConsensusEvent;
-    type Process = ZabPeerProcess;
+    type Event = ConsensusSimEvent;
+    type Process = SimZabMemberState;
     type Machine = ();
     type Oracle = ConsensusOracle;
     type Report = ConsensusSimReport;
@@ -121,7 +121,7 @@ impl SimKindState for ConsensusSimState {
 
 impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
     fn start_workload(&mut self) {
-        self.schedule(60, SimEvent::Model(ConsensusEvent::Propose));
+        self.schedule(60, SimEvent::Model(ConsensusSimEvent::Propose));
     }
 
     fn draw_fault(&mut self) -> (u64, SimFault) {
@@ -132,15 +132,15 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         draw(&mut self.rng, self.members.len())
     }
 
-    fn handle(&mut self, event: ConsensusEvent) -> Result<(), SimViolation> {
+    fn handle(&mut self, event: ConsensusSimEvent) -> Result<(), SimViolation> {
         match event {
-            ConsensusEvent::ResumeLink(at, link) => {
+            ConsensusSimEvent::ResumeLink(at, link) => {
                 let unread = self.process(at).and_then(|process| process.paused_links.remove(&link));
                 unread.into_iter().flatten().try_for_each(|message| self.deliver(link, at, message))
             }
-            ConsensusEvent::Propose => {
+            ConsensusSimEvent::Propose => {
                 let delay = if self.faults_have_ended() { 500 } else { self.rng.u64(1..40) };
-                self.schedule(delay, SimEvent::Model(ConsensusEvent::Propose));
+                self.schedule(delay, SimEvent::Model(ConsensusSimEvent::Propose));
                 (0..self.members.len()).try_for_each(|at| self.propose(at))
             }
         }
@@ -153,7 +153,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         }
         let (applied, recovered) = member.disk.recover(RECENT_LOG_ENTRIES)?;
         member.config.next_ensemble = reconfig::last_config(&applied);
-        member.running = Some(ZabPeerProcess {
+        member.running = Some(SimZabMemberState {
             peer: ZabPeer::new(member.config.clone(), recovered, self.now_ms).map_err(|error| error.to_string())?,
             role: ZabRole::Looking,
             applied,
@@ -239,7 +239,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         self.draw_latency()
     }
 
-    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
+    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation> {
         let Some(unread) = self.process(to).and_then(|process| process.paused_links.get_mut(&link)) else {
             return self.deliver(link, to, message);
         };
@@ -287,7 +287,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
 }
 
 impl SimWorld<ConsensusSimState> {
-    fn process(&mut self, at: SimMemberIndex) -> Option<&mut ZabPeerProcess> {
+    fn process(&mut self, at: SimMemberIndex) -> Option<&mut SimZabMemberState> {
         self.members[at].running.as_mut()
     }
 
@@ -314,10 +314,10 @@ impl SimWorld<ConsensusSimState> {
                     }
                     bug.corrupt_packet(&mut packet);
                     if let Some(reply) = bug.forged_reply(&packet, self.is_for_proposed_voter(at, link, &packet)) {
-                        self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(reply)));
+                        self.schedule(0, SimEvent::Receive(at, link, SimLinkMessage::Packet(reply)));
                     }
                 }
-                self.send(at, link, LinkMessage::Packet(packet));
+                self.send(at, link, SimLinkMessage::Packet(packet));
             }
             ZabOutput::SendSnapshot { link, zxid } => {
                 let mut snapshot: Vec<EncodedTxn> =
@@ -325,10 +325,10 @@ impl SimWorld<ConsensusSimState> {
                 if bug == Some(ConsensusBug::SnapshotTooOld) {
                     snapshot.pop();
                 }
-                self.send(at, link, LinkMessage::Snapshot(ZabPacket::Snap { zxid }, snapshot));
+                self.send(at, link, SimLinkMessage::Snapshot(ZabPacket::Snap { zxid }, snapshot));
             }
             ZabOutput::SetReading { link, on: true } => {
-                self.schedule(0, SimEvent::Model(ConsensusEvent::ResumeLink(at, link)));
+                self.schedule(0, SimEvent::Model(ConsensusSimEvent::ResumeLink(at, link)));
             }
             ZabOutput::SetReading { link, on: false } => _ = process.paused_links.entry(link).or_default(),
             ZabOutput::Committed { zxid, payload } if bug != Some(ConsensusBug::AppliedBeforeCommit) => {

@@ -1,6 +1,6 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimKindState`] and its own behaviour through [`SimDriver`].
+//! A simulation adds its own state through [`SimSpecificState`] and its own behaviour through [`SimDriver`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -23,7 +23,7 @@ pub const TICK_MS: u64 = 100;
 pub const SYNC_LIMIT: u64 = 5;
 
 /// The state that is specific to one kind of simulation.
-pub trait SimKindState: Sized {
+pub trait SimSpecificState: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;
     /// The events that only this kind of simulation has.
@@ -52,7 +52,7 @@ pub trait SimKindState: Sized {
 }
 
 /// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
-pub trait SimDriver<M: SimKindState> {
+pub trait SimDriver<M: SimSpecificState> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
@@ -94,7 +94,7 @@ pub trait SimDriver<M: SimKindState> {
     fn link_delay(&mut self) -> u64;
 
     /// Handles the arrival of a message on a peer link, usually with [`SimWorld::deliver`].
-    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: LinkMessage) -> Result<(), SimViolation>;
+    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation>;
 
     /// Stores a received snapshot until the member installs it. Returns the last reconfiguration in it.
     fn store_snapshot(&mut self, link: LinkId, to: SimMemberIndex, snapshot: Vec<EncodedTxn>)
@@ -106,7 +106,7 @@ pub trait SimDriver<M: SimKindState> {
 
 /// A message on the link between a learner and its leader.
 #[derive(Debug)]
-pub enum LinkMessage {
+pub enum SimLinkMessage {
     /// A Zab packet.
     Packet(ZabPacket),
     /// A SNAP packet, with the transactions that the snapshot contains.
@@ -130,7 +130,7 @@ pub enum SimEvent<E> {
     /// A learner's attempt to connect to a leader completes. The fields are the learner and the leader.
     Connect(SimMemberIndex, SimMemberIndex),
     /// A message arrives on a link.
-    Receive(SimMemberIndex, LinkId, LinkMessage),
+    Receive(SimMemberIndex, LinkId, SimLinkMessage),
     /// All earlier messages on a link have been sent.
     Flushed(SimMemberIndex, u64, LinkId),
     /// A log read for a learner completes. The range starts after the first zxid and ends with the second.
@@ -148,7 +148,7 @@ pub enum SimEvent<E> {
 }
 
 /// One simulated server.
-pub struct SimMember<M: SimKindState> {
+pub struct SimMember<M: SimSpecificState> {
     /// The server id.
     pub id: i64,
     /// The Zab configuration, with the membership that the member last activated.
@@ -171,7 +171,7 @@ pub struct SimMember<M: SimKindState> {
     paused: Option<VecDeque<SimEvent<M::Event>>>,
 }
 
-impl<M: SimKindState> SimMember<M> {
+impl<M: SimSpecificState> SimMember<M> {
     fn new(id: i64, ensemble: EnsembleConfig, options: &SimOptions<M::Bug>) -> Self {
         let mut config = ZabConfig {
             tick_ms: TICK_MS,
@@ -205,7 +205,7 @@ impl<M: SimKindState> SimMember<M> {
 }
 
 /// The complete state of one simulation run.
-pub struct SimWorld<M: SimKindState> {
+pub struct SimWorld<M: SimSpecificState> {
     /// The parameters of the run.
     pub options: SimOptions<M::Bug>,
     /// The seeded RNG that chooses the faults, the latencies and the workload.
@@ -233,7 +233,7 @@ pub struct SimWorld<M: SimKindState> {
     trace: VecDeque<String>,
 }
 
-impl<M: SimKindState> SimWorld<M>
+impl<M: SimSpecificState> SimWorld<M>
 where
     Self: SimDriver<M>,
 {
@@ -506,8 +506,10 @@ where
     }
 
     /// Sends a message on a peer link.
-    pub fn send(&mut self, from: SimMemberIndex, link: LinkId, message: LinkMessage) {
-        if matches!(message, LinkMessage::Packet(ZabPacket::AckEpoch { .. })) && self.network.has_accepted(link, from) {
+    pub fn send(&mut self, from: SimMemberIndex, link: LinkId, message: SimLinkMessage) {
+        if matches!(message, SimLinkMessage::Packet(ZabPacket::AckEpoch { .. }))
+            && self.network.has_accepted(link, from)
+        {
             self.history_copies += 1;
         }
         let arrives_ms = self.now_ms + self.link_delay();
@@ -517,13 +519,13 @@ where
     }
 
     /// Passes a message to a member, unless the member is down or the link has lost data.
-    pub fn deliver(&mut self, link: LinkId, to: SimMemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
+    pub fn deliver(&mut self, link: LinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation> {
         if !self.members[to].is_up() || !self.network.try_deliver(link, to) {
             return Ok(());
         }
         match message {
-            LinkMessage::Packet(packet) => self.zab_input(to, ZabInput::Packet { link, packet }),
-            LinkMessage::Snapshot(packet, snapshot) => {
+            SimLinkMessage::Packet(packet) => self.zab_input(to, ZabInput::Packet { link, packet }),
+            SimLinkMessage::Snapshot(packet, snapshot) => {
                 let members = self.store_snapshot(link, to, snapshot);
                 self.zab_input(to, ZabInput::Packet { link, packet })?;
                 if let Some(members) = members {
@@ -531,7 +533,7 @@ where
                 }
                 self.zab_input(to, ZabInput::SnapshotReceived { link })
             }
-            LinkMessage::Closed => {
+            SimLinkMessage::Closed => {
                 self.network.close(link, to);
                 self.zab_input(to, ZabInput::LinkClosed { link })
             }
@@ -559,7 +561,7 @@ where
     }
 
     fn disconnect(&mut self, at: SimMemberIndex, link: LinkId) {
-        self.send(at, link, LinkMessage::Closed);
+        self.send(at, link, SimLinkMessage::Closed);
         self.network.close(link, at);
     }
 
@@ -633,7 +635,7 @@ where
         let kept = self.rng.usize(..=self.members[at].disk.unsynced_count());
         for link in self.network.links_of(at) {
             if resets_connections {
-                self.send(at, link, LinkMessage::Closed);
+                self.send(at, link, SimLinkMessage::Closed);
             }
             self.network.close(link, at);
         }

@@ -35,8 +35,8 @@ pub(crate) struct CronCliOptions {
     time_zone: Option<TimeZone>,
 
     /// The policy for a tick that is due while an earlier run is active
-    #[arg(long, value_enum, value_name = "POLICY", default_value_t = OverlapOption::Forbid)]
-    overlap: OverlapOption,
+    #[arg(long, value_enum, value_name = "POLICY", default_value_t = OverlapPolicyArg::Forbid)]
+    overlap: OverlapPolicyArg,
 
     /// Record a tick as missed if it cannot start within this time
     #[arg(long, value_name = "DURATION", value_parser = values::duration)]
@@ -55,7 +55,7 @@ pub(crate) struct CronCliOptions {
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]
-enum OverlapOption {
+enum OverlapPolicyArg {
     Forbid,
     Allow,
     Replace,
@@ -69,9 +69,9 @@ fn expression(text: &str) -> Result<String, Error> {
 impl CronCliOptions {
     fn schedule(&self) -> Result<Schedule, Error> {
         let overlap = match self.overlap {
-            OverlapOption::Forbid => ScheduleOverlapPolicy::Forbid,
-            OverlapOption::Allow => ScheduleOverlapPolicy::Allow,
-            OverlapOption::Replace => ScheduleOverlapPolicy::Replace,
+            OverlapPolicyArg::Forbid => ScheduleOverlapPolicy::Forbid,
+            OverlapPolicyArg::Allow => ScheduleOverlapPolicy::Allow,
+            OverlapPolicyArg::Replace => ScheduleOverlapPolicy::Replace,
         };
         let mut schedule = Schedule::at(&self.path, &self.expression)?
             .id(values::process_name())

@@ -106,12 +106,12 @@ enum LongRunningSubcommand {
     #[command(after_help = CRON_HELP)]
     Cron(cron::CronCliOptions),
     /// Run a command, and list it in service discovery
-    Register(register::RegisterCliOptions),
+    Register(register::RegisterServiceOptions),
     /// Run a command now, and after each change of a znode
     #[command(after_help = WATCH_HELP)]
     Watch(watch::WatchCliOptions),
     /// Assign tasks to workers; one of the running masters is active
-    Master(tasks::MasterWorkerRootCliOptions),
+    Master(tasks::JobQueueCliOptions),
     /// Run a command for each task of one kind
     #[command(after_help = WORKER_HELP)]
     Worker(worker::WorkerCliOptions),

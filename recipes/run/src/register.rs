@@ -22,7 +22,7 @@ const UNREGISTER_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// The options of `register`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct RegisterCliOptions {
+pub(crate) struct RegisterServiceOptions {
     /// The name of the service
     service: String,
 
@@ -54,7 +54,7 @@ pub(crate) struct RegisterCliOptions {
     command: ChildCommandLine,
 }
 
-impl RegisterCliOptions {
+impl RegisterServiceOptions {
     async fn register(&self, session: &RunCliSession) -> Result<RegistrationGuard<()>, Error> {
         let address = self.address.clone().unwrap_or_else(values::host_name);
         if !self.no_probe && timeout(PROBE_NOTICE_DELAY, wait_for_port(&address, self.port)).await.is_err() {
@@ -84,7 +84,7 @@ async fn wait_for_port(address: &str, port: u16) {
 }
 
 pub(crate) async fn register(
-    options: &RegisterCliOptions,
+    options: &RegisterServiceOptions,
     session: &RunCliSession,
     signals: &mut Signals,
 ) -> SubcommandResult {

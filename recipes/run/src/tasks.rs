@@ -16,13 +16,13 @@ const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 /// The option that selects a master-worker cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct MasterWorkerRootCliOptions {
+pub(crate) struct JobQueueCliOptions {
     /// The root znode of the job queue; masters, workers and clients must use the same one
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = values::znode_path)]
     pub(crate) root: String,
 }
 
-impl MasterWorkerRootCliOptions {
+impl JobQueueCliOptions {
     fn tasks(&self, client: &Client) -> TaskClient {
         TaskClient::new().on(client).root(&self.root)
     }
@@ -63,7 +63,7 @@ pub(crate) struct SubmitCliOptions {
     delay: Option<Duration>,
 
     #[command(flatten)]
-    cluster: MasterWorkerRootCliOptions,
+    cluster: JobQueueCliOptions,
 }
 
 /// The options of `tasks`.
@@ -74,7 +74,7 @@ pub(crate) struct ListTasksCliOptions {
     dead: bool,
 
     #[command(flatten)]
-    cluster: MasterWorkerRootCliOptions,
+    cluster: JobQueueCliOptions,
 }
 
 /// The options of the subcommands that act on existing tasks.
@@ -85,7 +85,7 @@ pub(crate) struct TaskSelectionCliOptions {
     names: Vec<String>,
 
     #[command(flatten)]
-    cluster: MasterWorkerRootCliOptions,
+    cluster: JobQueueCliOptions,
 }
 
 pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> SubcommandResult {

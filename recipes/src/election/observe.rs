@@ -82,7 +82,7 @@ pub struct LeaderWatcher(ZnodeStateWatcher<Option<LeaderInfo>>);
 
 impl LeaderWatcher {
     pub(super) async fn open(client: Client, path: String, profile: ElectionNamingScheme) -> Result<Self, Error> {
-        ZnodeStateWatcher::open(ElectionLeaderReader {
+        ZnodeStateWatcher::open(CurrentLeaderReader {
             client,
             path,
             naming: profile.naming(),
@@ -118,7 +118,7 @@ impl fmt::Debug for LeaderWatcher {
     }
 }
 
-struct ElectionLeaderReader {
+struct CurrentLeaderReader {
     client: Client,
     path: String,
     naming: LockNaming,
@@ -129,7 +129,7 @@ struct ElectionLeaderReader {
     candidates: VecDeque<String>,
 }
 
-impl ZnodeStateSource for ElectionLeaderReader {
+impl ZnodeStateSource for CurrentLeaderReader {
     type State = Option<LeaderInfo>;
 
     fn client(&self) -> &Client {
@@ -164,7 +164,7 @@ impl ZnodeStateSource for ElectionLeaderReader {
 /// again.
 type LeaderReadResult = Option<(Vec<OneshotWatch>, Option<LeaderInfo>)>;
 
-impl ElectionLeaderReader {
+impl CurrentLeaderReader {
     async fn try_read(&mut self) -> Result<LeaderReadResult, Error> {
         let (proclamation, proclamation_watch) =
             match until_answered(|| self.client.get_data_and_watch(&self.path)).await {

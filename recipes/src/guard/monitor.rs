@@ -209,7 +209,7 @@ impl LossMonitor {
         span: Span,
     ) -> Self {
         let notifier = LossNotifier { reason: Arc::new(watch::Sender::new(None)), recipe };
-        let on_drop = LossOnDrop(notifier.clone());
+        let on_drop = NotifyLossOnDrop(notifier.clone());
         let watching = monitor(client.downgrade(), client.states(), node_loss, policy, on_drop, removed);
         client.spawn_on_session_thread(watching.instrument(span));
         LossMonitor(notifier)
@@ -261,9 +261,9 @@ impl LossNotifier {
 
 /// Reports `LossReason::SessionClosed` if the monitor task is dropped before any loss was reported, which happens when
 /// the client's runtime shuts down.
-struct LossOnDrop(LossNotifier);
+struct NotifyLossOnDrop(LossNotifier);
 
-impl Drop for LossOnDrop {
+impl Drop for NotifyLossOnDrop {
     fn drop(&mut self) {
         self.0.notify(LossReason::SessionClosed);
     }
@@ -274,7 +274,7 @@ async fn monitor<T>(
     mut states: SessionStateWatch,
     mut node_loss: NodeLossFuture,
     policy: LossPolicy,
-    on_drop: LossOnDrop,
+    on_drop: NotifyLossOnDrop,
     removed: impl Future<Output = T>,
 ) {
     let notifier = &on_drop.0;

@@ -69,7 +69,7 @@ fn size_of_ops(ops: &[MasterWorkerMultiOp]) -> usize {
 
 /// The result of one multi. Unless it is `Committed` or `Unknown`, nothing was applied.
 #[derive(Debug)]
-pub(super) enum TaskBatchMultiOutcome {
+pub(super) enum TaskBatchOutcome {
     Committed(Vec<MultiOpOutcome>),
     /// The server rejected operation `op` of the prefix, the operations that precede the items.
     PrefixRejected {
@@ -151,11 +151,11 @@ impl AdaptiveMultiSender {
         client: &Client,
         prefix: &[MasterWorkerMultiOp],
         items: &[&[MasterWorkerMultiOp]],
-    ) -> Result<TaskBatchMultiOutcome, Error> {
+    ) -> Result<TaskBatchOutcome, Error> {
         let alone = if let [item] = items { Some(size_of_ops(item)) } else { None };
         if alone == Some(self.lost_alone.0) && self.lost_alone.1 >= MAX_LOSSES {
             self.lost_alone = (0, 0);
-            return Ok(TaskBatchMultiOutcome::TooLarge(format!(
+            return Ok(TaskBatchOutcome::TooLarge(format!(
                 "the server closed the connection {MAX_LOSSES} times, probably because of its jute.maxbuffer"
             )));
         }
@@ -171,13 +171,13 @@ impl AdaptiveMultiSender {
             Ok(outcomes) => {
                 self.max_items = (self.max_items * 2).min(MAX_WRITE_ITEMS);
                 self.largest_accepted = self.largest_accepted.max(bytes);
-                return Ok(TaskBatchMultiOutcome::Committed(outcomes));
+                return Ok(TaskBatchOutcome::Committed(outcomes));
             }
             Err(error) => error,
         };
         if error.may_have_applied() {
             self.record_loss(bytes, alone);
-            return Ok(TaskBatchMultiOutcome::Unknown(error));
+            return Ok(TaskBatchOutcome::Unknown(error));
         }
         if is_session_over(&error) && !error.is_retryable() {
             return Err(error);
@@ -187,16 +187,16 @@ impl AdaptiveMultiSender {
         }
         if error.is_retryable() {
             sleep(RETRY_DELAY).await;
-            return Ok(TaskBatchMultiOutcome::Retry);
+            return Ok(TaskBatchOutcome::Retry);
         }
         let is_too_large = matches!(error.code(), Some(ErrorCode::BadArguments | ErrorCode::MarshallingError));
         match items.len() {
             0 => Err(error),
-            1 if is_too_large => Ok(TaskBatchMultiOutcome::TooLarge(error.reason().to_string())),
-            1 => Ok(TaskBatchMultiOutcome::Rejected { item: 0, op: 0, error }),
+            1 if is_too_large => Ok(TaskBatchOutcome::TooLarge(error.reason().to_string())),
+            1 => Ok(TaskBatchOutcome::Rejected { item: 0, op: 0, error }),
             count => {
                 self.max_items = count / 2;
-                Ok(TaskBatchMultiOutcome::Retry)
+                Ok(TaskBatchOutcome::Retry)
             }
         }
     }
@@ -219,9 +219,9 @@ impl AdaptiveMultiSender {
         prefix: usize,
         items: &[&[MasterWorkerMultiOp]],
         error: Error,
-    ) -> TaskBatchMultiOutcome {
+    ) -> TaskBatchOutcome {
         let Some(mut op) = index.checked_sub(prefix) else {
-            return TaskBatchMultiOutcome::PrefixRejected { op: index, error };
+            return TaskBatchOutcome::PrefixRejected { op: index, error };
         };
         self.max_items = (items.len() / 2).max(1);
         let mut item = 0;
@@ -229,7 +229,7 @@ impl AdaptiveMultiSender {
             op -= items[item].len();
             item += 1;
         }
-        TaskBatchMultiOutcome::Rejected { item, op, error }
+        TaskBatchOutcome::Rejected { item, op, error }
     }
 }
 
@@ -239,21 +239,21 @@ pub(super) fn is_conflict(error: &Error) -> bool {
 }
 
 /// The data and `Stat` of one znode of a batch, or `None` if the znode does not exist.
-pub(super) type NodeRead = Result<Option<(Bytes, Stat)>, Error>;
+pub(super) type ZnodeReadResult = Result<Option<(Bytes, Stat)>, Error>;
 
 /// Reads znodes in batches whose length adapts to the size of their data.
 #[derive(Debug)]
-pub(super) struct BatchReader {
+pub(super) struct ZnodeBatchReader {
     max_items: usize,
 }
 
-impl BatchReader {
+impl ZnodeBatchReader {
     pub(super) fn new() -> Self {
-        BatchReader { max_items: MAX_READ_ITEMS }
+        ZnodeBatchReader { max_items: MAX_READ_ITEMS }
     }
 
     /// Reads the leading `paths` that fit into one request: at least one, unless `paths` is empty.
-    pub(super) async fn read_some(&mut self, client: &Client, paths: &[String]) -> Result<Vec<NodeRead>, Error> {
+    pub(super) async fn read_some(&mut self, client: &Client, paths: &[String]) -> Result<Vec<ZnodeReadResult>, Error> {
         while !paths.is_empty() {
             let paths = &paths[..paths.len().min(self.max_items)];
             let request = paths.iter().fold(client.multi_read(), |request, path| request.get_data(path)).commit();
@@ -279,7 +279,7 @@ impl BatchReader {
     }
 
     /// Reads all `paths`. The caller must be able to hold all their data.
-    pub(super) async fn read_all(&mut self, client: &Client, paths: &[String]) -> Result<Vec<NodeRead>, Error> {
+    pub(super) async fn read_all(&mut self, client: &Client, paths: &[String]) -> Result<Vec<ZnodeReadResult>, Error> {
         let mut reads = Vec::with_capacity(paths.len());
         while reads.len() < paths.len() {
             let more = self.read_some(client, &paths[reads.len()..]).await?;
@@ -289,7 +289,7 @@ impl BatchReader {
     }
 }
 
-fn to_node_read(outcome: Result<MultiReadOutcome, Error>) -> NodeRead {
+fn to_node_read(outcome: Result<MultiReadOutcome, Error>) -> ZnodeReadResult {
     match outcome {
         Ok(MultiReadOutcome::Data { data, stat }) => Ok(Some((data, stat))),
         Err(error) if !error.is_no_node() => Err(error),

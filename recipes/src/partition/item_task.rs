@@ -9,7 +9,7 @@ use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
-use super::share::{PartitionShareGuard, PartitionShareOffer, PartitionShareRecallSignal, PartitionShareReleaseSender};
+use super::share::{PartitionShareGuard, PartitionShareOffer, PartitionShareRecallSignal, ShareReleaseResultSender};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
 use crate::guard::held::HeldResource;
@@ -46,7 +46,7 @@ pub(super) struct PartitionItemTask {
 /// A lock that the application has handed back, with the reply channel if it called `release`.
 struct ReleasedPartitionShare {
     held: HeldResource,
-    reply: Option<PartitionShareReleaseSender>,
+    reply: Option<ShareReleaseResultSender>,
 }
 
 /// A guard that releases the lock if the item's task is dropped while the application still has the share.
@@ -162,7 +162,7 @@ impl PartitionItemTask {
     }
 }
 
-fn send_reply(reply: Option<PartitionShareReleaseSender>, outcome: Result<(), Error>) {
+fn send_reply(reply: Option<ShareReleaseResultSender>, outcome: Result<(), Error>) {
     if let Some(reply) = reply {
         // A failed send means that the caller is no longer waiting for the outcome.
         drop(reply.send(outcome));

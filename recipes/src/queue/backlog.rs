@@ -13,7 +13,7 @@ use tokio::sync::futures::Notified;
 
 use super::config::QueueConfig;
 use super::hidden_locks::UnwatchableItemLocks;
-use super::item_index::ItemIndex;
+use super::item_index::QueueItemIndex;
 use super::item_name::ItemSortKey;
 use crate::common::error::Error;
 use crate::common::random;
@@ -29,35 +29,35 @@ const CONTENDED_TAKES: usize = 64;
 /// The backlogs that a session's takes are using, stored as a client extension. All handles for one queue share its
 /// backlog, so that their takes do not compete for the same item.
 #[derive(Default)]
-struct QueueBacklogCacheRegistry(Mutex<BTreeMap<BacklogCacheKey, Weak<BacklogCache>>>);
+struct BacklogCacheRegistry(Mutex<BTreeMap<BacklogCacheKey, Weak<QueueBacklogCache>>>);
 
 /// Keeps the backlog of a queue handle and its clones alive between a successful take and the next one. A take that
 /// finds nothing or is cancelled does not retain it, so it leaves no watch behind.
 #[derive(Debug, Clone, Default)]
-pub(super) struct QueueBacklogKeepAlive(Arc<Mutex<Option<Arc<BacklogCache>>>>);
+pub(super) struct QueueBacklogKeepAlive(Arc<Mutex<Option<Arc<QueueBacklogCache>>>>);
 
 impl QueueBacklogKeepAlive {
     /// Returns the backlog for a new take, reusing the session's current one for the same paths.
-    pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<BacklogCache> {
+    pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<QueueBacklogCache> {
         let _retained = self.slot().take();
-        let backlogs = client.extension(QueueBacklogCacheRegistry::default);
+        let backlogs = client.extension(BacklogCacheRegistry::default);
         let mut backlogs = backlogs.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (client.complete_path("/"), config.items(), config.locks(), config.layout as usize);
         if let Some(existing) = backlogs.get(&key).and_then(Weak::upgrade) {
             return existing;
         }
-        let backlog = Arc::new(BacklogCache::default());
+        let backlog = Arc::new(QueueBacklogCache::default());
         backlogs.retain(|_, backlog| backlog.strong_count() > 0);
         backlogs.insert(key, Arc::downgrade(&backlog));
         backlog
     }
 
     /// Keeps `backlog` and its watches alive for the next take.
-    pub(super) fn retain(&self, backlog: &Arc<BacklogCache>) {
+    pub(super) fn retain(&self, backlog: &Arc<QueueBacklogCache>) {
         *self.slot() = Some(Arc::clone(backlog));
     }
 
-    fn slot(&self) -> MutexGuard<'_, Option<Arc<BacklogCache>>> {
+    fn slot(&self) -> MutexGuard<'_, Option<Arc<QueueBacklogCache>>> {
         // Poisoning is ignored: the state is consistent after every statement.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -67,7 +67,7 @@ impl QueueBacklogKeepAlive {
 type BacklogCacheKey = (String, String, String, usize);
 
 #[derive(Debug, Default)]
-pub(super) struct BacklogCache {
+pub(super) struct QueueBacklogCache {
     state: Mutex<BacklogState>,
     notifier: Arc<NotifyWaker>,
 }
@@ -77,7 +77,7 @@ struct BacklogState {
     /// The cached items and locks. `None` before the first listing, after an invalidation, and while a take is
     /// refreshing the view. Other takes then build their own view instead of waiting, because the refreshing future may
     /// not be polled for a long time.
-    view: Option<Box<QueueView>>,
+    view: Option<Box<TrackedQueueContents>>,
     /// The items that takes in this process are currently claiming.
     claimed: BTreeSet<String>,
     /// The items that are too large to be claimed.
@@ -90,10 +90,10 @@ struct BacklogState {
 }
 
 #[derive(Debug)]
-struct QueueView {
+struct TrackedQueueContents {
     items: ChildTracker,
     locks: ChildTracker,
-    index: ItemIndex,
+    index: QueueItemIndex,
     hidden: UnwatchableItemLocks,
 }
 
@@ -108,7 +108,7 @@ pub(super) enum ItemPickOutcome {
 #[derive(Debug)]
 pub(super) struct ReservedItem {
     pub(super) name: String,
-    backlog: Arc<BacklogCache>,
+    backlog: Arc<QueueBacklogCache>,
 }
 
 impl ReservedItem {
@@ -138,11 +138,11 @@ impl Drop for ReservedItem {
 
 /// The input that must be fetched from the server before an item can be picked.
 enum QueuePickPrerequisite {
-    Lists(Box<QueueView>),
+    Lists(Box<TrackedQueueContents>),
     Time,
 }
 
-impl BacklogCache {
+impl QueueBacklogCache {
     /// Returns a future that resolves when the backlog may have changed. Create it before calling `pick`.
     pub(super) fn changed(&self) -> Notified<'_> {
         self.notifier.0.notified()
@@ -186,7 +186,7 @@ impl BacklogCache {
         now_ms: Option<u64>,
     ) -> Result<Result<ItemPickOutcome, QueuePickPrerequisite>, Error> {
         let mut state = self.state();
-        let mut view = state.view.take().unwrap_or_else(|| Box::new(QueueView::new(config)));
+        let mut view = state.view.take().unwrap_or_else(|| Box::new(TrackedQueueContents::new(config)));
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
@@ -221,8 +221,8 @@ impl BacklogCache {
 
 /// A guard that returns a view to its backlog after a refresh, even if the refresh is cancelled.
 struct QueueViewRefreshGuard<'a> {
-    backlog: &'a BacklogCache,
-    view: Option<Box<QueueView>>,
+    backlog: &'a QueueBacklogCache,
+    view: Option<Box<TrackedQueueContents>>,
 }
 
 impl Drop for QueueViewRefreshGuard<'_> {
@@ -237,7 +237,7 @@ impl Drop for QueueViewRefreshGuard<'_> {
 }
 
 impl BacklogState {
-    fn choose(&mut self, index: &ItemIndex, tried: &BTreeSet<String>) -> Option<String> {
+    fn choose(&mut self, index: &QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
         let excluded = [&self.claimed, &self.oversized, tried];
         let mut free = index.free().filter(|key| excluded.iter().all(|names| !names.contains(key.name())));
         let first = free.next()?;
@@ -255,10 +255,15 @@ fn pick_random<'a>(first: &'a ItemSortKey, others: impl Iterator<Item = &'a Item
     all.swap_remove(random::below(all.len() as u64) as usize)
 }
 
-impl QueueView {
+impl TrackedQueueContents {
     fn new(config: &QueueConfig) -> Self {
         let (items, locks) = (ChildTracker::new(config.items()), ChildTracker::new(config.locks()));
-        QueueView { items, locks, index: ItemIndex::new(config.layout), hidden: UnwatchableItemLocks::default() }
+        TrackedQueueContents {
+            items,
+            locks,
+            index: QueueItemIndex::new(config.layout),
+            hidden: UnwatchableItemLocks::default(),
+        }
     }
 
     /// Applies the pending watch events for items. Returns `false` if the directory must be listed again.

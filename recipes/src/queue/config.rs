@@ -5,7 +5,7 @@ use std::time::SystemTime;
 use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::{Stat, path};
 
-use super::item_name::ItemName;
+use super::item_name::QueueItemName;
 use super::layout::QueueLayout;
 use crate::common::error::Error;
 use crate::common::number::SequenceNumber;
@@ -105,7 +105,7 @@ impl QueueConfig {
     }
 
     /// Lists all items, claimed or not. Returns an empty list if the directory does not exist.
-    pub(super) async fn list(&self, client: &Client) -> Result<Vec<ItemName>, Error> {
+    pub(super) async fn list(&self, client: &Client) -> Result<Vec<QueueItemName>, Error> {
         self.parse_items(&children_or_empty(client, &self.items()).await?)
     }
 
@@ -123,7 +123,7 @@ impl QueueConfig {
     ///
     /// # Errors
     /// Returns [`Error::ForeignNames`] if a name belongs to a different layout.
-    pub(super) fn parse_items(&self, names: &[String]) -> Result<Vec<ItemName>, Error> {
+    pub(super) fn parse_items(&self, names: &[String]) -> Result<Vec<QueueItemName>, Error> {
         self.check_layout(names)?;
         Ok(names.iter().filter_map(|name| self.layout.parse(name)).collect())
     }

@@ -7,7 +7,7 @@ use super::layout::QueueLayout;
 
 /// The known items of a queue, grouped into free, delayed and locked.
 #[derive(Debug, Default)]
-pub(super) struct ItemIndex {
+pub(super) struct QueueItemIndex {
     layout: QueueLayout,
     /// The items that are due and not locked.
     free: BTreeSet<ItemSortKey>,
@@ -19,14 +19,14 @@ pub(super) struct ItemIndex {
     locks: BTreeSet<String>,
 }
 
-impl ItemIndex {
+impl QueueItemIndex {
     pub(super) fn new(layout: QueueLayout) -> Self {
-        ItemIndex { layout, ..ItemIndex::default() }
+        QueueItemIndex { layout, ..QueueItemIndex::default() }
     }
 
     /// Removes all items but keeps the locks.
     pub(super) fn clear(&mut self) {
-        *self = ItemIndex { locks: std::mem::take(&mut self.locks), ..ItemIndex::new(self.layout) };
+        *self = QueueItemIndex { locks: std::mem::take(&mut self.locks), ..QueueItemIndex::new(self.layout) };
     }
 
     /// Returns `true` if any item is due, locked or not.

@@ -4,7 +4,7 @@ use crate::common::number::SequenceNumber;
 
 /// The attributes that a producer sets on an item.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord, Default)]
-pub(super) struct ItemAttributes {
+pub(super) struct QueueItemAttributes {
     /// The priority. Lower values are delivered first, and `None` means the layout's default.
     pub(super) priority: Option<i32>,
     /// The earliest delivery time, as Unix time in milliseconds. 0 means immediately.
@@ -14,9 +14,9 @@ pub(super) struct ItemAttributes {
 
 /// The parsed name of an item's znode.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ItemName {
+pub(super) struct QueueItemName {
     pub(super) name: String,
-    pub(super) attributes: ItemAttributes,
+    pub(super) attributes: QueueItemAttributes,
     pub(super) sequence: SequenceNumber,
     /// The length in bytes of the part of the name before the sequence number.
     pub(super) stem_len: usize,
@@ -33,7 +33,7 @@ pub(super) struct ItemSortKey {
     name: String,
 }
 
-impl ItemName {
+impl QueueItemName {
     /// Returns the item's sort key. With `by_due`, the due time takes precedence over the insertion order.
     pub(super) fn sort_key(self, by_due: bool) -> ItemSortKey {
         let due_ms = if by_due { self.attributes.due_ms } else { 0 };
@@ -56,15 +56,15 @@ impl ItemSortKey {
 mod tests {
     use super::*;
 
-    fn item(priority: i32, due_ms: u64, sequence: SequenceNumber) -> ItemName {
-        let attributes = ItemAttributes { priority: Some(priority), due_ms, id: None };
-        ItemName { name: String::new(), attributes, sequence, stem_len: 0 }
+    fn item(priority: i32, due_ms: u64, sequence: SequenceNumber) -> QueueItemName {
+        let attributes = QueueItemAttributes { priority: Some(priority), due_ms, id: None };
+        QueueItemName { name: String::new(), attributes, sequence, stem_len: 0 }
     }
 
     #[test]
     fn items_sort_by_priority_then_insertion_order() {
         let (late, early, urgent) = (item(0, 5, 8), item(0, 9, 7), item(-1, 0, 9));
-        let sort_key = |item: &ItemName, by_due| item.clone().sort_key(by_due);
+        let sort_key = |item: &QueueItemName, by_due| item.clone().sort_key(by_due);
         assert!(sort_key(&urgent, false) < sort_key(&early, false) && sort_key(&early, false) < sort_key(&late, false));
         assert!(sort_key(&urgent, true) < sort_key(&late, true) && sort_key(&late, true) < sort_key(&early, true));
     }

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::framing::{frame, unframe};
-use super::item_name::{ItemAttributes, ItemName};
+use super::item_name::{QueueItemAttributes, QueueItemName};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::number;
@@ -97,7 +97,7 @@ impl QueueLayout {
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if this layout cannot represent the attributes.
-    pub(super) fn prefix(self, attributes: &ItemAttributes) -> Result<String, Error> {
+    pub(super) fn prefix(self, attributes: &QueueItemAttributes) -> Result<String, Error> {
         let (has_priority, has_due, has_id) = match self {
             QueueLayout::Curator | QueueLayout::ZooKeeper => (false, false, false),
             QueueLayout::CuratorPriority | QueueLayout::Kazoo | QueueLayout::KazooPlain => (true, false, false),
@@ -139,14 +139,14 @@ impl QueueLayout {
     }
 
     /// Parses an item name. Returns `None` if `name` is not an item of this layout.
-    pub(super) fn parse(self, name: &str) -> Option<ItemName> {
+    pub(super) fn parse(self, name: &str) -> Option<QueueItemName> {
         let rest = name.strip_prefix(match self {
             QueueLayout::Kazoo | QueueLayout::KazooPlain => "entry-",
             QueueLayout::ZooKeeper => "qn-",
             QueueLayout::Native => "item-",
             _ => "queue-",
         })?;
-        let mut attributes = ItemAttributes { priority: Some(0), ..ItemAttributes::default() };
+        let mut attributes = QueueItemAttributes { priority: Some(0), ..QueueItemAttributes::default() };
         let sequence = match self {
             QueueLayout::Curator | QueueLayout::ZooKeeper => rest,
             QueueLayout::CuratorPriority => {
@@ -183,7 +183,7 @@ impl QueueLayout {
         // one.
         let stem_len = name.len() - sequence.len();
         let sequence = number::parse(sequence).filter(|_| sequence.len() >= 10)?;
-        Some(ItemName { name: name.to_owned(), attributes, sequence, stem_len })
+        Some(QueueItemName { name: name.to_owned(), attributes, sequence, stem_len })
     }
 
     /// Returns the item name `name` with its due time replaced by `due_ms`.
@@ -193,7 +193,7 @@ impl QueueLayout {
     pub(super) fn postpone(self, name: &str, due_ms: u64) -> Result<String, Error> {
         let item = self.parse(name).ok_or_else(|| Error::Invalid(format!("{name} is not a queue item")))?;
         let priority = item.attributes.priority.filter(|_| self == QueueLayout::Native);
-        let stem = self.prefix(&ItemAttributes { priority, due_ms, id: item.attributes.id })?;
+        let stem = self.prefix(&QueueItemAttributes { priority, due_ms, id: item.attributes.id })?;
         Ok(stem + name.get(item.stem_len..).unwrap_or_default())
     }
 
@@ -250,8 +250,8 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
-    fn attributes(priority: Option<i32>, due_ms: u64, id: Option<&str>) -> ItemAttributes {
-        ItemAttributes { priority, due_ms, id: id.map(str::to_owned) }
+    fn attributes(priority: Option<i32>, due_ms: u64, id: Option<&str>) -> QueueItemAttributes {
+        QueueItemAttributes { priority, due_ms, id: id.map(str::to_owned) }
     }
 
     #[test]
@@ -286,7 +286,7 @@ mod tests {
                 let stem = name.strip_suffix(sequence);
                 assert_eq!((layout.stem(&name), layout.stem(&format!("{name}-0a1b-2c"))), (stem, stem));
                 assert_eq!(item.sequence, number);
-                let read = ItemAttributes { priority: attributes.priority.or(Some(0)), ..attributes.clone() };
+                let read = QueueItemAttributes { priority: attributes.priority.or(Some(0)), ..attributes.clone() };
                 assert_eq!((item.attributes, item.name), (read, name));
             }
         }

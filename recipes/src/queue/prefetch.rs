@@ -8,7 +8,7 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use tokio::sync::oneshot;
 
-use super::backlog::{BacklogCache, ItemPickOutcome, ReservedItem};
+use super::backlog::{ItemPickOutcome, QueueBacklogCache, ReservedItem};
 use super::delivery::Delivery;
 use super::take::{QueueConsumer, TakeOutcome};
 use crate::common::error::Error;
@@ -82,7 +82,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
 
     /// Starts claims up to the prefetch limit. If too few items are available, returns the time until a delayed item is
     /// due or the locks must be listed again, if either is pending.
-    async fn fill(&mut self, client: &Client, backlog: &Arc<BacklogCache>) -> Result<Option<Duration>, Error> {
+    async fn fill(&mut self, client: &Client, backlog: &Arc<QueueBacklogCache>) -> Result<Option<Duration>, Error> {
         while self.claims.len() <= self.consumer.config.prefetch {
             match backlog.pick(&self.consumer.config, client, &BTreeSet::new(), self.claims.is_empty()).await? {
                 ItemPickOutcome::Item(reserved) => {

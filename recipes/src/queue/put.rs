@@ -12,11 +12,11 @@ use menagerie_core::wire::path;
 use tracing::{Instrument, debug, debug_span};
 
 use super::config::{QueueConfig, unix_ms};
-use super::item_name::ItemAttributes;
+use super::item_name::QueueItemAttributes;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
-use crate::reliable_write::sequential::SequentialSeriesTail;
+use crate::reliable_write::sequential::OverflowedSequenceTail;
 use crate::session::binding::across_sessions;
 use crate::session::combiner::{self, CombinerCallers};
 use crate::session::timeout::WaitTimeout;
@@ -40,7 +40,7 @@ const RECHECK_INTERVAL: Duration = Duration::from_secs(4);
 #[must_use = "the items are not added until this is awaited"]
 pub struct QueuePutBuilder {
     config: Arc<QueueConfig>,
-    attributes: ItemAttributes,
+    attributes: QueueItemAttributes,
     delay: Option<Duration>,
     items: Result<Vec<Bytes>, Error>,
     timeout: Option<Duration>,
@@ -48,7 +48,7 @@ pub struct QueuePutBuilder {
 
 impl QueuePutBuilder {
     pub(super) fn new(config: Arc<QueueConfig>, items: Result<Vec<Bytes>, Error>) -> Self {
-        QueuePutBuilder { config, attributes: ItemAttributes::default(), delay: None, items, timeout: None }
+        QueuePutBuilder { config, attributes: QueueItemAttributes::default(), delay: None, items, timeout: None }
     }
 
     /// Sets the priority. Items with lower values are delivered first.
@@ -147,13 +147,13 @@ impl PreparedPut {
         let description = format!("putting {} item(s) into {}", items.len(), config.root);
         let series = config.series(client, &directory);
         let mut once = ExactlyOnceWrite::new(client, &config.receipts());
-        let mut tail: Option<SequentialSeriesTail> = None;
+        let mut tail: Option<OverflowedSequenceTail> = None;
         loop {
             let seen = match config.limit {
                 Some(limit) => Some(wait_for_space(config, client, items.len(), limit).await?),
                 None => None,
             };
-            if let (Some((_, version)), Some(SequentialSeriesTail { version: tail_version, .. })) = (&seen, &tail)
+            if let (Some((_, version)), Some(OverflowedSequenceTail { version: tail_version, .. })) = (&seen, &tail)
                 && tail_version != version
             {
                 tail = series.tail().await?;

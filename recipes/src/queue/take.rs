@@ -11,7 +11,7 @@ use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::futures::Notified;
 use tracing::{Instrument, debug_span, warn};
 
-use super::backlog::{BacklogCache, ItemPickOutcome, QueueBacklogKeepAlive, ReservedItem};
+use super::backlog::{ItemPickOutcome, QueueBacklogCache, QueueBacklogKeepAlive, ReservedItem};
 use super::claim::ItemClaimAttempt;
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
@@ -76,7 +76,12 @@ impl<T> QueueConsumer<T> {
     }
 
     /// Waits until the backlog changes or `due_in` elapses. After `MAX_WAIT`, it discards the cached view and returns.
-    pub(super) async fn wait(&self, backlog: &BacklogCache, changed: Pin<&mut Notified<'_>>, due_in: Option<Duration>) {
+    pub(super) async fn wait(
+        &self,
+        backlog: &QueueBacklogCache,
+        changed: Pin<&mut Notified<'_>>,
+        due_in: Option<Duration>,
+    ) {
         let wait_time = due_in.map_or(MAX_WAIT, |due_in| due_in.min(MAX_WAIT));
         let change = tokio::time::timeout(wait_time, changed);
         if change.instrument(debug_span!("queue.wait", path = self.config.root)).await.is_err() && wait_time == MAX_WAIT
@@ -104,7 +109,7 @@ impl<T> QueueConsumer<T> {
     async fn claim_first_free(
         &self,
         client: &Client,
-        backlog: &Arc<BacklogCache>,
+        backlog: &Arc<QueueBacklogCache>,
         is_waiting: bool,
     ) -> Result<QueueScanOutcome<T>, Error> {
         let mut tried = BTreeSet::new();

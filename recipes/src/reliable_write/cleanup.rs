@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
-use super::listing::SharedListings;
+use super::listing::SharedChildListings;
 use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
@@ -89,7 +89,7 @@ pub(crate) enum CleanupOutcome {
 pub(crate) struct CleanupGuard {
     worker: Arc<CleanupWorkerHandle>,
     /// The delete request to submit on drop, or `None` once it has been submitted or disarmed.
-    request: Option<CleanupRequest>,
+    request: Option<ZnodeCleanupRequest>,
     outcome: watch::Receiver<Option<BackgroundDeleteResult>>,
     outage_limit: OutageLimit,
 }
@@ -102,7 +102,7 @@ impl CleanupGuard {
     pub(crate) fn arm(client: &Client, target: CleanupTarget) -> Self {
         let worker = client.extension(|| CleanupWorkerHandle::start(client));
         let (done, outcome) = watch::channel(None);
-        let request = CleanupRequest {
+        let request = ZnodeCleanupRequest {
             client: client.downgrade(),
             session: None,
             retry_after_expiry: false,
@@ -203,11 +203,11 @@ impl Drop for CleanupGuard {
 /// The handle to a session's cleanup task, stored as a client extension.
 #[derive(Debug)]
 struct CleanupWorkerHandle {
-    requests: mpsc::UnboundedSender<CleanupRequest>,
+    requests: mpsc::UnboundedSender<ZnodeCleanupRequest>,
 }
 
 #[derive(Debug)]
-struct CleanupRequest {
+struct ZnodeCleanupRequest {
     /// A weak reference, so that a pending cleanup does not keep the session open. Closing the session deletes its
     /// ephemeral znodes anyway.
     client: WeakClient,
@@ -235,7 +235,7 @@ impl CleanupWorkerHandle {
         CleanupWorkerHandle { requests: sender }
     }
 
-    fn submit(&self, request: CleanupRequest) {
+    fn submit(&self, request: ZnodeCleanupRequest) {
         if let Err(refused) = self.requests.send(request) {
             // The send fails only if the runtime has shut down. The session then ends, which deletes its ephemeral
             // znodes.
@@ -248,9 +248,9 @@ impl CleanupWorkerHandle {
 ///
 /// Requests run concurrently. One that is waiting for a connection does not block requests under another chroot, and
 /// many releases share round trips.
-async fn run_worker(mut requests: mpsc::UnboundedReceiver<CleanupRequest>) {
+async fn run_worker(mut requests: mpsc::UnboundedReceiver<ZnodeCleanupRequest>) {
     let mut in_flight = JoinSet::new();
-    let listings = Arc::new(SharedListings::default());
+    let listings = Arc::new(SharedChildListings::default());
     loop {
         tokio::select! {
             biased;
@@ -264,7 +264,7 @@ async fn run_worker(mut requests: mpsc::UnboundedReceiver<CleanupRequest>) {
     while in_flight.join_next().await.is_some() {}
 }
 
-impl CleanupRequest {
+impl ZnodeCleanupRequest {
     /// Queues the delete of a non-ephemeral znode with a known unique path on the session, without waiting for the
     /// cleanup task. A session without a dedicated thread then still sends it, even if its runtime shuts down before
     /// the cleanup task runs again.
@@ -298,7 +298,7 @@ impl CleanupRequest {
     }
 }
 
-impl Drop for CleanupRequest {
+impl Drop for ZnodeCleanupRequest {
     fn drop(&mut self) {
         // `first_attempt` is still set only if the runtime is shutting down. Dropping the call would cancel it, so leak
         // it.
@@ -307,7 +307,7 @@ impl Drop for CleanupRequest {
 }
 
 /// Retries the delete until the znode is known to be gone or a permanent error occurs, and publishes the result.
-async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>) {
+async fn run_cleanup(mut request: ZnodeCleanupRequest, listings: Arc<SharedChildListings>) {
     // A prefixed target means that the creator never saw the reply to its create.
     let is_orphan = matches!(request.target, CleanupTarget::Prefixed { .. });
     if !request.resolve_create().await {
@@ -358,7 +358,11 @@ async fn run_cleanup(mut request: CleanupRequest, listings: Arc<SharedListings>)
 
 /// Makes one attempt to delete `target`. If `target` has a `NodeIdentity`, narrows it to the czxid of the matching
 /// znode, so that a retry cannot delete a newer znode at the same path.
-async fn remove(client: &WeakClient, listings: &SharedListings, target: &mut CleanupTarget) -> BackgroundDeleteResult {
+async fn remove(
+    client: &WeakClient,
+    listings: &SharedChildListings,
+    target: &mut CleanupTarget,
+) -> BackgroundDeleteResult {
     match target {
         CleanupTarget::Unique(path) => delete(client, path, Version::Any).await,
         CleanupTarget::Prefixed { directory, prefix } => match listings.find(client, directory, prefix).await? {
@@ -467,11 +471,11 @@ mod tests {
         for (mode, mut target) in targets {
             client.create(&path, "left", mode).await?;
             set_perms(Perms::parse("crwa").ok_or("no permissions")?).await?;
-            assert!(remove(&client.downgrade(), &SharedListings::default(), &mut target).await.is_err());
+            assert!(remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await.is_err());
             set_perms(Perms::ALL).await?;
             client.multi().delete(&path, -1).create(&path, "next", mode).commit().await?;
             assert_eq!(
-                remove(&client.downgrade(), &SharedListings::default(), &mut target).await?,
+                remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
                 CleanupOutcome::Missing
             );
             assert_eq!(client.get_data(&path).await?.0, "next");
@@ -490,7 +494,7 @@ mod tests {
         let identity = NodeIdentity::Unanswered("ours".into());
         let mut target = CleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity };
         assert_eq!(
-            remove(&client.downgrade(), &SharedListings::default(), &mut target).await?,
+            remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
             CleanupOutcome::Missing
         );
         assert_eq!(client.get_data("/settings").await?.0, "theirs");

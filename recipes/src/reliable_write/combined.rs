@@ -38,7 +38,7 @@ impl CasRegisterUpdate {
 type UpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The result of applying a batch of updates to one value, in order.
-struct CombinedCasUpdatePlan {
+struct CasBatchPlan {
     /// Each caller with the value that its update was applied to.
     inputs: Vec<(CombinerCallerId, Bytes)>,
     /// The final value and the caller that produced it, or `None` if every update declined to write.
@@ -99,7 +99,7 @@ async fn commit_batch(
         let updates = callers.waiting();
         let Some((creator, first)) = updates.first() else { return Ok(()) };
         let value = current.as_ref().map_or(&first.initial, |(data, _)| data);
-        let CombinedCasUpdatePlan { inputs, write } = plan(value.clone(), &updates);
+        let CasBatchPlan { inputs, write } = plan(value.clone(), &updates);
         *batch = updates.iter().map(|(id, _)| *id).collect();
         let is_done = match (write, &current) {
             (Some((writer, data)), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
@@ -154,7 +154,7 @@ async fn create_initial(register: &CasRegister<'_>, update: &CasRegisterUpdate) 
     }
 }
 
-fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CasRegisterUpdate)]) -> CombinedCasUpdatePlan {
+fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CasRegisterUpdate)]) -> CasBatchPlan {
     let (mut inputs, mut writer) = (Vec::with_capacity(updates.len()), None);
     for (id, update) in updates {
         inputs.push((*id, value.clone()));
@@ -162,5 +162,5 @@ fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CasRegisterUpdate)]) -> 
             (value, writer) = (next, Some(*id));
         }
     }
-    CombinedCasUpdatePlan { inputs, write: writer.map(|writer| (writer, value)) }
+    CasBatchPlan { inputs, write: writer.map(|writer| (writer, value)) }
 }

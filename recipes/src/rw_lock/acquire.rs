@@ -8,7 +8,7 @@ use menagerie_core::wire::path;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use super::guard::RwNodeParams;
+use super::guard::RwLockConversionOptions;
 use super::naming::RwNamingScheme;
 use super::{RwContender, RwLockGuard, RwLockModeMarker, RwNaming};
 use crate::common::error::Error;
@@ -100,7 +100,7 @@ impl<A: RwLockModeMarker> RwLockBuilder<A> {
 
     fn guard_factory(&self) -> impl FnOnce(HeldResource) -> RwLockGuard<A> + Send + Sync + use<A> {
         let (naming, payload) = (self.naming, self.options.payload.clone());
-        let params = RwNodeParams { naming, payload };
+        let params = RwLockConversionOptions { naming, payload };
         |held| RwLockGuard::new(held, params)
     }
 }

@@ -59,19 +59,19 @@ pub type WriteGuard = RwLockGuard<RwLockWriteAccess>;
 #[must_use = "dropping the guard releases the lock"]
 pub struct RwLockGuard<A> {
     pub(super) held: HeldResource,
-    pub(super) params: RwNodeParams,
+    pub(super) params: RwLockConversionOptions,
     access: PhantomData<A>,
 }
 
 /// The acquisition options that an upgrade or downgrade needs to create the new znode.
 #[derive(Debug, Clone)]
-pub(super) struct RwNodeParams {
+pub(super) struct RwLockConversionOptions {
     pub(super) naming: RwNaming,
     pub(super) payload: Bytes,
 }
 
 impl<A> RwLockGuard<A> {
-    pub(super) fn new(held: HeldResource, params: RwNodeParams) -> Self {
+    pub(super) fn new(held: HeldResource, params: RwLockConversionOptions) -> Self {
         RwLockGuard { held, params, access: PhantomData }
     }
 

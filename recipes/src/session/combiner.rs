@@ -22,12 +22,12 @@ pub(crate) type CombinerCallerId = u64;
 pub(crate) struct CombinerCallers<Q, R>(Arc<CallCombinerQueue<Q, R>>);
 
 struct CallCombinerQueue<Q, R> {
-    state: Mutex<CombinerCallQueueState<Q, R>>,
+    state: Mutex<CallCombinerQueueState<Q, R>>,
     /// Notified when a caller arrives or leaves.
     changed: Notify,
 }
 
-struct CombinerCallQueueState<Q, R> {
+struct CallCombinerQueueState<Q, R> {
     waiting: BTreeMap<CombinerCallerId, (Q, oneshot::Sender<Result<R, Error>>)>,
     next_id: CombinerCallerId,
     /// Whether the worker was dropped, for example with its runtime.
@@ -49,7 +49,7 @@ struct RunningCallCombiner<Q, R> {
 }
 
 /// Removes a call from its queue on drop.
-struct PendingCombinerCall<Q, R> {
+struct QueuedCallGuard<Q, R> {
     registry: Arc<CallCombinerRegistry<Q, R>>,
     key: CallCombinerKey,
     queue: Arc<CallCombinerQueue<Q, R>>,
@@ -92,7 +92,7 @@ where
         Arc::clone(&worker.queue)
     };
     let (id, reply) = queue.push(request);
-    let _call = PendingCombinerCall { registry, key, queue: Arc::clone(&queue), id };
+    let _call = QueuedCallGuard { registry, key, queue: Arc::clone(&queue), id };
     if let Some(stopped) = stopped {
         let worker = start(CombinerCallers(queue));
         client.spawn(async move {
@@ -152,7 +152,7 @@ impl<Q, R> CombinerCallers<Q, R> {
         }
     }
 
-    async fn wait_for<T>(&self, find: impl Fn(&CombinerCallQueueState<Q, R>) -> Option<T>) -> T {
+    async fn wait_for<T>(&self, find: impl Fn(&CallCombinerQueueState<Q, R>) -> Option<T>) -> T {
         loop {
             let found = find(&lock(&self.0.state));
             match found {
@@ -173,7 +173,7 @@ impl<Q, R> Drop for CombinerCallers<Q, R> {
 
 impl<Q, R> CallCombinerQueue<Q, R> {
     fn new() -> Self {
-        let state = CombinerCallQueueState { waiting: BTreeMap::new(), next_id: 0, is_stopped: false };
+        let state = CallCombinerQueueState { waiting: BTreeMap::new(), next_id: 0, is_stopped: false };
         CallCombinerQueue { state: Mutex::new(state), changed: Notify::new() }
     }
 
@@ -190,7 +190,7 @@ impl<Q, R> CallCombinerQueue<Q, R> {
     }
 }
 
-impl<Q, R> Drop for PendingCombinerCall<Q, R> {
+impl<Q, R> Drop for QueuedCallGuard<Q, R> {
     fn drop(&mut self) {
         let _request = lock(&self.queue.state).waiting.remove(&self.id);
         self.queue.changed.notify_one();

@@ -89,7 +89,7 @@ impl OptimisticTxnContext {
     /// Returns [`Error::Client`] if the server rejects the read, for example with `NOAUTH`.
     pub async fn read(&self, path: &str) -> Result<Option<Bytes>, Error> {
         check_path(path)?;
-        if let Some(OptimisticTxnCachedData(data)) = self.active_state()?.rw_set.cached(path) {
+        if let Some(CachedZnodeData(data)) = self.active_state()?.rw_set.cached(path) {
             return Ok(data);
         }
         if self.is_retry {
@@ -184,16 +184,16 @@ impl OptimisticTxnContext {
 }
 
 /// The transaction's view of a path: its data, or `None` if the znode is absent.
-struct OptimisticTxnCachedData(Option<Bytes>);
+struct CachedZnodeData(Option<Bytes>);
 
 impl ReadWriteSet {
     /// Returns the buffered write or the earlier read of `path`, if there is one.
-    fn cached(&self, path: &str) -> Option<OptimisticTxnCachedData> {
+    fn cached(&self, path: &str) -> Option<CachedZnodeData> {
         let written = self.writes.get(path).map(|write| match write {
             BufferedWrite::Put(data) => Some(data.clone()),
             BufferedWrite::Delete => None,
         });
-        written.or_else(|| self.reads.get(path).map(ReadSetEntry::data)).map(OptimisticTxnCachedData)
+        written.or_else(|| self.reads.get(path).map(ReadSetEntry::data)).map(CachedZnodeData)
     }
 }
 

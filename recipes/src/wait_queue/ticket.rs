@@ -23,11 +23,11 @@ use crate::guard::held::{HeldResource, HoldOptions};
 #[must_use = "dropping the ticket leaves the queue"]
 pub struct WaitQueueTicket<G> {
     entry: WaitQueueEntry,
-    acquire: WaitQueueEntryToGuardFn<G>,
+    acquire: TicketAcquireFn<G>,
 }
 
 /// A function that waits on a queue entry and converts it into a guard.
-type WaitQueueEntryToGuardFn<G> =
+type TicketAcquireFn<G> =
     Box<dyn FnOnce(WaitQueueEntry) -> Pin<Box<dyn Future<Output = Result<G, Error>> + Send>> + Send + Sync>;
 
 impl<G> WaitQueueTicket<G> {

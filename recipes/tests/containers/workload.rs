@@ -15,12 +15,12 @@ const CLIENTS: i64 = 3;
 const SESSION_TIMEOUT: Duration = Duration::from_mins(3);
 
 pub(crate) struct RecipeWorkload {
-    state: Arc<WorkloadState>,
+    state: Arc<RecipeWorkloadState>,
     clients: JoinSet<Result>,
 }
 
 #[derive(Default)]
-struct WorkloadState {
+struct RecipeWorkloadState {
     stop: AtomicBool,
     is_held: AtomicBool,
     token: AtomicI64,
@@ -29,7 +29,7 @@ struct WorkloadState {
 
 impl RecipeWorkload {
     pub(crate) async fn start(hosts: &str) -> Result<Self> {
-        let (state, mut clients) = (Arc::<WorkloadState>::default(), JoinSet::new());
+        let (state, mut clients) = (Arc::<RecipeWorkloadState>::default(), JoinSet::new());
         for _ in 0..CLIENTS {
             let (client, state) = (connect(hosts).await?, Arc::clone(&state));
             clients.spawn(async move {
@@ -69,7 +69,7 @@ pub(crate) async fn connect(hosts: &str) -> Result<Client> {
     Ok(Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect_timeout(WAIT_TIMEOUT).connect().await?)
 }
 
-async fn run_client(client: &Client, state: &WorkloadState) -> Result {
+async fn run_client(client: &Client, state: &RecipeWorkloadState) -> Result {
     let session = client.session_id();
     let (rounds, jobs) = (Counter::at("/rounds").on(client), Queue::<String>::at("/jobs").on(client));
     while !state.stop.load(SeqCst) {

@@ -17,7 +17,7 @@ use tokio::task::JoinHandle;
 
 use super::{FaultProxy, TestResult, TestService, eventually, soon};
 
-pub(crate) struct TaskCluster {
+pub(crate) struct MasterWorkerFixture {
     pub(crate) service: TestService,
     pub(crate) root: String,
     gate: Arc<Semaphore>,
@@ -36,14 +36,14 @@ pub(crate) struct MasterOrWorker<E> {
     shutdown: Option<oneshot::Sender<()>>,
 }
 
-impl TaskCluster {
+impl MasterWorkerFixture {
     pub(crate) async fn start() -> TestResult<Self> {
-        Ok(TaskCluster::on(TestService::start().await?))
+        Ok(MasterWorkerFixture::on(TestService::start().await?))
     }
 
     pub(crate) fn on(service: TestService) -> Self {
         let root = service.path("cluster");
-        TaskCluster { service, root, gate: Arc::new(Semaphore::new(0)), handler_calls: Arc::default() }
+        MasterWorkerFixture { service, root, gate: Arc::new(Semaphore::new(0)), handler_calls: Arc::default() }
     }
 
     pub(crate) async fn master(&self, name: &str) -> TestResult<MasterOrWorker<MasterEvent>> {
@@ -68,7 +68,7 @@ impl TaskCluster {
 
     /// Starts a worker with one slot and these handlers:
     ///
-    /// - `square` squares a number, once [`TaskCluster::allow_completions`] lets it.
+    /// - `square` squares a number, once [`MasterWorkerFixture::allow_completions`] lets it.
     /// - `hang` never returns, and `echo` returns its input.
     /// - `long` returns `n` bytes for the input `n`, and fails permanently with an `n`-byte message for `-n`.
     pub(crate) async fn worker_with(

@@ -45,7 +45,7 @@ impl BenchRoot {
 
     /// Creates the keys that the `get` and `set` workloads choose from.
     pub(super) async fn create_keys(&self, client: &Client, keys: u32, data: &bytes::Bytes) -> Result<(), Error> {
-        let mut pipeline = BenchInflightCalls::new(PIPELINE_DEPTH);
+        let mut pipeline = BenchCallPipeline::new(PIPELINE_DEPTH);
         for number in 0..keys {
             self.keys.store(u64::from(number) + 1, Ordering::Relaxed);
             pipeline.push(client.create(&self.key(number), data.clone(), CreateOptions::default())).await?;
@@ -83,7 +83,7 @@ impl BenchRoot {
     /// Deletes all recorded znodes and the root.
     pub(super) async fn remove(&self, client: &Client) -> Result<(), Error> {
         let directories = std::mem::take(&mut *self.directories());
-        let mut pipeline = BenchInflightCalls::new(PIPELINE_DEPTH);
+        let mut pipeline = BenchCallPipeline::new(PIPELINE_DEPTH);
         for (directory, children) in &directories {
             for number in 0..*children {
                 pipeline.push(client.delete(&format!("{directory}/n{number}"), -1)).await?;
@@ -103,12 +103,12 @@ impl BenchRoot {
 
 /// A bounded queue of calls in flight, awaited in order. Ignores `NONODE`, which deletes get for znodes that do not
 /// exist.
-pub(super) struct BenchInflightCalls<T> {
+pub(super) struct BenchCallPipeline<T> {
     calls: VecDeque<Call<T>>,
     depth: usize,
 }
 
-impl<T> BenchInflightCalls<T> {
+impl<T> BenchCallPipeline<T> {
     pub(super) fn new(depth: usize) -> Self {
         Self { calls: VecDeque::with_capacity(depth), depth }
     }

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, Error};
 use tokio::task::JoinSet;
 
-use super::bench_root::{BenchInflightCalls, BenchRoot};
+use super::bench_root::{BenchCallPipeline, BenchRoot};
 use super::interrupt::InterruptCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
@@ -115,7 +115,7 @@ impl ZnodeFillJob {
     }
 
     async fn run_worker(self: Arc<Self>, client: Client) -> Result<(), Error> {
-        let mut pipeline = BenchInflightCalls::new(self.depth);
+        let mut pipeline = BenchCallPipeline::new(self.depth);
         loop {
             let first = self.claimed.fetch_add(ZNODES_PER_PARENT, Ordering::Relaxed);
             let width = ZNODES_PER_PARENT.min(self.znodes.saturating_sub(first));

@@ -20,7 +20,7 @@ use super::process::MonitoredProcesses;
 use super::raw::RawBenchSession;
 use super::report::{BenchReport, OpenLoopStats};
 use super::requests::{BenchRequestGenerator, PendingBenchRequest};
-use super::window::{MeasurementStats, MeasurementWindow};
+use super::window::{BenchWindowStats, MeasurementWindow};
 use super::{BenchError, connect, server_error};
 
 /// Upper bound of the latency histogram, in nanoseconds. Longer latencies are recorded as this value.
@@ -69,7 +69,7 @@ pub(super) async fn run(
     for stats in stats.iter().filter(|_| workload == BenchWorkload::Create) {
         bench_root.record_directory(stats.directory.clone(), stats.created);
     }
-    let MeasurementStats { elapsed, longest_pause, cost } = measured.ok_or(BenchError::Interrupted)?;
+    let BenchWindowStats { elapsed, longest_pause, cost } = measured.ok_or(BenchError::Interrupted)?;
     let mut report = BenchReport::new(options, workload.name(), histogram()?, elapsed, cost);
     report.operations = ops.load(Ordering::Relaxed);
     report.longest_pause = Some(longest_pause);

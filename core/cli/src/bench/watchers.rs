@@ -18,7 +18,7 @@ use super::load::{count_error, histogram};
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
 use super::report::BenchReport;
-use super::window::{MeasurementStats, MeasurementWindow};
+use super::window::{BenchWindowStats, MeasurementWindow};
 use super::{BenchError, connect, server_error};
 
 /// Delay before the next change after a failed one.
@@ -52,7 +52,7 @@ pub(super) async fn run(
         change(client, &path, data, &tracker, window.clone()),
     );
     let results = tasks.join_all().await;
-    let MeasurementStats { elapsed, cost, .. } = measured.ok_or(BenchError::Interrupted)?;
+    let BenchWindowStats { elapsed, cost, .. } = measured.ok_or(BenchError::Interrupted)?;
     let mut report = BenchReport::new(options, "watch", histogram()?, elapsed, cost);
     report.operations = events.load(Ordering::Relaxed);
     report.add(&histogram()?, errors);

@@ -26,7 +26,7 @@ pub(super) struct MeasurementWindow {
 }
 
 /// The duration, longest pause and server cost of a completed measurement window.
-pub(super) struct MeasurementStats {
+pub(super) struct BenchWindowStats {
     pub(super) elapsed: Duration,
     /// Longest interval in which no operation succeeded, accurate to a few milliseconds.
     pub(super) longest_pause: Duration,
@@ -72,7 +72,7 @@ impl MeasurementController {
         ops: &AtomicU64,
         server: Option<&MonitoredProcesses>,
         interrupt: &mut InterruptCounter,
-    ) -> Option<MeasurementStats> {
+    ) -> Option<BenchWindowStats> {
         tokio::select! {
             () = tokio::time::sleep(Duration::from_secs(options.warmup)) => {}
             () = interrupt.wait_for_count(1) => {
@@ -93,7 +93,7 @@ impl MeasurementController {
         let (elapsed, after) = (began.elapsed(), usage(server));
         self.0.send_replace(true);
         let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
-        Some(MeasurementStats { elapsed, longest_pause, cost })
+        Some(BenchWindowStats { elapsed, longest_pause, cost })
     }
 }
 

@@ -7,9 +7,9 @@ use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
 /// Formats the message and fields of events and spans, with control characters and line separators escaped.
-pub(super) struct EscapedFields;
+pub(super) struct EscapingFieldFormatter;
 
-impl<'writer> FormatFields<'writer> for EscapedFields {
+impl<'writer> FormatFields<'writer> for EscapingFieldFormatter {
     fn format_fields<R: RecordFields>(&self, writer: Writer<'writer>, fields: R) -> fmt::Result {
         let mut escaping = EscapingWriter(writer);
         DefaultFields::new().format_fields(Writer::new(&mut escaping), fields)

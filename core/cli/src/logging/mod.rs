@@ -17,7 +17,7 @@ use tracing_subscriber::util::SubscriberInitExt;
 use tracing_subscriber::{Layer, Registry};
 
 use audit_text::AuditTextFormatter;
-use escape::EscapedFields;
+use escape::EscapingFieldFormatter;
 use rate_limit::RateLimitedFormatter;
 
 /// The format of the log on standard error: human-readable text, or one JSON object per line.
@@ -64,7 +64,7 @@ fn stderr_layer(format: LogFormat, default_filter: &str) -> BoxedLayer {
     let layer = fmt::layer().with_writer(io::stderr);
     match format {
         LogFormat::Text => {
-            let layer = layer.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapedFields);
+            let layer = layer.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapingFieldFormatter);
             layer.map_event_format(|inner| RateLimitedFormatter::new(inner, false)).with_filter(filter).boxed()
         }
         LogFormat::Json => {

@@ -13,10 +13,10 @@ use tokio::task::spawn_blocking;
 
 use super::collect::{MigrationSurveyTargets, collect_survey};
 use super::findings::{self, MigrationFinding};
-use super::interrupt::{InterruptListener, MigrationSignalOrError};
+use super::interrupt::{InterruptListener, InterruptibleError};
 use super::options::MigrateOptions;
-use super::outcome::{MigrationError, ReplacedMemberStatus};
-use super::plan::{MigrationPlan, MigrationStep, plan};
+use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
+use super::plan::{MemberReplacementStep, MigrationPlan, plan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
 use super::severity::FindingSeverity;
@@ -35,14 +35,14 @@ pub(super) async fn apply(
     targets: &MigrationSurveyTargets,
     goal: ServerImplementation,
     reporter: &MigrationReporter,
-) -> Result<(), MigrationError> {
+) -> Result<(), EnsembleMigrationError> {
     let mut reported_warnings = Vec::new();
     let mut interrupts = InterruptListener::listen();
     let to_idle_error = |ended| match ended {
-        MigrationSignalOrError::Signal(signal) => {
-            MigrationError::Interrupted { signal, description: "no step was in progress".to_owned() }
+        InterruptibleError::Signal(signal) => {
+            EnsembleMigrationError::Interrupted { signal, description: "no step was in progress".to_owned() }
         }
-        MigrationSignalOrError::Failed(never) => match never {},
+        InterruptibleError::Failed(never) => match never {},
     };
     loop {
         let surveyed = async { Ok::<_, Infallible>(collect_survey(targets).await) };
@@ -68,7 +68,7 @@ pub(super) async fn apply(
             found.extend(findings::find_digest_blockers(&survey));
         }
         if findings::has_blocker(&found) {
-            return Err(MigrationError::Blocked(found));
+            return Err(EnsembleMigrationError::Blocked(found));
         }
         found.retain(|finding| finding.severity == FindingSeverity::Warning && !reported_warnings.contains(finding));
         reporter.warnings(&found);
@@ -79,17 +79,20 @@ pub(super) async fn apply(
 
 /// Returns the next step for this host, or `None` if the plan has no step for a member on this host. Unless `any_order`
 /// is set, fails if a member on another host must go first.
-fn next_local_step(plan: &MigrationPlan, any_order: bool) -> Result<Option<&MigrationStep>, MigrationError> {
+fn next_local_step(
+    plan: &MigrationPlan,
+    any_order: bool,
+) -> Result<Option<&MemberReplacementStep>, EnsembleMigrationError> {
     let Some(own) = plan.steps.iter().find(|step| step.config.is_some()) else { return Ok(None) };
     match plan.steps.first() {
-        Some(first) if first.id != own.id && !any_order => Err(MigrationError::OtherHostFirst(first.id)),
+        Some(first) if first.id != own.id && !any_order => Err(EnsembleMigrationError::OtherHostFirst(first.id)),
         _ => Ok(Some(own)),
     }
 }
 
 /// Fails unless every configuration file describes a member of the ensemble. Any other file gets no step in the plan,
 /// although its server has not been replaced.
-fn check_local_members(survey: &EnsembleSurvey, goal: ServerImplementation) -> Result<(), MigrationError> {
+fn check_local_members(survey: &EnsembleSurvey, goal: ServerImplementation) -> Result<(), EnsembleMigrationError> {
     let non_member = survey.local.iter().find(|(id, _)| !survey.members.contains_key(*id));
     if survey.invalid_files.is_empty() && non_member.is_none() {
         return Ok(());
@@ -102,7 +105,7 @@ fn check_local_members(survey: &EnsembleSurvey, goal: ServerImplementation) -> R
         let remedy = "pass the zoo.cfg of a member on this host".to_owned();
         found.insert(0, MigrationFinding { severity: FindingSeverity::Blocker, member: None, description, remedy });
     }
-    Err(MigrationError::Blocked(found))
+    Err(EnsembleMigrationError::Blocked(found))
 }
 
 /// Checks a member's data files on a blocking thread, so that signals are still handled while a large tree loads.
@@ -124,7 +127,7 @@ fn quorum_loss_finding(id: i64) -> MigrationFinding {
 
 /// Executes one step of the plan.
 struct MigrationStepRunner<'a> {
-    step: &'a MigrationStep,
+    step: &'a MemberReplacementStep,
     /// The member's configuration, if the member is on this host.
     local: Option<&'a ServerConfig>,
     goal: ServerImplementation,
@@ -138,7 +141,7 @@ impl MigrationStepRunner<'_> {
         Duration::from_secs(self.options.timeout)
     }
 
-    async fn run(&self, interrupts: &mut InterruptListener) -> Result<(), MigrationError> {
+    async fn run(&self, interrupts: &mut InterruptListener) -> Result<(), EnsembleMigrationError> {
         self.reporter.step_started(self.step, self.goal);
         let stopped = async {
             self.shell("stop", &self.step.stop).await?;
@@ -155,15 +158,15 @@ impl MigrationStepRunner<'_> {
         Ok(())
     }
 
-    fn to_error(&self, ended: MigrationSignalOrError<String>, started: bool) -> MigrationError {
+    fn to_error(&self, ended: InterruptibleError<String>, started: bool) -> EnsembleMigrationError {
         let (id, rollback) = (self.step.id, text::rollback_instructions(self.step, self.goal, started));
         match ended {
-            MigrationSignalOrError::Failed(description) => {
-                MigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
+            InterruptibleError::Failed(description) => {
+                EnsembleMigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
             }
-            MigrationSignalOrError::Signal(signal) => {
+            InterruptibleError::Signal(signal) => {
                 let done = if started { "was started, but not yet confirmed healthy" } else { "was being stopped" };
-                MigrationError::Interrupted { signal, description: format!("server.{id} {done}\n{rollback}") }
+                EnsembleMigrationError::Interrupted { signal, description: format!("server.{id} {done}\n{rollback}") }
             }
         }
     }

@@ -106,7 +106,7 @@ async fn run_apply(options: &MigrateOptions, targets: &MigrationSurveyTargets, g
         Err(error) => {
             reporter.stopped(&error);
             match error {
-                outcome::MigrationError::Interrupted { signal, .. } => signal.exit_code(),
+                outcome::EnsembleMigrationError::Interrupted { signal, .. } => signal.exit_code(),
                 _ => exit_code::BLOCKED,
             }
         }

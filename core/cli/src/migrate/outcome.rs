@@ -8,7 +8,7 @@ use super::interrupt::MigrationInterruptSignal;
 
 /// The reason why `--apply` stopped before finishing.
 #[derive(Debug, thiserror::Error)]
-pub(super) enum MigrationError {
+pub(super) enum EnsembleMigrationError {
     /// The checks found at least one blocker.
     #[error("migration blocked; no further member was stopped")]
     Blocked(Vec<MigrationFinding>),

@@ -16,14 +16,14 @@ pub(super) struct MigrationPlan {
     /// The implementation that all members should end up running.
     pub(super) goal: ServerImplementation,
     /// One step for each member that still has to be replaced.
-    pub(super) steps: Vec<MigrationStep>,
+    pub(super) steps: Vec<MemberReplacementStep>,
     /// Ids of the members that already run the target implementation.
     pub(super) done: Vec<i64>,
 }
 
 /// The replacement of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct MigrationStep {
+pub(super) struct MemberReplacementStep {
     /// The id of the member to replace.
     pub(super) id: i64,
     /// The member's current role as a phrase, such as `a follower`.
@@ -66,7 +66,7 @@ pub(super) fn plan(
             local.map(|local| [&local.config.data_dir, &local.config.data_log_dir].map(|dir| dir.join("version-2")));
         let max_entry_bytes = local.map(|local| local.config.max_entry_bytes());
         let file = config.as_deref();
-        MigrationStep {
+        MemberReplacementStep {
             id,
             role_label: member.role_label(),
             address: member.address.clone(),

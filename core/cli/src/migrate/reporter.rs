@@ -6,8 +6,8 @@ use std::io::{self, Write};
 use serde_json::{Value, json};
 
 use super::findings::MigrationFinding;
-use super::outcome::{MigrationError, ReplacedMemberStatus};
-use super::plan::{MigrationPlan, MigrationStep};
+use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
+use super::plan::{MemberReplacementStep, MigrationPlan};
 use super::server_info::ServerImplementation;
 use super::{json, text};
 
@@ -35,7 +35,7 @@ impl MigrationReporter {
         }
     }
 
-    pub(super) fn step_started(self, step: &MigrationStep, goal: ServerImplementation) {
+    pub(super) fn step_started(self, step: &MemberReplacementStep, goal: ServerImplementation) {
         let (id, role_label) = (step.id, step.role_label);
         self.emit(
             || format!("server.{id}, {role_label}: migrating to {goal}"),
@@ -50,7 +50,7 @@ impl MigrationReporter {
         );
     }
 
-    pub(super) fn step_succeeded(self, step: &MigrationStep, result: &ReplacedMemberStatus) {
+    pub(super) fn step_succeeded(self, step: &MemberReplacementStep, result: &ReplacedMemberStatus) {
         let compared_with = if result.leader == step.id { "another member's" } else { "the leader's" };
         let compared = match result.compared_at {
             Some(0) => "no common digest to compare yet".to_owned(),
@@ -76,12 +76,12 @@ impl MigrationReporter {
         self.emit(to_text, || json!({ "event": "done", "remaining": remaining }));
     }
 
-    pub(super) fn stopped(self, error: &MigrationError) {
+    pub(super) fn stopped(self, error: &EnsembleMigrationError) {
         let found = match error {
-            MigrationError::Blocked(found) => found.as_slice(),
-            MigrationError::OtherHostFirst(_)
-            | MigrationError::StepFailed { .. }
-            | MigrationError::Interrupted { .. } => &[],
+            EnsembleMigrationError::Blocked(found) => found.as_slice(),
+            EnsembleMigrationError::OtherHostFirst(_)
+            | EnsembleMigrationError::StepFailed { .. }
+            | EnsembleMigrationError::Interrupted { .. } => &[],
         };
         match self {
             MigrationReporter::Text if found.is_empty() => note!("error: {error}"),

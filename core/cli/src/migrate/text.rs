@@ -8,7 +8,7 @@ use menagerie_core::wire::ensemble::MemberRole;
 use super::commands::shell_quote;
 use super::digests;
 use super::findings::MigrationFinding;
-use super::plan::{MigrationPlan, MigrationStep};
+use super::plan::{MemberReplacementStep, MigrationPlan};
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
 use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, MemberStatus};
@@ -101,7 +101,7 @@ pub(super) fn last_step(goal: ServerImplementation) -> &'static str {
     }
 }
 
-fn write_step(text: &mut String, plan: &MigrationPlan, index: usize, step: &MigrationStep) {
+fn write_step(text: &mut String, plan: &MigrationPlan, index: usize, step: &MemberReplacementStep) {
     let address = step.address.as_ref().map_or_else(|| "its client port".to_owned(), ToString::to_string);
     let (id, role_label, total) = (step.id, step.role_label, plan.steps.len());
     let _ = writeln!(text, "Step {} of {total}: server.{id}, {role_label}, on {address}", index + 1);
@@ -125,7 +125,7 @@ fn write_step(text: &mut String, plan: &MigrationPlan, index: usize, step: &Migr
 }
 
 /// Returns the command that verifies a member's files while the member is stopped.
-fn verify_command(step: &MigrationStep) -> String {
+fn verify_command(step: &MemberReplacementStep) -> String {
     let Some([snapshots, logs]) = &step.directories else { return "menagerie log verify DATADIR/version-2".to_owned() };
     let quoted = |directory: &Path| shell_quote(&directory.display().to_string());
     let mut command = format!("menagerie log verify {}", quoted(logs));
@@ -156,7 +156,7 @@ fn digest_summary(survey: &EnsembleSurvey) -> String {
 
 /// Formats the rollback instructions for a failed step. `started` says whether the replacement may be running and must
 /// be stopped first.
-pub(super) fn rollback_instructions(step: &MigrationStep, goal: ServerImplementation, started: bool) -> String {
+pub(super) fn rollback_instructions(step: &MemberReplacementStep, goal: ServerImplementation, started: bool) -> String {
     let other = goal.other();
     let first = if started { format!("  {}\n", step.rollback[0]) } else { String::new() };
     format!("To roll back to {other} on the same files, run:\n{first}  {}", step.rollback[1])

@@ -13,7 +13,7 @@ use super::quota::{QuotaLimitKind, QuotaLimits};
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub(super) enum ShellCommand {
     Ls { path: String, stat: bool, watch: bool, recursive: bool },
-    Get { path: String, stat: bool, watch: bool, data_format: DataFormat },
+    Get { path: String, stat: bool, watch: bool, data_format: ZnodeDataFormat },
     Set { path: String, data: Vec<u8>, stat: bool, version: Version },
     Create { path: String, data: Vec<u8>, mode: CreateMode, ttl: Option<Duration>, acl: Option<Vec<Acl>> },
     Delete { path: String, version: Version },
@@ -101,7 +101,7 @@ pub(super) struct ReconfigArgs {
 
 /// Output format of `get`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum DataFormat {
+pub(super) enum ZnodeDataFormat {
     Text,
     Base64,
     HexDump,

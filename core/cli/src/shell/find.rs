@@ -15,13 +15,13 @@ pub(super) struct FindFilter {
     path: Option<Pattern>,
     pub(super) contains: Option<Vec<u8>>,
     is_ephemeral: Option<bool>,
-    owner: Option<OwnerFilter>,
+    owner: Option<EphemeralOwnerFilter>,
     older: Option<Duration>,
     newer: Option<Duration>,
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum OwnerFilter {
+enum EphemeralOwnerFilter {
     Me,
     Session(i64),
 }
@@ -59,8 +59,8 @@ impl FindFilter {
             && self.path.as_ref().is_none_or(|pattern| pattern.matches(znode))
             && self.is_ephemeral.is_none_or(|wanted| wanted == (stat.ephemeral_owner != 0))
             && self.owner.is_none_or(|owner| match owner {
-                OwnerFilter::Me => stat.ephemeral_owner == own_session && own_session != 0,
-                OwnerFilter::Session(id) => stat.ephemeral_owner == id,
+                EphemeralOwnerFilter::Me => stat.ephemeral_owner == own_session && own_session != 0,
+                EphemeralOwnerFilter::Session(id) => stat.ephemeral_owner == id,
             })
             && self.older.is_none_or(|limit| age > limit)
             && self.newer.is_none_or(|limit| age <= limit)
@@ -73,14 +73,14 @@ impl FindFilter {
     }
 }
 
-fn owner(text: &str) -> Result<OwnerFilter, String> {
+fn owner(text: &str) -> Result<EphemeralOwnerFilter, String> {
     if text == "me" {
-        return Ok(OwnerFilter::Me);
+        return Ok(EphemeralOwnerFilter::Me);
     }
     let digits = text.strip_prefix("0x").unwrap_or(text);
     let id = u64::from_str_radix(digits, 16)
         .map_err(|_| format!("-owner {text}: a session id such as 0x1f, or `me`, is expected"))?;
-    Ok(OwnerFilter::Session(id as i64))
+    Ok(EphemeralOwnerFilter::Session(id as i64))
 }
 
 /// Parses a duration with a unit, such as `90s` or `2h`.

@@ -70,7 +70,7 @@ mod tests {
     use std::time::Duration;
 
     use super::*;
-    use crate::shell::command::{DataFormat, WatchKindFilter};
+    use crate::shell::command::{WatchKindFilter, ZnodeDataFormat};
     use crate::shell::quota::QuotaLimitKind;
     use crate::shell::words;
     use menagerie_core::client::{AddWatchMode, Version};
@@ -91,7 +91,7 @@ mod tests {
             ("LS /a -R", ShellCommand::Ls { path: path(), stat: false, watch: false, recursive: true }),
             (
                 "get -x /a",
-                ShellCommand::Get { path: path(), stat: false, watch: false, data_format: DataFormat::HexDump },
+                ShellCommand::Get { path: path(), stat: false, watch: false, data_format: ZnodeDataFormat::HexDump },
             ),
             (
                 "set -s /a 'x y' -v 2",

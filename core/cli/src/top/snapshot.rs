@@ -3,7 +3,8 @@
 use std::cmp::Reverse;
 
 use menagerie_core::inspect::activity::{
-    ContendedLock, IdentityActivity, MemberReport, PathActivity, SessionTrafficReport, SlowRequest, TrafficRankings,
+    ContendedLock, IdentityTrafficReport, MemberReport, PathActivity, SessionTrafficReport, SlowRequest,
+    TrafficRankings,
 };
 use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberDiagnosisInput, MemberQueryOutcome};
 use serde::Serialize;
@@ -32,7 +33,7 @@ pub(super) struct EnsembleOverview<'a> {
     pub(super) members: &'a [MemberStatus],
     window: HeavyHittersWindow,
     pub(super) clients: Vec<MemberLoadReportEntry<&'a SessionTrafficReport>>,
-    pub(super) identities: Vec<IdentityActivity>,
+    pub(super) identities: Vec<IdentityTrafficReport>,
     pub(super) paths: Vec<PathActivity>,
     /// The slow requests of all members, newest first.
     pub(super) slow_requests: Vec<MemberLoadReportEntry<&'a SlowRequest>>,
@@ -68,7 +69,7 @@ impl<'a> EnsembleOverview<'a> {
             members,
             window,
             clients,
-            identities: IdentityActivity::merge(rankings.iter().flat_map(|ranking| &ranking.identities)),
+            identities: IdentityTrafficReport::merge(rankings.iter().flat_map(|ranking| &ranking.identities)),
             paths: merge_paths(paths),
             slow_requests,
             locks: diagnosis::merge_locks(&reports),

@@ -4,7 +4,7 @@ use std::fmt::Write;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
-use menagerie_core::inspect::activity::{LatencySplit, TrafficRates};
+use menagerie_core::inspect::activity::{LatencyBreakdown, TrafficRates};
 use menagerie_core::inspect::text::duration;
 
 use super::snapshot::EnsembleOverview;
@@ -160,7 +160,7 @@ fn slow_requests(snapshot: &EnsembleOverview<'_>) -> TextTable {
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
     let rows = snapshot.slow_requests.iter().map(|it| {
         let (request, time) = (it.entry, Timestamp::from_millisecond(it.entry.time_ms).ok());
-        let stage = |of: fn(LatencySplit) -> u64| request.split.map(|split| of(split).to_string());
+        let stage = |of: fn(LatencyBreakdown) -> u64| request.split.map(|split| of(split).to_string());
         vec![
             time.map(|time| time.to_zoned_datetime(zone.clone()).strftime("%b %d %H:%M:%S").to_string()),
             it.member.map(|id| id.to_string()),

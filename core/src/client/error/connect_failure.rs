@@ -51,14 +51,14 @@ pub enum ConnectFailure {
 /// A host and the reason it did not establish a session.
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct HostFailure {
+pub struct HostConnectFailure {
     /// The host and port, as in the connect string.
     pub host: String,
     /// The outcome of the most recent attempt.
     pub failure: ConnectFailure,
 }
 
-impl fmt::Display for HostFailure {
+impl fmt::Display for HostConnectFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{}: {}", self.host, self.failure)
     }

@@ -5,7 +5,7 @@ use std::fmt::{self, Write as _};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Instant;
 
-use crate::client::HostFailure;
+use crate::client::HostConnectFailure;
 
 /// The reason a client cannot make progress. See
 /// [`Client::unavailable_reason`](crate::client::Client::unavailable_reason).
@@ -18,7 +18,7 @@ pub enum ClientUnavailableReason {
         /// When the client last received data from a server, or started connecting.
         since: Option<Instant>,
         /// The last failure of each host tried so far.
-        hosts: Vec<HostFailure>,
+        hosts: Vec<HostConnectFailure>,
     },
     /// The chroot of the connect string does not exist. Reads and creates fail with NONODE until it is created.
     #[non_exhaustive]
@@ -57,7 +57,7 @@ impl fmt::Display for ClientUnavailableReason {
 }
 
 /// Formats host failures as `h1:2181: connection refused; h2:2181: the server has no quorum`.
-pub(crate) fn format_failures(hosts: &[HostFailure]) -> String {
+pub(crate) fn format_failures(hosts: &[HostConnectFailure]) -> String {
     hosts.iter().map(ToString::to_string).collect::<Vec<_>>().join("; ")
 }
 

@@ -1,6 +1,6 @@
 //! The order in which hosts are tried, and the last failure of each.
 
-use crate::client::{ConnectFailure, HostFailure};
+use crate::client::{ConnectFailure, HostConnectFailure};
 use crate::wire::HostPort;
 
 /// Environment variable that holds the default connect string for the command-line programs, and for recipes that are
@@ -59,9 +59,11 @@ impl HostList {
     }
 
     /// Returns the last failure of each host that has one.
-    pub(crate) fn failures(&self) -> Vec<HostFailure> {
+    pub(crate) fn failures(&self) -> Vec<HostConnectFailure> {
         let pairs = self.all.iter().zip(&self.failures);
-        pairs.filter_map(|(host, failure)| Some(HostFailure { host: host.to_string(), failure: (*failure)? })).collect()
+        pairs
+            .filter_map(|(host, failure)| Some(HostConnectFailure { host: host.to_string(), failure: (*failure)? }))
+            .collect()
     }
 
     /// Returns the hosts that closed the connection during their last handshake.

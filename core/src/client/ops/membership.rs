@@ -5,10 +5,10 @@ use bytes::Bytes;
 use super::reads::into_owned_data;
 use crate::client::call::{Call, ReplyDecodeContext};
 use crate::client::error::ClientErrorCause;
-use crate::client::session::request::{RawResult, WatchKind};
+use crate::client::session::request::{RawCallResult, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
-use crate::wire::proto::{GetDataResponse, PathRequest, ReconfigRequest};
+use crate::wire::proto::{GetDataResponse, PathWatchRequest, ReconfigRequest};
 use crate::wire::{OpCode, Stat};
 
 /// Path of the znode that holds the ensemble configuration.
@@ -156,11 +156,11 @@ impl Client {
     }
 }
 
-fn config_request(watch: bool) -> PathRequest {
-    PathRequest { path: CONFIG_PATH.to_owned(), watch }
+fn config_request(watch: bool) -> PathWatchRequest {
+    PathWatchRequest { path: CONFIG_PATH.to_owned(), watch }
 }
 
-fn decode_config(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<(EnsembleConfig, Stat), Error> {
+fn decode_config(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<(EnsembleConfig, Stat), Error> {
     let GetDataResponse { data, stat } = meta.decode(result)?;
     let malformed =
         |expected: String| meta.error(ClientErrorCause::MalformedText { expected: expected.into(), write: meta.write });

@@ -4,14 +4,14 @@ use std::iter;
 
 use bytes::Bytes;
 
-use super::options::CreateRecord;
+use super::options::CreateRequestBody;
 use super::reads::into_owned_data;
 use crate::client::call::{Call, ReplyDecodeContext, SentMultiOps};
 use crate::client::error::ClientErrorCause;
-use crate::client::session::request::RawResult;
+use crate::client::session::request::RawCallResult;
 use crate::client::{Client, CreateOptions, Error, Version};
 use crate::wire::proto::{
-    MultiOp, MultiRequest, MultiResponse, MultiResult, PathRequest, PathVersionRequest, SetDataRequest,
+    MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest, PathWatchRequest, SetDataRequest,
 };
 use crate::wire::{ErrorCode, OpCode, Stat, path};
 
@@ -131,8 +131,8 @@ impl MultiBuilder {
         let record = self.client.create_record(path, data.into(), options.into());
         self.operations = self.operations.and_then(|mut operations| {
             operations.push([match record? {
-                (op, CreateRecord::Plain(record)) => MultiOp::Create(op, record),
-                (_, CreateRecord::Ttl(record)) => MultiOp::CreateTtl(record),
+                (op, CreateRequestBody::Plain(record)) => MultiOp::Create(op, record),
+                (_, CreateRequestBody::Ttl(record)) => MultiOp::CreateTtl(record),
             }]);
             Ok(operations)
         });
@@ -177,12 +177,12 @@ impl MultiBuilder {
 impl MultiReadBuilder {
     /// Reads a znode's data and `Stat`.
     pub fn get_data(self, path: &str) -> Self {
-        self.with(path, |path| [MultiOp::GetData(PathRequest { path, watch: false })])
+        self.with(path, |path| [MultiOp::GetData(PathWatchRequest { path, watch: false })])
     }
 
     /// Reads the names of a znode's children.
     pub fn get_children(self, path: &str) -> Self {
-        self.with(path, |path| [MultiOp::GetChildren(PathRequest { path, watch: false })])
+        self.with(path, |path| [MultiOp::GetChildren(PathWatchRequest { path, watch: false })])
     }
 
     /// Queues the reads. The outcomes are in the order of the operations.
@@ -256,7 +256,7 @@ pub(crate) fn delete(path: String, version: Version) -> impl Iterator<Item = Mul
     write.into_iter().flatten().chain(iter::once(MultiOp::Delete(PathVersionRequest { path, version })))
 }
 
-pub(crate) fn outcomes(meta: &mut ReplyDecodeContext, raw_result: RawResult) -> Result<Vec<MultiOpOutcome>, Error> {
+pub(crate) fn outcomes(meta: &mut ReplyDecodeContext, raw_result: RawCallResult) -> Result<Vec<MultiOpOutcome>, Error> {
     let results = meta.decode::<MultiResponse>(raw_result)?.results;
     // In a failed multi, every result is an error. The failed operation is the one whose code is neither OK (rolled
     // back) nor RUNTIMEINCONSISTENCY (not attempted).
@@ -306,7 +306,7 @@ pub(crate) fn outcomes(meta: &mut ReplyDecodeContext, raw_result: RawResult) -> 
 
 fn read_outcomes(
     meta: &mut ReplyDecodeContext,
-    raw_result: RawResult,
+    raw_result: RawCallResult,
 ) -> Result<Vec<Result<MultiReadOutcome, Error>>, Error> {
     let results = meta.decode::<MultiResponse>(raw_result)?.results;
     let outcome = |(at, result)| {

@@ -115,7 +115,7 @@ impl From<i32> for Version {
 }
 
 /// The body of a create request.
-pub(crate) enum CreateRecord {
+pub(crate) enum CreateRequestBody {
     /// Body of `create2` and `createContainer`.
     Plain(CreateRequest),
     /// Body of `createTTL`.
@@ -129,7 +129,7 @@ impl Client {
         path: &str,
         data: Bytes,
         options: CreateOptions,
-    ) -> Result<(OpCode, CreateRecord), Error> {
+    ) -> Result<(OpCode, CreateRequestBody), Error> {
         let invalid = |error: &dyn std::fmt::Display| Error::invalid(format_args!("Create {path}: {error}"));
         let ttl_ms = options.ttl_ms().map_err(|error| invalid(&error))?;
         let mode = options.mode;
@@ -149,12 +149,12 @@ impl Client {
         let (data, flags) = (Some(data), mode.flags());
         Ok(match (ttl_ms, mode) {
             (Some(ttl_ms), _) => {
-                (OpCode::CreateTtl, CreateRecord::Ttl(CreateTtlRequest { path, data, acl, flags, ttl_ms }))
+                (OpCode::CreateTtl, CreateRequestBody::Ttl(CreateTtlRequest { path, data, acl, flags, ttl_ms }))
             }
             (None, CreateMode::Container) => {
-                (OpCode::CreateContainer, CreateRecord::Plain(CreateRequest { path, data, acl, flags }))
+                (OpCode::CreateContainer, CreateRequestBody::Plain(CreateRequest { path, data, acl, flags }))
             }
-            (None, _) => (OpCode::Create2, CreateRecord::Plain(CreateRequest { path, data, acl, flags })),
+            (None, _) => (OpCode::Create2, CreateRequestBody::Plain(CreateRequest { path, data, acl, flags })),
         })
     }
 }

@@ -11,7 +11,7 @@ use crate::client::call::missing_is_none;
 use crate::client::error::ClientErrorCause;
 use crate::client::{Call, Client, Error, Version};
 use crate::wire::proto::{
-    ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, PathRequest, RemoveRecursiveRequest,
+    ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, PathWatchRequest, RemoveRecursiveRequest,
 };
 use crate::wire::{ErrorCode, OpCode};
 
@@ -27,9 +27,9 @@ const MULTI_OVERHEAD_BYTES: usize = 17;
 /// Cache for `Client::is_announced`. Maps each probed path to the session's connection count at the last probe, and to
 /// whether that server had the path.
 #[derive(Default)]
-struct ExtensionSupport(Mutex<BTreeMap<&'static str, (u64, bool)>>);
+struct ExtensionSupportCache(Mutex<BTreeMap<&'static str, (u64, bool)>>);
 
-type PageFuture = Pin<Box<dyn Future<Output = Result<ChildrenPageResponse, Error>> + Send>>;
+type ChildrenPageFuture = Pin<Box<dyn Future<Output = Result<ChildrenPageResponse, Error>> + Send>>;
 
 /// The names of a znode's children, in no particular order. See [`Client::children`].
 ///
@@ -45,7 +45,7 @@ pub struct ChildStream {
     names: std::vec::IntoIter<String>,
     /// The cursor of the next page, or `None` after the last page.
     cursor: Option<i64>,
-    page: Option<PageFuture>,
+    page: Option<ChildrenPageFuture>,
 }
 
 impl Client {
@@ -124,12 +124,12 @@ impl Client {
     /// client must check before it sends one, because ZooKeeper closes the connection on an unknown opcode. The answer
     /// is cached until the next reconnect.
     pub(super) async fn is_announced(&self, path: &'static str) -> Result<bool, Error> {
-        let (support, connection) = (self.extension(ExtensionSupport::default), self.status().connections);
+        let (support, connection) = (self.extension(ExtensionSupportCache::default), self.status().connections);
         let known = support.0.lock().unwrap_or_else(PoisonError::into_inner).get(path).copied();
         if let Some((_, is_offered)) = known.filter(|(probed, _)| *probed == connection) {
             return Ok(is_offered);
         }
-        let record = PathRequest { path: path.to_owned(), watch: false };
+        let record = PathWatchRequest { path: path.to_owned(), watch: false };
         let probe: Call<bool> = self.read(OpCode::GetData, "", record, |meta, result| {
             missing_is_none(result).map(|record| record.is_some()).map_err(|cause| meta.error(cause))
         });
@@ -182,7 +182,7 @@ impl ChildStream {
             }
             let Some(cursor) = self.cursor else { return Poll::Ready(None) };
             let (client, path) = (&self.client, &self.path);
-            let start = || -> PageFuture { Box::pin(fetch_page(client.clone(), path.clone(), cursor)) };
+            let start = || -> ChildrenPageFuture { Box::pin(fetch_page(client.clone(), path.clone(), cursor)) };
             let result = std::task::ready!(self.page.get_or_insert_with(start).as_mut().poll(context));
             self.page = None;
             match result {

@@ -3,12 +3,12 @@
 use bytes::Bytes;
 
 use super::multi::{WRAPPED_VERSION, delete, outcomes, set};
-use super::options::CreateRecord;
+use super::options::CreateRequestBody;
 use crate::client::call::{Call, ReplyDecodeContext};
 use crate::client::created::CreatedNode;
 use crate::client::error::ClientErrorCause;
 use crate::client::handle::OutgoingRequest;
-use crate::client::session::request::{RawResult, SessionControlRequestKind, WatchKind, encode_frame};
+use crate::client::session::request::{RawCallResult, SessionControlRequestKind, WatchKind, encode_frame};
 use crate::client::{Client, CreateOptions, Error, MultiOpOutcome, PersistentWatch, Version};
 use crate::wire::proto::{
     AddWatchRequest, AuthPacket, Create2Response, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest,
@@ -24,13 +24,13 @@ impl Client {
     /// The path of a sequential znode may end with `/`, in which case its name is just the sequence number. Requires
     /// ZooKeeper 3.5 or later.
     pub fn create(&self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Call<CreatedNode> {
-        fn decode_created(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<CreatedNode, Error> {
+        fn decode_created(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<CreatedNode, Error> {
             let Create2Response { path, stat } = meta.decode(result)?;
             Ok(CreatedNode { path: meta.chroot.to_client_path(path), stat })
         }
         match self.create_record(path, data.into(), options.into()) {
-            Ok((op, CreateRecord::Plain(record))) => self.write(op, path, record, decode_created),
-            Ok((op, CreateRecord::Ttl(record))) => self.write(op, path, record, decode_created),
+            Ok((op, CreateRequestBody::Plain(record))) => self.write(op, path, record, decode_created),
+            Ok((op, CreateRequestBody::Ttl(record))) => self.write(op, path, record, decode_created),
             Err(error) => Call::failed(error),
         }
     }
@@ -43,8 +43,8 @@ impl Client {
     pub fn validate_create(&self, path: &str, data: Bytes, options: CreateOptions) -> Result<(), Error> {
         let (op, record) = self.create_record(path, data, options)?;
         let frame = match record {
-            CreateRecord::Plain(record) => encode_frame(0, op, &record),
-            CreateRecord::Ttl(record) => encode_frame(0, op, &record),
+            CreateRequestBody::Plain(record) => encode_frame(0, op, &record),
+            CreateRequestBody::Ttl(record) => encode_frame(0, op, &record),
         };
         self.check_request_size(op, path, &frame)
     }
@@ -141,12 +141,12 @@ impl Client {
     }
 }
 
-fn decode_empty(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<(), Error> {
+fn decode_empty(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<(), Error> {
     result.map(|_| ()).map_err(|cause| meta.error(cause))
 }
 
 /// Decodes the reply to a single write that was sent as a multi. Returns the `Stat` from its first operation.
-fn decode_single_write(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<Stat, Error> {
+fn decode_single_write(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<Stat, Error> {
     let first = outcomes(meta, result).map_err(|error| match error.code() {
         // The caller made a single write, so hide the multi in the error.
         Some(code) if error.multi_failure().is_some() => meta.error(ClientErrorCause::Code { code, write: true }),
@@ -158,6 +158,6 @@ fn decode_single_write(meta: &mut ReplyDecodeContext, result: RawResult) -> Resu
     }
 }
 
-fn stat(meta: &mut ReplyDecodeContext, result: RawResult) -> Result<Stat, Error> {
+fn stat(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<Stat, Error> {
     meta.decode::<StatResponse>(result).map(|response| response.stat)
 }

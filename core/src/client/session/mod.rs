@@ -47,14 +47,14 @@ use super::error::ClientErrorCause;
 use super::event::{EventKind, WatchedEvent};
 use super::net::hosts::HostList;
 use super::net::login::SaslExchange;
-use super::{ConnectFailure, HostFailure, SessionCredentials, State};
+use super::{ConnectFailure, HostConnectFailure, SessionCredentials, State};
 use crate::wire::proto::{AuthPacket, CheckOrRemoveWatchesRequest, PASSWORD_LENGTH, xid};
 use crate::wire::{HostPort, OpCode, Secret, Zxid};
 use closing::SessionClosingState;
 use login::SaslLoginState;
 use pending::ClientRequestQueue;
 use request::{
-    CallResponder, ClientSessionElapsedTime, EmptyRecord, RawResult, SessionCommand, SessionControlRequestKind,
+    CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand, SessionControlRequestKind,
     UnsentRequest, WatchRequest, WatchSink, append_frame, encode_frame,
 };
 use watch_table::{ClientWatchTable, UnneededServerWatch, WatchRegistrationOutcome};
@@ -100,7 +100,7 @@ pub(super) enum SessionOutput<T, W> {
     /// Send `srvr` to this host to find out why it closed the connection, then call [`ClientSession::on_state_probe`].
     ProbeState(HostPort),
     /// Publish the last connection failure of each host.
-    Failures(Vec<HostFailure>),
+    Failures(Vec<HostConnectFailure>),
     /// Log a warning that the session has been disconnected for this long.
     OutageWarning(Duration),
     /// Log that the session has reconnected after this long. Emitted only after an outage warning.
@@ -108,14 +108,14 @@ pub(super) enum SessionOutput<T, W> {
     /// Publish this state before executing any later output.
     State(State),
     /// Complete a call.
-    Complete(T, RawResult),
+    Complete(T, RawCallResult),
     /// Deliver an event to a watch.
     Notify(W, WatchedEvent),
 }
 
 /// A copy of the session's observable state.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) struct SessionStateMachineStatus {
+pub(super) struct SessionStateSnapshot {
     pub(super) credentials: Option<SessionCredentials>,
     pub(super) timeout: Duration,
     pub(super) last_zxid: Zxid,
@@ -131,7 +131,7 @@ pub(super) struct SessionStateMachineStatus {
     pub(super) expired_early: bool,
 }
 
-impl SessionStateMachineStatus {
+impl SessionStateSnapshot {
     /// Returns the session ID, or 0 before a session is established.
     pub(super) fn id(&self) -> i64 {
         self.credentials.map_or(0, |credentials| credentials.id)
@@ -139,7 +139,7 @@ impl SessionStateMachineStatus {
 
     /// Returns the snapshot to use until the session task publishes one.
     pub(super) fn initial(config: &SessionConfig) -> Self {
-        SessionStateMachineStatus {
+        SessionStateSnapshot {
             credentials: config.resume,
             timeout: config.session_timeout,
             last_zxid: config.resume.map_or(config.last_zxid, |resume| resume.last_zxid),
@@ -409,10 +409,10 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Returns a copy of the session's observable state.
-    pub(super) fn snapshot(&self) -> SessionStateMachineStatus {
+    pub(super) fn snapshot(&self) -> SessionStateSnapshot {
         let credentials =
             SessionCredentials { id: self.id, password: self.password, last_zxid: self.newest_zxid_seen() };
-        SessionStateMachineStatus {
+        SessionStateSnapshot {
             credentials: (self.id != 0).then_some(credentials),
             timeout: self.timeout,
             last_zxid: self.last_zxid,
@@ -473,7 +473,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.timeout * 2 / 3
     }
 
-    fn complete(&mut self, responder: Option<T>, result: RawResult) {
+    fn complete(&mut self, responder: Option<T>, result: RawCallResult) {
         self.outputs.extend(responder.map(|responder| SessionOutput::Complete(responder, result)));
     }
 

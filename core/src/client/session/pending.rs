@@ -137,7 +137,7 @@ mod tests {
     use std::rc::Rc;
 
     use super::*;
-    use crate::client::session::request::{EmptyRecord, RawResult};
+    use crate::client::session::request::{EmptyRecord, RawCallResult};
     use crate::wire::OpCode;
 
     #[derive(Debug, Default, Clone)]
@@ -148,7 +148,7 @@ mod tests {
             self.0.get()
         }
 
-        fn complete(self, _result: RawResult) {}
+        fn complete(self, _result: RawCallResult) {}
     }
 
     fn request(special: Option<SessionControlRequestKind>) -> (UnsentRequest<FakeResponder, ()>, FakeResponder) {

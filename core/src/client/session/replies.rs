@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::pending::OutstandingRequest;
 use super::request::{
-    CallResponder, ClientSessionElapsedTime, RawResult, SessionControlRequestKind, WatchKind, WatchSink,
+    CallResponder, ClientSessionElapsedTime, RawCallResult, SessionControlRequestKind, WatchKind, WatchSink,
 };
 use super::watch_table::WatchRegistrationOutcome;
 use super::{ClientSession, ConnectionState};
@@ -110,7 +110,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             self.expire(now);
             return self.complete(request.responder, Err(ClientErrorCause::SessionExpired));
         }
-        let result: RawResult = match code {
+        let result: RawCallResult = match code {
             ErrorCode::Ok => Ok(record),
             code => Err(ClientErrorCause::Code { code, write: request.write }),
         };

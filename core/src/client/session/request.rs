@@ -19,7 +19,7 @@ use crate::wire::{HostPort, OpCode, Zxid, frame};
 pub(crate) type ClientSessionElapsedTime = Duration;
 
 /// The undecoded result of a call: the reply body, or the cause of failure.
-pub(crate) type RawResult = Result<Bytes, ClientErrorCause>;
+pub(crate) type RawCallResult = Result<Bytes, ClientErrorCause>;
 
 /// The destination of a call's result.
 pub(crate) trait CallResponder {
@@ -30,7 +30,7 @@ pub(crate) trait CallResponder {
     /// Called when the reply arrives, with its zxid.
     fn replied(&self, _zxid: Zxid) {}
     /// Delivers the result.
-    fn complete(self, result: RawResult);
+    fn complete(self, result: RawCallResult);
 }
 
 /// The destination of a watch's events. Clones deliver to the same destination.

@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use super::clock::SleepClock;
-use super::completion::CallCompletion;
+use super::clock::SystemSleepClock;
+use super::completion::CallResultSender;
 use super::shared::{SharedSessionState, UnstartedSession};
 use crate::client::State;
 use crate::client::error::ClientErrorCause;
@@ -29,18 +29,18 @@ const MAX_RENEWAL_DELAY: Duration = Duration::from_secs(1);
 /// A client's current session, and the state that outlives it. Shared by the handles and the session task.
 #[derive(Debug)]
 pub(crate) struct ClientSessionChain {
-    head: RwLock<ClientSessionChainHead>,
+    head: RwLock<CurrentSessionSlot>,
     /// The state that unbound handles report.
     pub(crate) state: SessionStateSender,
     /// Signals the end of the client: the semaphore has no permits, and is closed when the client ends. Unlike `state`,
     /// it wakes waiters only once and in a fixed order, which keeps simulations deterministic.
     pub(crate) ended: Arc<Semaphore>,
     pub(crate) wait_labels: Arc<AwaitedResourceLabels>,
-    pub(crate) clock: SleepClock,
+    pub(crate) clock: SystemSleepClock,
 }
 
 #[derive(Debug)]
-struct ClientSessionChainHead {
+struct CurrentSessionSlot {
     session: Arc<SharedSessionState>,
     settings: SessionConfigTemplate,
     /// Whether the application has closed or dropped the client.
@@ -50,8 +50,12 @@ struct ClientSessionChainHead {
 }
 
 impl ClientSessionChain {
-    pub(crate) fn new(first: Arc<SharedSessionState>, settings: SessionConfigTemplate, clock: SleepClock) -> Self {
-        let head = ClientSessionChainHead { session: first, settings, is_closed: false, backoff: Duration::ZERO };
+    pub(crate) fn new(
+        first: Arc<SharedSessionState>,
+        settings: SessionConfigTemplate,
+        clock: SystemSleepClock,
+    ) -> Self {
+        let head = CurrentSessionSlot { session: first, settings, is_closed: false, backoff: Duration::ZERO };
         let ended = Arc::new(Semaphore::new(0));
         ClientSessionChain {
             head: RwLock::new(head),
@@ -117,7 +121,7 @@ impl ClientSessionChain {
     }
 
     /// Closes the current session, and any successor that an expiry is about to install.
-    pub(crate) fn close(&self, completion: Option<CallCompletion>) {
+    pub(crate) fn close(&self, completion: Option<CallResultSender>) {
         let mut head = self.write();
         head.is_closed = true;
         // Sending fails only if the client has already ended.
@@ -140,11 +144,11 @@ impl ClientSessionChain {
         successor
     }
 
-    fn read(&self) -> RwLockReadGuard<'_, ClientSessionChainHead> {
+    fn read(&self) -> RwLockReadGuard<'_, CurrentSessionSlot> {
         self.head.read().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn write(&self) -> RwLockWriteGuard<'_, ClientSessionChainHead> {
+    fn write(&self) -> RwLockWriteGuard<'_, CurrentSessionSlot> {
         self.head.write().unwrap_or_else(PoisonError::into_inner)
     }
 }

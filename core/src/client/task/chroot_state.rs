@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use crate::client::ClientUnavailableReason;
 use crate::client::error::ClientErrorCause;
-use crate::client::session::request::RawResult;
+use crate::client::session::request::RawCallResult;
 use crate::wire::ErrorCode;
 
 /// The chroot of the connect string, and whether it is known to be missing.
@@ -43,7 +43,7 @@ impl ChrootStatus {
 
     /// Records the result of an `exists` call on the chroot. Called in reply order, so that errors of later calls can
     /// name the missing chroot.
-    pub(crate) fn record_exists_result(&self, result: &RawResult) {
+    pub(crate) fn record_exists_result(&self, result: &RawCallResult) {
         match result {
             Ok(_) => self.is_missing.store(false, Ordering::Relaxed),
             Err(ClientErrorCause::Code { code: ErrorCode::NoNode, .. }) => {

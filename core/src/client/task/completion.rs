@@ -7,13 +7,13 @@ use tokio::sync::oneshot;
 
 use super::chroot_state::ChrootStatus;
 use super::trace::RequestTrace;
-use crate::client::session::request::{CallResponder, RawResult};
+use crate::client::session::request::{CallResponder, RawCallResult};
 use crate::wire::Zxid;
 
 /// The sending half of a call's result channel.
 #[derive(Debug)]
-pub(crate) struct CallCompletion {
-    sender: oneshot::Sender<RawResult>,
+pub(crate) struct CallResultSender {
+    sender: oneshot::Sender<RawCallResult>,
     trace: Option<Box<RequestTrace>>,
     /// The status to update with the call's result, if the call is an `exists` on the connect string's chroot.
     chroot_status: Option<Arc<ChrootStatus>>,
@@ -21,11 +21,11 @@ pub(crate) struct CallCompletion {
     withdrawn: Option<Arc<AtomicBool>>,
 }
 
-impl CallCompletion {
+impl CallResultSender {
     /// Creates a completion and the receiver for its result.
-    pub(crate) fn channel(trace: Option<Box<RequestTrace>>) -> (Self, oneshot::Receiver<RawResult>) {
+    pub(crate) fn channel(trace: Option<Box<RequestTrace>>) -> (Self, oneshot::Receiver<RawCallResult>) {
         let (sender, receiver) = oneshot::channel();
-        (CallCompletion { sender, trace, chroot_status: None, withdrawn: None }, receiver)
+        (CallResultSender { sender, trace, chroot_status: None, withdrawn: None }, receiver)
     }
 
     /// Makes the call's result record in `chroot_status` whether the chroot exists.
@@ -41,7 +41,7 @@ impl CallCompletion {
     }
 }
 
-impl CallResponder for CallCompletion {
+impl CallResponder for CallResultSender {
     fn is_abandoned(&self) -> bool {
         self.sender.is_closed() || self.withdrawn.as_ref().is_some_and(|withdrawn| withdrawn.load(Ordering::Relaxed))
     }
@@ -58,7 +58,7 @@ impl CallResponder for CallCompletion {
         }
     }
 
-    fn complete(self, result: RawResult) {
+    fn complete(self, result: RawCallResult) {
         if let Some(trace) = self.trace {
             trace.end(&result);
         }

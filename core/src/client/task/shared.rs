@@ -5,18 +5,18 @@ use std::sync::{Arc, Mutex, PoisonError};
 use tokio::sync::{mpsc, watch};
 use tokio::time::Instant;
 
-use super::completion::CallCompletion;
+use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
 use super::extensions::ClientExtensionMap;
 use super::published::SessionTaskStatus;
-use crate::client::HostFailure;
+use crate::client::HostConnectFailure;
 use crate::client::error::ClientErrorCause;
 use crate::client::session::request::SessionCommand;
-use crate::client::session::{SessionConfig, SessionStateMachineStatus};
+use crate::client::session::{SessionConfig, SessionStateSnapshot};
 use crate::client::state::SessionStateSender;
 
 /// The concrete command type that the session task receives.
-pub(crate) type DriverCommand = SessionCommand<CallCompletion, Arc<WatchEventQueue>>;
+pub(crate) type DriverCommand = SessionCommand<CallResultSender, Arc<WatchEventQueue>>;
 
 /// Sends commands to the session task. The channel is unbounded: callers apply backpressure by awaiting calls or
 /// limiting their number.
@@ -33,7 +33,7 @@ pub(crate) struct SharedSessionState {
     pub(crate) state: SessionStateSender,
     pub(crate) published: Mutex<SessionTaskStatus>,
     /// The last connection failure of each host.
-    pub(crate) failures: watch::Sender<Vec<HostFailure>>,
+    pub(crate) failures: watch::Sender<Vec<HostConnectFailure>>,
     /// Host name of the latest connection, as in the connect string.
     pub(crate) host: Mutex<String>,
     pub(crate) extensions: ClientExtensionMap,
@@ -50,7 +50,7 @@ impl UnstartedSession {
     pub(crate) fn new(config: SessionConfig) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
         let published = SessionTaskStatus {
-            session: SessionStateMachineStatus::initial(&config),
+            session: SessionStateSnapshot::initial(&config),
             server: None,
             valid_until: None,
             disconnected_since: Some(Instant::now().into_std()),

@@ -11,7 +11,7 @@ use std::time::Instant;
 
 use tracing::field::{Empty, display};
 
-use crate::client::session::request::RawResult;
+use crate::client::session::request::RawCallResult;
 use crate::wire::{OpCode, Zxid};
 
 /// The `tracing` target of request spans.
@@ -61,7 +61,7 @@ impl RequestTrace {
     }
 
     /// Records the latency and any error, and emits the completion event.
-    pub(crate) fn end(&self, result: &RawResult) {
+    pub(crate) fn end(&self, result: &RawCallResult) {
         let latency_us = u64::try_from(self.called_at.elapsed().as_micros()).unwrap_or(u64::MAX);
         self.span.record("latency_us", latency_us);
         match result {

@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep};
 
 use super::chain::ClientSessionChain;
 use super::clock::SleepAwareInstant;
-use super::completion::CallCompletion;
+use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
 use super::published::SessionTaskStatus;
 use super::shared::{DriverCommandReceiver, SharedSessionState, UnstartedSession};
@@ -23,7 +23,7 @@ use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
 use crate::client::session::request::{CallResponder, ClientSessionElapsedTime, WatchSink};
-use crate::client::session::{ClientSession, SessionOutput, SessionStateMachineStatus};
+use crate::client::session::{ClientSession, SessionOutput, SessionStateSnapshot};
 use crate::wire::HostPort;
 
 /// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
@@ -66,7 +66,7 @@ pub(crate) fn run(
 
 /// I/O driver that connects a `ClientSession` to its stream, buffers and clock.
 struct SessionDriver {
-    session: ClientSession<CallCompletion, Arc<WatchEventQueue>>,
+    session: ClientSession<CallResultSender, Arc<WatchEventQueue>>,
     shared: Arc<SharedSessionState>,
     commands: DriverCommandReceiver,
     chain: Arc<ClientSessionChain>,
@@ -86,7 +86,7 @@ struct SessionDriver {
     probe: Option<ServerProbeFuture>,
     /// Address of the connected server.
     server: Option<SocketAddr>,
-    published: Option<(Option<SocketAddr>, SessionStateMachineStatus)>,
+    published: Option<(Option<SocketAddr>, SessionStateSnapshot)>,
 }
 
 type ServerProbeFuture = Pin<Box<dyn Future<Output = ServerProbeResult> + Send>>;

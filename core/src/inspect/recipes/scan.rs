@@ -7,7 +7,7 @@ use bytes::Bytes;
 use super::schedule::StoredSchedule;
 use super::tasks::{self, MasterWorkerRecord};
 use super::{
-    KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChild, RecipeKind, RecipeLibrary, RecipeZnodeRole, assign_roles,
+    InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, RecipeZnodeRole, assign_roles,
     detect_by_contents, detect_by_names, is_item, is_kazoo_lease, kazoo_semaphore_path, lacks_position,
 };
 use crate::wire::{Stat, path};
@@ -93,7 +93,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         let more = names.len().saturating_sub(self.max_entries);
         let members = names.into_iter().map(|name| (RecipeZnodeRole::Member, path::join(root, &name)));
         let entries = self.entries(members).await?;
-        let children: Vec<RecipeDetectionChild<'_>> = entries.iter().map(DetectedRecipeZnode::as_child).collect();
+        let children: Vec<InspectedChildZnode<'_>> = entries.iter().map(DetectedRecipeZnode::as_child).collect();
         // If all children were deleted during the scan, the childless znode could be mistaken for a counter.
         let recipe =
             if stat.num_children == 0 || !children.is_empty() { detect_by_contents(&data, &children) } else { None };
@@ -300,8 +300,8 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
 }
 
 impl DetectedRecipeZnode {
-    fn as_child(&self) -> RecipeDetectionChild<'_> {
-        RecipeDetectionChild {
+    fn as_child(&self) -> InspectedChildZnode<'_> {
+        InspectedChildZnode {
             name: path::name(&self.path),
             is_ephemeral: self.stat.ephemeral_owner != 0,
             data: &self.data,

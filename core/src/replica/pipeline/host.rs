@@ -54,7 +54,7 @@ pub enum InjectedPipelineBug {
 ///
 /// No method may block, because the pipeline may hold the tree's read lock. The defaults describe a host without
 /// throttles or statistics.
-pub trait PipelineHost {
+pub trait RequestPipelineHost {
     /// Host state that lives as long as one pending request, such as a throttle permit.
     type Tag;
 
@@ -92,7 +92,7 @@ pub trait PipelineHost {
         true
     }
 
-    /// Called after a read that [`PipelineHost::admit_read`] admitted is served, with its actual cost.
+    /// Called after a read that [`RequestPipelineHost::admit_read`] admitted is served, with its actual cost.
     fn on_expensive_read(&mut self, _cost: usize) {}
 
     /// Returns false if the connection must serve reads itself, because its message queue has no room for replies from
@@ -123,7 +123,7 @@ pub trait PipelineHost {
     /// Called after the replica's reply to `request` is added to the output.
     fn on_reply(&mut self, _request: UnansweredClientRequest<Self::Tag>, _frame: &[u8]) {}
 
-    /// Called after the last [`PipelineHost::on_reply`] of a batch.
+    /// Called after the last [`RequestPipelineHost::on_reply`] of a batch.
     fn on_replies_end(&mut self, _session_ended: bool) {}
 
     /// Called after a read is served locally. `frames` holds the reply, preceded by any events that `setWatches`

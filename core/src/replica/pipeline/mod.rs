@@ -16,7 +16,7 @@
 //! A local read is first attempted with a small cost limit. If it exceeds the limit, it stays at the head of the queue
 //! until the host admits it.
 //!
-//! The server's connection task and the simulator both drive this code, each through its own [`PipelineHost`]. One
+//! The server's connection task and the simulator both drive this code, each through its own [`RequestPipelineHost`]. One
 //! *iteration* creates a [`LazyTreeGuard`], calls [`RequestPipeline::advance`], calls [`RequestPipeline::submit`] for
 //! each received frame, drops that guard, and then sends the output and the dispatched requests.
 
@@ -31,7 +31,7 @@ use std::sync::{Arc, RwLockReadGuard};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-pub use host::{InjectedPipelineBug, PipelineHost, ReplicaToConnectionMessage, WriteAdmission};
+pub use host::{InjectedPipelineBug, ReplicaToConnectionMessage, RequestPipelineHost, WriteAdmission};
 pub use pending::UnansweredClientRequest;
 
 use super::read::{self, CostLimitedReadOutcome, ReadRequest};
@@ -42,7 +42,7 @@ use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{MemberReportRequest, MemberReportResponse, RequestHeader};
 use crate::wire::{ErrorCode, Id, OpCode, Zxid, frame};
-use pending::{PipelineQueue, RequestState};
+use pending::{RequestState, UnansweredRequestQueue};
 
 /// Output size at which an iteration stops producing replies. A few small requests can ask for a lot of data.
 const MAX_OUTPUT_BYTES: usize = 256 * 1024;
@@ -95,10 +95,10 @@ pub enum PipelineSubmitOutcome {
     MissingHeader,
 }
 
-/// Orders the requests, replies and watch events of one client connection. `T` is the host's [`PipelineHost::Tag`].
+/// Orders the requests, replies and watch events of one client connection. `T` is the host's [`RequestPipelineHost::Tag`].
 #[derive(Debug)]
 pub struct RequestPipeline<T> {
-    pending: PipelineQueue<T>,
+    pending: UnansweredRequestQueue<T>,
     /// Framed replies and events that are ready for the client.
     output: BytesMut,
     /// Requests that are ready for the replica.
@@ -116,7 +116,7 @@ impl<T> RequestPipeline<T> {
     /// Creates an empty pipeline. It adds its pending requests, except pings, to the server-wide `outstanding` count.
     pub fn new(outstanding: Arc<AtomicUsize>) -> Self {
         RequestPipeline {
-            pending: PipelineQueue::new(outstanding),
+            pending: UnansweredRequestQueue::new(outstanding),
             output: BytesMut::new(),
             dispatched: Vec::new(),
             is_closing: false,
@@ -127,7 +127,7 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Starts an iteration: drains the replica's messages, then serves or dispatches the requests that they unblock.
-    pub fn advance(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
+    pub fn advance(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
         self.iteration_cost = 0;
         self.drain_messages(host, view);
         self.serve_pending(host, view);
@@ -136,7 +136,7 @@ impl<T> RequestPipeline<T> {
     /// Handles one request frame, without its length prefix. Call this only while [`Self::can_submit`] is true.
     pub fn submit(
         &mut self,
-        host: &mut impl PipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<Tag = T>,
         view: &mut LazyTreeGuard<'_>,
         frame: Bytes,
     ) -> PipelineSubmitOutcome {
@@ -186,7 +186,7 @@ impl<T> RequestPipeline<T> {
     ///
     /// Call this before closing a connection, too. The replica can answer a request, such as a `reconfig` that changes
     /// this server's role, and close the connection in the same step.
-    pub fn drain_messages(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
+    pub fn drain_messages(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
         while !self.must_yield()
             && let Some(message) = host.next_message()
         {
@@ -216,7 +216,7 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Outputs a batch of the replica's replies, and removes one dispatched request for each.
-    fn complete(&mut self, host: &mut impl PipelineHost<Tag = T>, frames: &[u8]) {
+    fn complete(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, frames: &[u8]) {
         self.output.extend_from_slice(frames);
         for frame in frame::split(frames) {
             let Some(request) = self.pending.pop_if(|request| request.state.is_dispatched()) else { return };
@@ -228,7 +228,7 @@ impl<T> RequestPipeline<T> {
     /// replica. Serves these reads in reply order, from a tree that already contains the write behind them.
     fn complete_with_withheld_reads(
         &mut self,
-        host: &mut impl PipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<Tag = T>,
         view: &mut LazyTreeGuard<'_>,
         frames: &[u8],
     ) {
@@ -246,7 +246,7 @@ impl<T> RequestPipeline<T> {
     ///
     /// The replica queues a watch event before it releases the write lock. Draining after taking the read lock
     /// therefore puts the event of every visible change ahead of the read's reply.
-    fn catch_up(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) -> bool {
+    fn catch_up(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) -> bool {
         if !view.is_caught_up {
             view.tree();
             self.drain_messages(host, view);
@@ -256,7 +256,7 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Serves and dispatches pending requests until none can make progress.
-    fn serve_pending(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
+    fn serve_pending(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
         self.serve_local(host, view);
         // A throttled write is answered locally, which may unblock the next write.
         while !self.is_closing && self.dispatch_ready(host, view) {
@@ -265,7 +265,7 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Answers the requests at the head of the queue that do not need the replica.
-    fn serve_local(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
+    fn serve_local(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) {
         while !self.is_closing
             && self.pending.is_head_local()
             && self.catch_up(host, view)
@@ -292,7 +292,7 @@ impl<T> RequestPipeline<T> {
     /// local.
     ///
     /// Returns true if it stopped at a throttled write, which [`Self::serve_local`] must answer.
-    fn dispatch_ready(&mut self, host: &mut impl PipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) -> bool {
+    fn dispatch_ready(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) -> bool {
         while let Some(request) = self.pending.next_to_dispatch() {
             let Some(op) = request.op else { return false };
             let state = match request.state {
@@ -332,7 +332,7 @@ impl<T> RequestPipeline<T> {
     /// `queued` is the read's entry in the queue, if it had to wait.
     fn serve_read(
         &mut self,
-        host: &mut impl PipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<Tag = T>,
         view: &mut LazyTreeGuard<'_>,
         request: ReadRequest<'_>,
         max_cost: usize,
@@ -372,7 +372,7 @@ impl<T> RequestPipeline<T> {
     /// because that request may change the ACL.
     fn is_denied_eagerly(
         &mut self,
-        host: &mut impl PipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<Tag = T>,
         view: &mut LazyTreeGuard<'_>,
         op: OpCode,
         body: &Bytes,
@@ -386,7 +386,7 @@ impl<T> RequestPipeline<T> {
     /// Answers a write with `code` instead of dispatching it.
     fn refuse(
         &mut self,
-        host: &mut impl PipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<Tag = T>,
         view: &mut LazyTreeGuard<'_>,
         xid: i32,
         tag: &T,
@@ -396,7 +396,7 @@ impl<T> RequestPipeline<T> {
         self.reply(host, xid, view.tree().last_zxid(), code, |_| {});
     }
 
-    fn reject_unknown(&mut self, host: &mut impl PipelineHost<Tag = T>, xid: i32) {
+    fn reject_unknown(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, xid: i32) {
         self.reply(host, xid, Zxid(-1), ErrorCode::Unimplemented, |_| {});
         self.is_closing = true;
     }
@@ -404,7 +404,7 @@ impl<T> RequestPipeline<T> {
     /// Appends a reply to the output immediately, ahead of the replies to all pending requests.
     pub fn reply(
         &mut self,
-        host: &mut impl PipelineHost<Tag = T>,
+        host: &mut impl RequestPipelineHost<Tag = T>,
         xid: i32,
         zxid: Zxid,
         code: ErrorCode,
@@ -442,12 +442,12 @@ impl<T> RequestPipeline<T> {
     /// Returns true if backpressure applies: this connection has too much pending, or the server is overloaded.
     ///
     /// A connection with no pending request is never throttled.
-    pub fn is_backpressured(&self, host: &impl PipelineHost<Tag = T>) -> bool {
+    pub fn is_backpressured(&self, host: &impl RequestPipelineHost<Tag = T>) -> bool {
         self.pending.is_full() || (!self.pending.is_empty() && host.is_overloaded())
     }
 
     /// Returns true if this iteration can take another request.
-    pub fn can_submit(&self, host: &impl PipelineHost<Tag = T>) -> bool {
+    pub fn can_submit(&self, host: &impl RequestPipelineHost<Tag = T>) -> bool {
         !self.is_closing && !self.must_yield() && !self.is_backpressured(host)
     }
 
@@ -484,7 +484,7 @@ impl<T> RequestPipeline<T> {
 
 /// Appends the reply to `memberReport`.
 fn put_member_report(
-    host: &impl PipelineHost,
+    host: &impl RequestPipelineHost,
     tree: &DataTree,
     ids: &[Id],
     xid: i32,

@@ -81,7 +81,7 @@ impl RequestState {
 
 /// One connection's unanswered requests, oldest first. The dispatched requests always form a prefix of the queue.
 #[derive(Debug)]
-pub(super) struct PipelineQueue<T> {
+pub(super) struct UnansweredRequestQueue<T> {
     entries: VecDeque<UnansweredClientRequest<T>>,
     bytes: usize,
     /// Length of the dispatched prefix.
@@ -95,9 +95,9 @@ pub(super) struct PipelineQueue<T> {
     outstanding: Arc<AtomicUsize>,
 }
 
-impl<T> PipelineQueue<T> {
+impl<T> UnansweredRequestQueue<T> {
     pub(super) fn new(outstanding: Arc<AtomicUsize>) -> Self {
-        PipelineQueue {
+        UnansweredRequestQueue {
             entries: VecDeque::new(),
             bytes: 0,
             dispatched: 0,
@@ -206,7 +206,7 @@ impl<T> PipelineQueue<T> {
     }
 }
 
-impl<T> Drop for PipelineQueue<T> {
+impl<T> Drop for UnansweredRequestQueue<T> {
     fn drop(&mut self) {
         self.outstanding.fetch_sub(self.entries.iter().map(UnansweredClientRequest::weight).sum(), Ordering::Relaxed);
     }
@@ -230,7 +230,7 @@ mod tests {
         }
     }
 
-    fn push_dispatched(pending: &mut PipelineQueue<()>, bytes: usize, state: RequestState) {
+    fn push_dispatched(pending: &mut UnansweredRequestQueue<()>, bytes: usize, state: RequestState) {
         pending.push(request(0, bytes, QueuedWrite));
         pending.set_next_state(state).unwrap();
     }
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn queue_is_limited_by_count_and_by_bytes() {
         let outstanding = Arc::new(AtomicUsize::new(0));
-        let mut pending = PipelineQueue::new(Arc::clone(&outstanding));
+        let mut pending = UnansweredRequestQueue::new(Arc::clone(&outstanding));
         for xid in 0..4 {
             assert!(!pending.is_full());
             pending.push(request(xid, 1 << 20, QueuedRead));
@@ -258,7 +258,7 @@ mod tests {
     #[test]
     fn pings_do_not_count_as_outstanding() {
         let outstanding = Arc::new(AtomicUsize::new(0));
-        let mut pending = PipelineQueue::new(Arc::clone(&outstanding));
+        let mut pending = UnansweredRequestQueue::new(Arc::clone(&outstanding));
         pending.push(request(1, 0, QueuedWrite));
         for _ in 0..2 {
             pending.push(UnansweredClientRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn requests_are_dispatched_in_order_up_to_the_last_queued_write() {
-        let mut pending = PipelineQueue::new(Arc::default());
+        let mut pending = UnansweredRequestQueue::new(Arc::default());
         push_dispatched(&mut pending, 0, DispatchedWrite);
         pending.push(request(2, 0, QueuedRead));
         assert!(pending.next_to_dispatch().is_none(), "a read with no write behind it stays local");
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn reads_are_dispatched_only_within_budget_and_without_large_requests() {
-        let mut pending = PipelineQueue::new(Arc::default());
+        let mut pending = UnansweredRequestQueue::new(Arc::default());
         assert!(pending.dispatched_read_state(1).is_none(), "a read at the head stays local");
         push_dispatched(&mut pending, 0, DispatchedRead { charge_bytes: READ_BUDGET_BYTES - 100 });
         assert!(pending.dispatched_read_state(100).is_some() && pending.dispatched_read_state(101).is_none());

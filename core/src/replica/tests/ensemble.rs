@@ -574,12 +574,12 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
 /// A member slows down its own heavy client because of a light client of another member.
 #[test]
 fn writes_through_other_members_count_as_load() {
-    use crate::replica::fairness::{WriteWindow, WriteWindowAdmission};
+    use crate::replica::fairness::{InFlightWriteWindow, WriteWindowAdmission};
     let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
     let admit = |member: &TestReplica| {
-        let mut window = WriteWindow::default();
+        let mut window = InFlightWriteWindow::default();
         window.add(1, 0);
         window.admit(member.shared.load(), session + 1, 1_000, member.replica.now.monotonic_ms)
     };
@@ -591,7 +591,7 @@ fn writes_through_other_members_count_as_load() {
 /// Regression test: a recursive delete that failed after its walk counted as a small write, so it was never paused.
 #[test]
 fn failed_recursive_delete_pauses_the_next_huge_request() {
-    use crate::replica::fairness::{WriteWindow, WriteWindowAdmission};
+    use crate::replica::fairness::{InFlightWriteWindow, WriteWindowAdmission};
     use crate::wire::proto::RemoveRecursiveRequest;
     for (is_on_leader, limit, is_paused) in [(true, i32::MAX, true), (false, i32::MAX, true), (false, 100, false)] {
         let mut ensemble = TestEnsemble::new();
@@ -610,8 +610,9 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
         let member = &ensemble.members[&id];
         assert!(member.shared.tree().node("/a").is_some());
         assert_eq!(member.shared.tree().node("/d").unwrap().child_count(), 5_000);
-        let (cost, now_ms) = (WriteWindow::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
-        let admission = WriteWindow::default().admit(member.shared.load(), greedy, cost, now_ms);
+        let (cost, now_ms) =
+            (InFlightWriteWindow::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
+        let admission = InFlightWriteWindow::default().admit(member.shared.load(), greedy, cost, now_ms);
         assert_eq!(
             matches!(admission, WriteWindowAdmission::At(_)),
             is_paused,

@@ -27,7 +27,7 @@ use crate::state::watch::OneShotWatchKind;
 use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{
     ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, MultiResponse,
-    MultiResult, PathRecord, PathRequest, PathVersionRequest, ReconfigRequest, ReplyHeader, SetDataRequest,
+    MultiResult, PathRecord, PathVersionRequest, PathWatchRequest, ReconfigRequest, ReplyHeader, SetDataRequest,
     StatResponse, WatcherEvent,
 };
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
@@ -35,7 +35,7 @@ use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
 
 /// A `ReplyAndWatchEventSink` that records events and replies in order.
 #[derive(Default, Clone)]
-struct RecordingSink(Arc<Mutex<Vec<RecordedEvent>>>, Arc<Mutex<Vec<RecordedReply>>>);
+struct RecordingSink(Arc<Mutex<Vec<RecordedWatchEvent>>>, Arc<Mutex<Vec<RecordedReply>>>);
 
 /// A recorded reply: its frame, whether it closes the connection, and the number of events delivered before it.
 struct RecordedReply {
@@ -45,7 +45,7 @@ struct RecordedReply {
 }
 
 /// A recorded watch event: the recipients and the frame.
-type RecordedEvent = (BTreeSet<ConnId>, Bytes);
+type RecordedWatchEvent = (BTreeSet<ConnId>, Bytes);
 
 impl ReplyAndWatchEventSink for RecordingSink {
     fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
@@ -288,7 +288,7 @@ fn multi_sees_its_own_changes_and_returns_stat_only_for_create2() {
 #[test]
 fn watch_fires_once_with_the_zxid_of_the_write() {
     let (mut member, session) = TestReplica::connected();
-    let exists = PathRequest { path: "/a".into(), watch: true };
+    let exists = PathWatchRequest { path: "/a".into(), watch: true };
     assert_eq!(err(&member.read(session, OpCode::Exists, &exists)), ErrorCode::NoNode);
     let reply = member.call(session, OpCode::Create, &create("/a", 0));
     let recorded = std::mem::take(&mut *member.recorded.0.lock().unwrap());
@@ -600,7 +600,7 @@ fn oversized_multi_read_is_rejected() {
     let data = Some(Bytes::from(vec![0; 500_000]));
     member.call(session, OpCode::Create, &CreateRequest { data, ..create("/large", 0) });
     let read_times = |times: usize| {
-        let get = MultiOp::GetData(PathRequest { path: "/large".into(), watch: false });
+        let get = MultiOp::GetData(PathWatchRequest { path: "/large".into(), watch: false });
         member.read(session, OpCode::MultiRead, &MultiRequest { ops: vec![get; times] })
     };
     let (header, body) = read_times(10);

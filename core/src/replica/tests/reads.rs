@@ -8,8 +8,8 @@ fn set(data: &str) -> SetDataRequest {
     SetDataRequest { path: "/a".into(), data: Some(Bytes::copy_from_slice(data.as_bytes())), version: -1 }
 }
 
-fn get(watch: bool) -> PathRequest {
-    PathRequest { path: "/a".into(), watch }
+fn get(watch: bool) -> PathWatchRequest {
+    PathWatchRequest { path: "/a".into(), watch }
 }
 
 /// Sends `rounds` pairs of `setData` and `getData`. Every third `getData` sets a watch.

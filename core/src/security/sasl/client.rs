@@ -28,7 +28,7 @@ pub struct DigestLogin {
     "the server's SASL challenge is not DIGEST-MD5 with qop `auth`: the JAAS files of both sides must use the \
      same login module"
 )]
-pub struct BadChallenge;
+pub struct BadSaslChallenge;
 
 /// The client's response to a DIGEST-MD5 challenge.
 #[derive(Clone)]
@@ -56,20 +56,20 @@ impl DigestLogin {
     /// with precomputed digests.
     ///
     /// # Errors
-    /// [`BadChallenge`] if the challenge is malformed, or does not offer `md5-sess` with qop `auth`.
+    /// [`BadSaslChallenge`] if the challenge is malformed, or does not offer `md5-sess` with qop `auth`.
     #[doc(hidden)]
     pub fn respond(
         &self,
         service: SaslServiceKind,
         challenge: &[u8],
         cnonce: &str,
-    ) -> Result<DigestMd5Response, BadChallenge> {
-        let directives = DigestMd5Directives::parse(challenge).map_err(|_| BadChallenge)?;
-        let nonce = directives.get("nonce").ok_or(BadChallenge)?;
+    ) -> Result<DigestMd5Response, BadSaslChallenge> {
+        let directives = DigestMd5Directives::parse(challenge).map_err(|_| BadSaslChallenge)?;
+        let nonce = directives.get("nonce").ok_or(BadSaslChallenge)?;
         let offers_auth =
             directives.get("qop").is_none_or(|offered| offered.split(',').any(|qop| qop.trim() == "auth"));
         if !offers_auth || directives.get("algorithm") != Some("md5-sess") {
-            return Err(BadChallenge);
+            return Err(BadSaslChallenge);
         }
         let realm = directives.get("realm").unwrap_or_default();
         let digest = DigestMd5Input {

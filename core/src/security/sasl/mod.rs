@@ -28,7 +28,7 @@ pub use server::SaslUsers;
 
 // The exchange itself is public only for the fuzz targets and the integration tests.
 #[doc(hidden)]
-pub use client::{BadChallenge, DigestMd5Response};
+pub use client::{BadSaslChallenge, DigestMd5Response};
 #[doc(hidden)]
 pub use server::{AuthenticatedUser, DigestMd5Challenge, DigestMd5Error};
 

@@ -36,12 +36,12 @@ struct AdminState {
 }
 
 /// The configured HTTP listeners, bound but not yet accepting connections.
-pub(super) struct HttpPorts {
+pub(super) struct BoundHttpListeners {
     admin: Option<HttpListener>,
     metrics: Option<HttpListener>,
 }
 
-impl HttpPorts {
+impl BoundHttpListeners {
     /// Binds the configured HTTP ports and loads any HTTPS certificates. Blocks on file I/O.
     ///
     /// # Errors
@@ -59,7 +59,7 @@ impl HttpPorts {
             }
             admin => admin?,
         };
-        Ok(HttpPorts { admin, metrics })
+        Ok(BoundHttpListeners { admin, metrics })
     }
 
     /// Spawns tasks that serve requests until shutdown. Returns the address of the admin port, if it is open.

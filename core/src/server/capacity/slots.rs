@@ -36,7 +36,7 @@ pub(crate) struct ConnectionSlots {
 }
 
 /// The evictable connections of one source by id, and thus oldest first, each with its address and eviction signal.
-type SourceConnections = BTreeMap<u64, (IpAddr, CancellationToken)>;
+type EvictableConnections = BTreeMap<u64, (IpAddr, CancellationToken)>;
 
 #[derive(Debug, Default)]
 struct ConnectionEvictionTable {
@@ -44,7 +44,7 @@ struct ConnectionEvictionTable {
     /// Ids of the connections that are no longer evictable.
     kept: BTreeSet<u64>,
     evictable_count: usize,
-    by_source: BTreeMap<IpAddr, SourceConnections>,
+    by_source: BTreeMap<IpAddr, EvictableConnections>,
     /// The sources in the order of eviction: by their number of connections, then by the id of their oldest.
     ranking: BTreeSet<(Reverse<usize>, u64, IpAddr)>,
     evicted_total: u64,
@@ -119,9 +119,9 @@ impl ConnectionEvictionTable {
     }
 
     /// Applies `change` to the evictable connections of the source of `address`, and updates the count and the ranking.
-    fn update<T>(&mut self, address: IpAddr, change: impl FnOnce(&mut SourceConnections) -> T) -> T {
+    fn update<T>(&mut self, address: IpAddr, change: impl FnOnce(&mut EvictableConnections) -> T) -> T {
         let source = source_of(address);
-        let rank = |connections: &SourceConnections| {
+        let rank = |connections: &EvictableConnections| {
             connections.first_key_value().map(|(oldest, _)| (Reverse(connections.len()), *oldest, source))
         };
         let mut connections = self.by_source.remove(&source).unwrap_or_default();

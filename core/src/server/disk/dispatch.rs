@@ -14,15 +14,15 @@ use crate::storage::Error;
 
 /// A [`DiskWorker`] shared by the log task and the disk thread. Only one of them uses it at a time.
 #[derive(Clone)]
-pub(crate) struct DiskDispatcher {
+pub(crate) struct SharedDiskWorker {
     /// `None` after the disk thread has exited.
     worker: Arc<Mutex<Option<DiskWorker>>>,
     queue: Arc<DiskQueue>,
 }
 
-impl DiskDispatcher {
+impl SharedDiskWorker {
     pub(crate) fn new(worker: DiskWorker) -> Self {
-        DiskDispatcher { queue: Arc::clone(&worker.queue), worker: Arc::new(Mutex::new(Some(worker))) }
+        SharedDiskWorker { queue: Arc::clone(&worker.queue), worker: Arc::new(Mutex::new(Some(worker))) }
     }
 
     /// Runs the log task until the event loop or the disk thread exits. This task performs short appends on the

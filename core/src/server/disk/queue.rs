@@ -10,7 +10,7 @@ use bytes::Bytes;
 use tokio::sync::Notify;
 
 use super::fsync_time::TypicalFsyncTime;
-use crate::server::mailbox::{LogRollRequest, LoopStopped};
+use crate::server::mailbox::{EventLoopStoppedError, LogRollRequest};
 use crate::state::tree::SnapshotLineage;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
@@ -20,7 +20,7 @@ use crate::zab::WriteSeq;
 #[derive(Debug)]
 pub(crate) enum DiskTask {
     /// Appends entries to the transaction log.
-    Append(LogBatch),
+    Append(TxnLogBatch),
     /// A disk operation other than a log append. Such operations are never batched.
     Operation {
         /// The write sequence number of the operation.
@@ -35,7 +35,7 @@ pub(crate) enum DiskTask {
 
 /// Transaction log entries, in zxid order.
 #[derive(Debug, Default)]
-pub(crate) struct LogBatch {
+pub(crate) struct TxnLogBatch {
     pub(crate) entries: Vec<(Zxid, Bytes)>,
     /// The write sequence number of the last entry.
     pub(crate) through: WriteSeq,
@@ -80,10 +80,10 @@ pub(crate) struct DiskTaskSender(pub(crate) Arc<DiskQueue>);
 
 impl DiskTaskSender {
     /// Moves `tasks` to the queue. Fails if the disk thread or the log task has exited.
-    pub(crate) fn send(&self, tasks: &mut Vec<DiskTask>) -> Result<(), LoopStopped> {
+    pub(crate) fn send(&self, tasks: &mut Vec<DiskTask>) -> Result<(), EventLoopStoppedError> {
         let mut state = self.0.lock();
         if state.is_closed {
-            return Err(LoopStopped);
+            return Err(EventLoopStoppedError);
         }
         state.entries += tasks.iter().map(DiskTask::entry_count).sum::<usize>();
         state.tasks.append(tasks);

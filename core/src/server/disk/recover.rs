@@ -10,8 +10,8 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
 use crate::storage::{
-    self, DirLock, DurableStore, LocalHistoryIntegrity, StartedStorage, StorageRecoveryOptions, StorageStartOptions,
-    StoreOptions, TxnLogOptions,
+    self, DirLock, DurableStore, DurableStoreOptions, LocalHistoryIntegrity, StartedStorage, StorageRecoveryOptions,
+    StorageStartOptions, TxnLogOptions,
 };
 use crate::zab::{self, Epochs, LogEntry, RecentLog};
 
@@ -130,7 +130,7 @@ fn start_options(config: &ServerConfig, is_member: bool) -> Result<StorageStartO
         is_member,
         autocreate: config.db_autocreate,
         is_declared_new: storage::has_initialize_marker(disk().as_ref(), &directories(config))?,
-        store: StoreOptions { log, recover: recover_options(config) },
+        store: DurableStoreOptions { log, recover: recover_options(config) },
     })
 }
 

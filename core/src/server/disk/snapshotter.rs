@@ -32,7 +32,7 @@ pub(crate) struct Snapshotter {
     /// Held while files are purged, truncated or replaced. The value changes whenever that may have happened.
     files: Mutex<u64>,
     writing: Mutex<Option<JoinHandle<()>>>,
-    log: Mutex<LogProgress>,
+    log: Mutex<DurableLogProgress>,
     log_changed: Condvar,
     /// Notified when a thread starts waiting for the snapshot. Separate from `log_changed`, which fsyncs trigger.
     awaited: Condvar,
@@ -41,7 +41,7 @@ pub(crate) struct Snapshotter {
 }
 
 /// The transaction log's progress, as seen by the snapshot thread.
-struct LogProgress {
+struct DurableLogProgress {
     /// The last durable zxid.
     last: Zxid,
     /// Whether a thread is waiting for the snapshot to finish. That thread may be the disk thread, which stalls the
@@ -61,7 +61,8 @@ impl Snapshotter {
         metrics: Arc<ServerMetrics>,
     ) -> Self {
         let last = shared.tree().last_zxid();
-        let log = Mutex::new(LogProgress { last, is_awaited: false, is_snapshot_waiting: false, other_waiters: 0 });
+        let log =
+            Mutex::new(DurableLogProgress { last, is_awaited: false, is_snapshot_waiting: false, other_waiters: 0 });
         Snapshotter {
             shared,
             metrics,
@@ -169,7 +170,7 @@ impl Snapshotter {
     /// Waits until `zxid` is durable. Returns `false` early if a thread is waiting for the snapshot, since waiting for
     /// the disk thread could then deadlock.
     fn wait_until_durable(&self, zxid: Zxid) -> bool {
-        let waits = |log: &mut LogProgress| log.last < zxid && !log.is_awaited;
+        let waits = |log: &mut DurableLogProgress| log.last < zxid && !log.is_awaited;
         let mut log = lock(&self.log);
         log.is_snapshot_waiting = true;
         log = self.log_changed.wait_while(log, waits).unwrap_or_else(PoisonError::into_inner);

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
-use super::queue::{DiskOperation, DiskQueue, DiskTask, LogBatch};
+use super::queue::{DiskOperation, DiskQueue, DiskTask, TxnLogBatch};
 use super::reclaim::SpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
@@ -211,7 +211,7 @@ impl DiskWorker {
     }
 
     /// Appends and fsyncs `batches`, then notifies the event loop that they are durable.
-    fn log(&mut self, batches: &[LogBatch]) -> Result<(), DiskThreadExit> {
+    fn log(&mut self, batches: &[TxnLogBatch]) -> Result<(), DiskThreadExit> {
         // Batches arrive in sequence order, so the last one has the highest number.
         let Some(through) = batches.last().map(|batch| batch.through) else { return Ok(()) };
         let started_ms = self.clock.monotonic_ms();
@@ -303,7 +303,7 @@ impl DiskWorker {
     }
 
     /// Appends `batches` to the log without fsync. Returns the number of entries and bytes.
-    fn append(&mut self, batches: &[LogBatch], started_ms: u64) -> Result<(u64, u64), Error> {
+    fn append(&mut self, batches: &[TxnLogBatch], started_ms: u64) -> Result<(u64, u64), Error> {
         let (mut txns, mut bytes) = (0, 0);
         for batch in batches {
             let queued = self.metrics.disk_queue.fetch_sub(batch.entries.len(), Ordering::Relaxed);
@@ -321,7 +321,7 @@ impl DiskWorker {
         Ok((txns, bytes))
     }
 
-    fn record_flush_metrics(&self, batches: &[LogBatch], started_ms: u64) {
+    fn record_flush_metrics(&self, batches: &[TxnLogBatch], started_ms: u64) {
         let now_ms = self.clock.monotonic_ms();
         self.metrics.disk_flush_time.add(now_ms.saturating_sub(started_ms));
         if let Some((zxid, _)) = batches.iter().rev().find_map(|batch| batch.entries.last()) {

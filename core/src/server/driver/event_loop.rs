@@ -9,15 +9,15 @@ use std::time::Instant;
 use tokio::sync::{oneshot, watch};
 
 use super::event_queues::EventLoopInputQueues;
-use super::group_commit::{GroupCommit, UncommittedProposalCounts};
+use super::group_commit::{GroupCommitPolicy, UncommittedProposalCounts};
 use super::held_proposals::GroupCommitProposalBuffer;
-use super::peers::ZabNetworkOutputExecutor;
+use super::peers::ZabNetworkDriver;
 use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
 use crate::server::context::damage::DataLossReporter;
 use crate::server::context::registry::{ConnectionOutboxMessage, ConnectionRegistry};
-use crate::server::disk::queue::{DiskTask, DiskTaskSender, LogBatch};
+use crate::server::disk::queue::{DiskTask, DiskTaskSender, TxnLogBatch};
 use crate::server::disk::snapshotter::Snapshotter;
-use crate::server::mailbox::{LoopEvent, LoopStopped};
+use crate::server::mailbox::{EventLoopStoppedError, LoopEvent};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::{EnsembleMetricsRecorder, ServerMetrics, ZabProgress};
 use crate::wire::quorum::ZabPacket;
@@ -34,7 +34,7 @@ pub(crate) struct EventLoop {
     pub(crate) snapshotter: Arc<Snapshotter>,
     pub(crate) damage: DataLossReporter,
     /// Access to the other members. `None` for a standalone server.
-    pub(crate) peers: Option<ZabNetworkOutputExecutor>,
+    pub(crate) peers: Option<ZabNetworkDriver>,
     /// Publishes this member's current role.
     pub(crate) role: watch::Sender<ZabRole>,
     pub(crate) disk: DiskTaskSender,
@@ -45,7 +45,7 @@ pub(crate) struct EventLoop {
     /// Disk tasks to submit at the end of the current iteration, or when the held proposals are released.
     pub(crate) tasks: Vec<DiskTask>,
     /// `None` if proposals are never delayed.
-    pub(crate) group_commit: Option<GroupCommit>,
+    pub(crate) group_commit: Option<GroupCommitPolicy>,
     pub(crate) held: GroupCommitProposalBuffer,
     /// The number of proposals that this member has made in the current iteration.
     pub(crate) new_proposals: usize,
@@ -68,7 +68,7 @@ const MAX_CLOSES_PER_ITERATION: usize = 1_000;
 
 impl EventLoop {
     /// Runs one iteration and flushes its outputs.
-    pub(crate) fn run_iteration(&mut self, queues: &mut EventLoopInputQueues) -> Result<(), LoopStopped> {
+    pub(crate) fn run_iteration(&mut self, queues: &mut EventLoopInputQueues) -> Result<(), EventLoopStoppedError> {
         let (began_ms, before) = (self.clock.monotonic_ms(), self.replica.work_done());
         self.metrics.in_iteration.begin(began_ms);
         self.process_events(queues)?;
@@ -101,7 +101,7 @@ impl EventLoop {
     }
 
     /// Processes a bounded amount of work: priority events first, then timers, then client events.
-    fn process_events(&mut self, queues: &mut EventLoopInputQueues) -> Result<(), LoopStopped> {
+    fn process_events(&mut self, queues: &mut EventLoopInputQueues) -> Result<(), EventLoopStoppedError> {
         let mut taken = 0;
         while taken < MAX_PRIORITY_EVENTS
             && !self.replica.is_overloaded()
@@ -134,7 +134,11 @@ impl EventLoop {
     }
 
     /// Processes a client event. Returns the unprocessed remainder if the work budget `until` runs out.
-    fn handle_client_event(&mut self, event: LoopEvent, until: u64) -> Result<Option<LoopEvent>, LoopStopped> {
+    fn handle_client_event(
+        &mut self,
+        event: LoopEvent,
+        until: u64,
+    ) -> Result<Option<LoopEvent>, EventLoopStoppedError> {
         let now = self.clock.now();
         let rest = match event {
             LoopEvent::Connect { conn, request } => {
@@ -152,7 +156,7 @@ impl EventLoop {
         Ok(rest)
     }
 
-    fn handle(&mut self, event: LoopEvent) -> Result<(), LoopStopped> {
+    fn handle(&mut self, event: LoopEvent) -> Result<(), EventLoopStoppedError> {
         let now = self.clock.now();
         match event {
             LoopEvent::Peer(batch) => {
@@ -191,7 +195,7 @@ impl EventLoop {
                 self.replica.enqueue(now, [ReplicaInput::Zab(zab::ZabInput::Resign)]);
             }
             LoopEvent::Pause(release_rx) => drop(release_rx.recv()),
-            LoopEvent::Stop => return Err(LoopStopped),
+            LoopEvent::Stop => return Err(EventLoopStoppedError),
             client @ (LoopEvent::Connect { .. } | LoopEvent::Requests { .. } | LoopEvent::Disconnected(_)) => {
                 return self.handle_client_event(client, u64::MAX).map(drop);
             }
@@ -217,7 +221,7 @@ impl EventLoop {
     }
 
     /// Dispatches the replica's outputs. Disk writes are only collected in `self.tasks`, which `flush` submits.
-    fn dispatch_outputs(&mut self) -> Result<(), LoopStopped> {
+    fn dispatch_outputs(&mut self) -> Result<(), EventLoopStoppedError> {
         while let Some(output) = self.replica.poll_output() {
             match output {
                 ReplicaOutput::Persist { seq, write } => self.persist(seq, write)?,
@@ -250,14 +254,17 @@ impl EventLoop {
                 ReplicaOutput::Close { conn } => self.to_close.push_back(conn),
                 ReplicaOutput::FatalError(reason) => {
                     tracing::error!(%reason, "fatal replica error; stopping the server");
-                    return Err(LoopStopped);
+                    return Err(EventLoopStoppedError);
                 }
             }
         }
         Ok(())
     }
 
-    fn execute_on_peers(&mut self, outputs: impl IntoIterator<Item = zab::ZabOutput>) -> Result<(), LoopStopped> {
+    fn execute_on_peers(
+        &mut self,
+        outputs: impl IntoIterator<Item = zab::ZabOutput>,
+    ) -> Result<(), EventLoopStoppedError> {
         outputs
             .into_iter()
             .try_for_each(|output| self.peers.as_mut().ok_or_else(no_peers)?.execute(output, &self.shared))
@@ -274,7 +281,7 @@ impl EventLoop {
         }
     }
 
-    fn persist(&mut self, seq: WriteSeq, write: DiskWrite) -> Result<(), LoopStopped> {
+    fn persist(&mut self, seq: WriteSeq, write: DiskWrite) -> Result<(), EventLoopStoppedError> {
         let DiskWrite::Append { zxid, payload } = write else {
             if let DiskWrite::HistoryLost { reason } = &write {
                 self.damage.reason.clone_from(reason);
@@ -288,12 +295,12 @@ impl EventLoop {
                 self.metrics.proposal_sizes.add_one(payload.len() as u64);
             }
             self.new_proposals += 1;
-            if self.group_commit.as_ref().is_some_and(GroupCommit::is_delaying) {
+            if self.group_commit.as_ref().is_some_and(GroupCommitPolicy::is_delaying) {
                 self.held.add(zxid);
             }
         }
         if !matches!(self.tasks.last(), Some(DiskTask::Append(_))) {
-            self.tasks.push(DiskTask::Append(LogBatch::default()));
+            self.tasks.push(DiskTask::Append(TxnLogBatch::default()));
         }
         if let Some(DiskTask::Append(batch)) = self.tasks.last_mut() {
             batch.entries.push((zxid, payload));
@@ -303,7 +310,7 @@ impl EventLoop {
     }
 
     /// Requests a state reload after the given disk operation, which must be the most recently queued task.
-    fn reload_after(&mut self, expected: WriteSeq) -> Result<(), LoopStopped> {
+    fn reload_after(&mut self, expected: WriteSeq) -> Result<(), EventLoopStoppedError> {
         match self.tasks.last_mut() {
             Some(DiskTask::Operation { seq, reload, .. }) if *seq == expected => {
                 *reload = true;
@@ -314,7 +321,7 @@ impl EventLoop {
                     seq = expected,
                     "internal error: state reload does not follow the last disk operation; stopping the server"
                 );
-                Err(LoopStopped)
+                Err(EventLoopStoppedError)
             }
         }
     }
@@ -342,7 +349,7 @@ impl EventLoop {
 
     /// Ends an iteration: wakes the connection and peer tasks that have output, and submits the buffered disk tasks
     /// unless they are held for a group commit.
-    fn flush(&mut self) -> Result<(), LoopStopped> {
+    fn flush(&mut self) -> Result<(), EventLoopStoppedError> {
         self.registry.wake();
         let hold_until_ms = self.hold_until_ms();
         self.release_ms = hold_until_ms.unwrap_or(u64::MAX);
@@ -370,7 +377,7 @@ impl EventLoop {
 
 /// Logs that the replica of a standalone server produced an output that only an ensemble can execute. The server must
 /// stop, since faking a result would be unsafe.
-fn no_peers() -> LoopStopped {
+fn no_peers() -> EventLoopStoppedError {
     tracing::error!("internal error: ensemble operation on a standalone server; stopping the server");
-    LoopStopped
+    EventLoopStoppedError
 }

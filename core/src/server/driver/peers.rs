@@ -15,7 +15,7 @@ use crate::server::context::stored_membership;
 use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LogHistoryReaders, LogRangeRequest};
 use crate::server::disk::queue::DiskOperation;
-use crate::server::mailbox::{LoopEvent, LoopEventSender, LoopStopped};
+use crate::server::mailbox::{EventLoopStoppedError, LoopEvent, LoopEventSender};
 use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineage};
 use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
@@ -25,7 +25,7 @@ use crate::wire::{HostPort, Zxid};
 use crate::zab::{self, DiskWrite, LinkId, ServerId};
 
 /// This server's own ID, and the local resources that a reconfiguration updates.
-pub(crate) struct LocalReconfigTargets {
+pub(crate) struct LocalReconfigResources {
     pub(crate) id: Option<ServerId>,
     /// The configuration files to rewrite. `None` if there is no configuration file or reconfiguration is disabled.
     pub(crate) files: Option<DynamicConfigFiles>,
@@ -36,23 +36,23 @@ pub(crate) struct LocalReconfigTargets {
 }
 
 /// The connections to the other members, and the resources for syncing with them.
-pub(crate) struct ZabNetworkOutputExecutor {
+pub(crate) struct ZabNetworkDriver {
     quorum: Arc<QuorumTransport>,
     received: Arc<ReceivedSnapshots>,
     history: LogHistoryReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
-    own: LocalReconfigTargets,
+    own: LocalReconfigResources,
 }
 
-impl ZabNetworkOutputExecutor {
+impl ZabNetworkDriver {
     pub(crate) fn new(
         quorum: Arc<QuorumTransport>,
         received: Arc<ReceivedSnapshots>,
         (history, snapshot_size_factor): (LogHistoryReaders, f64),
-        own: LocalReconfigTargets,
+        own: LocalReconfigResources,
     ) -> Self {
-        ZabNetworkOutputExecutor { quorum, received, history, snapshot_size_factor, own }
+        ZabNetworkDriver { quorum, received, history, snapshot_size_factor, own }
     }
 
     /// Returns the quorum transport.
@@ -65,7 +65,7 @@ impl ZabNetworkOutputExecutor {
         self.received.shared.get_or_init(|| Arc::clone(shared));
     }
 
-    /// Wakes the tasks that send the packets queued by [`ZabNetworkOutputExecutor::execute`].
+    /// Wakes the tasks that send the packets queued by [`ZabNetworkDriver::execute`].
     pub(crate) fn wake(&self) {
         self.quorum.wake();
     }
@@ -87,7 +87,7 @@ impl ZabNetworkOutputExecutor {
         &mut self,
         output: zab::ZabOutput,
         shared: &Arc<SharedReplicaState>,
-    ) -> Result<(), LoopStopped> {
+    ) -> Result<(), EventLoopStoppedError> {
         match output {
             zab::ZabOutput::Notify { to, notification } => self.quorum.notify(to, &notification),
             zab::ZabOutput::Connect { leader } => self.quorum.connect(leader),
@@ -121,7 +121,7 @@ impl ZabNetworkOutputExecutor {
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
                 if let Err(error) = storage::set_copy_marker(disk().as_ref(), &self.received.snapshot_dir, is_copy) {
                     tracing::error!(%error, "cannot update the unconfirmedCopy file; stopping the server");
-                    return Err(LoopStopped);
+                    return Err(EventLoopStoppedError);
                 }
             }
             zab::ZabOutput::MembersProposed(next) => {
@@ -167,16 +167,16 @@ impl ZabNetworkOutputExecutor {
     fn update_config_files(
         &self,
         write: impl FnOnce(&DynamicConfigFiles) -> io::Result<()>,
-    ) -> Result<(), LoopStopped> {
+    ) -> Result<(), EventLoopStoppedError> {
         let Some(files) = &self.own.files else { return Ok(()) };
         write(files).map_err(|error| {
             tracing::error!(%error, ?files, "cannot write the dynamic configuration; stopping the server");
-            LoopStopped
+            EventLoopStoppedError
         })
     }
 
     /// Converts a Zab write, other than a log append, into a disk operation.
-    pub(crate) fn to_disk_operation(&self, write: &DiskWrite) -> Result<DiskOperation, LoopStopped> {
+    pub(crate) fn to_disk_operation(&self, write: &DiskWrite) -> Result<DiskOperation, EventLoopStoppedError> {
         match *write {
             DiskWrite::AcceptedEpoch(epoch) => Ok(DiskOperation::AcceptedEpoch(epoch)),
             DiskWrite::CurrentEpoch(epoch) => Ok(DiskOperation::CurrentEpoch(epoch)),
@@ -191,13 +191,13 @@ impl ZabNetworkOutputExecutor {
                             %zxid,
                             "internal error: the snapshot to install is missing; stopping the server"
                         );
-                        LoopStopped
+                        EventLoopStoppedError
                     },
                 )
             }
             DiskWrite::Append { .. } => {
                 tracing::error!("internal error: log append submitted as another disk operation; stopping the server");
-                Err(LoopStopped)
+                Err(EventLoopStoppedError)
             }
         }
     }

@@ -28,7 +28,7 @@ use crate::server::context::client_tls::{AcceptedConnection, TlsMode};
 use crate::server::context::connection_stats::{CompletedRequestStats, OP_SESSION};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
-use crate::server::context::throttle::ConnectKind;
+use crate::server::context::throttle::ConnectRequestKind;
 use crate::server::mailbox::LoopEvent;
 use crate::server::monitor::four_letter::{self, SET_TRACE_MASK};
 use crate::state::watch::WatchBudgetKey;
@@ -391,9 +391,9 @@ impl SessionHandshake<'_> {
         let context = self.context;
         context.metrics.connection_requests.add(1);
         let kind = match request.session_id {
-            0 if context.config.has_local_sessions() => ConnectKind::OpenLocal,
-            0 => ConnectKind::Open,
-            _ => ConnectKind::Renew,
+            0 if context.config.has_local_sessions() => ConnectRequestKind::OpenLocal,
+            0 => ConnectRequestKind::Open,
+            _ => ConnectRequestKind::Renew,
         };
         let admitted = context.new_sessions.admit(kind, context.clock.monotonic_ms(), fastrand::f64());
         context.metrics.token_deficit.add(context.new_sessions.deficit());

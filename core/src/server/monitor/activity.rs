@@ -11,12 +11,12 @@ use tokio_util::sync::CancellationToken;
 use super::locks::ContendedLockSampler;
 use super::namespaces;
 use crate::inspect::activity::{
-    ClientDetails, LatencySplit, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, SlowRequest,
+    ClientDetails, LatencyBreakdown, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, SlowRequest,
 };
 use crate::replica::MonotonicAndWallTime;
-use crate::server::telemetry::heavy_hitters::{ActivityWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded};
+use crate::server::telemetry::heavy_hitters::{ActivitySketchWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded};
 use crate::server::telemetry::metrics::{
-    ActivitySamplingClass, OpCodeMetricGroup, SampledClientIdentity, SlowSample, nth_sample,
+    ActivitySamplingClass, OpCodeMetricGroup, SampledClientIdentity, SlowRequestSample, nth_sample,
 };
 use crate::server::{ServerContext, ServerId};
 
@@ -49,7 +49,7 @@ struct MemberReportAggregator {
     updates: usize,
     /// The last `SHORT_WINDOW_SECONDS + 1` readings of the counters, one per second, oldest first.
     readings: VecDeque<ActivityCounterValues>,
-    windows: ActivityWindows,
+    windows: ActivitySketchWindows,
     slow_requests: VecDeque<SlowRequest>,
     history: VecDeque<LoadHistoryPoint>,
     locks: ContendedLockSampler,
@@ -217,15 +217,15 @@ fn history_point(
 
 /// Logs the slowest request of the last second, with its latency split into stages where they are known. Returns the
 /// request's entry for the member report.
-fn log_slow_request(context: &ServerContext, now: MonotonicAndWallTime, slow: SlowSample) -> SlowRequest {
-    let SlowSample { request, zxid, received_ms, replied_ms } = slow;
+fn log_slow_request(context: &ServerContext, now: MonotonicAndWallTime, slow: SlowRequestSample) -> SlowRequest {
+    let SlowRequestSample { request, zxid, received_ms, replied_ms } = slow;
     let total_ms = replied_ms - received_ms;
     let split = match (request.op, request.op.class()) {
         (OpCodeMetricGroup::Sync, _) => None,
         (_, Some(ActivitySamplingClass::Write)) => {
             context.metrics.activity.timeline.split(zxid, received_ms, replied_ms, !context.config.is_distributed())
         }
-        _ => Some(LatencySplit { queue_ms: total_ms, ..LatencySplit::default() }),
+        _ => Some(LatencyBreakdown { queue_ms: total_ms, ..LatencyBreakdown::default() }),
     };
     let (client, op, path) =
         (request.client.details(), request.op.name(), request.path.map(|it| it.path.into_string()));

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::registry::ConnectionHandle;
 use super::mailbox::LoopEvent;
-use super::telemetry::metrics::{Histogram, OpCodeMetricGroup, ServerMetrics, SummaryValues};
+use super::telemetry::metrics::{Histogram, MetricSummaryValues, OpCodeMetricGroup, ServerMetrics};
 use super::{ServerContext, VERSION};
 use crate::replica::TreeIntegrityStatus;
 use crate::zab::{LearnerStats, ZabRole};
@@ -98,7 +98,7 @@ fn line(text: &mut String, prefix: &str, name: &str, value: impl std::fmt::Displ
     let _ = writeln!(text, "zk_{prefix}{name}\t{value}");
 }
 
-fn write_summary(text: &mut String, name: &str, summary: SummaryValues) {
+fn write_summary(text: &mut String, name: &str, summary: MetricSummaryValues) {
     line(text, "avg_", name, format_args!("{:?}", summary.average));
     line(text, "min_", name, summary.min);
     line(text, "max_", name, summary.max);

@@ -18,7 +18,7 @@ use tokio_util::sync::CancellationToken;
 use super::authorization::InboundPeerIdentity;
 use super::input::PeerInputSender;
 use super::pipe::{self, PipeReader};
-use super::queue::{LinkSendItem, LinkSendQueue};
+use super::queue::{LinkSendQueue, LinkSendQueueItem};
 use super::security::{self, PeerStream, PeerWriter};
 use super::snapshots::SnapshotSource;
 use super::{QuorumTransportState, login};
@@ -58,7 +58,7 @@ pub(super) struct QuorumLink {
 }
 
 /// Packets that were read together.
-struct PacketBatch {
+struct QuorumPacketBatch {
     packets: Vec<ZabInput>,
     /// Total size in bytes.
     length: usize,
@@ -88,7 +88,7 @@ pub(super) async fn run(
     let unidentified = slot.map(|slot| (InboundPeerIdentity::of(&stream), slot));
     let (read, write) = security::split(stream);
     let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
-    let reader = LinkReader {
+    let reader = QuorumLinkReader {
         shared,
         link,
         read,
@@ -111,12 +111,12 @@ async fn write_all(
 ) -> io::Result<()> {
     while let Some(item) = link.queue.next().await {
         match item {
-            LinkSendItem::Packets(packets) => {
+            LinkSendQueueItem::Packets(packets) => {
                 write_packets(shared, link.id, &packets, &mut write, direction).await?;
                 link.queue.recycle(packets);
             }
-            LinkSendItem::Snapshot(source) => write_snapshot(shared, link.id, source, &mut write).await?,
-            LinkSendItem::FlushMarker => (shared.inputs)(ZabInput::Flushed { link: link.id }.into()),
+            LinkSendQueueItem::Snapshot(source) => write_snapshot(shared, link.id, source, &mut write).await?,
+            LinkSendQueueItem::FlushMarker => (shared.inputs)(ZabInput::Flushed { link: link.id }.into()),
         }
     }
     Ok(())
@@ -175,7 +175,7 @@ async fn write_snapshot(
     Ok(())
 }
 
-struct LinkReader<'a> {
+struct QuorumLinkReader<'a> {
     shared: &'a QuorumTransportState,
     link: &'a QuorumLink,
     read: security::PeerReader,
@@ -186,12 +186,12 @@ struct LinkReader<'a> {
     unidentified: Option<(InboundPeerIdentity, ConnectionSlot)>,
 }
 
-impl LinkReader<'_> {
+impl QuorumLinkReader<'_> {
     async fn run(mut self, direction: QuorumLinkInitiator) -> io::Result<()> {
         // The connecting side identifies itself immediately. The Zab state machine enforces all later timeouts.
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
         let mut batch = first.map_err(|_| io::Error::other("no packet received within initLimit"))??;
-        while let Some(PacketBatch { packets, length, snapshot }) = batch {
+        while let Some(QuorumPacketBatch { packets, length, snapshot }) = batch {
             if snapshot.is_some()
                 && direction == QuorumLinkInitiator::Accepted
                 && !self.link.has_requested_history.load(Ordering::Acquire)
@@ -231,7 +231,7 @@ impl LinkReader<'_> {
     }
 
     /// Returns the buffered packets, reading until at least one is complete. Returns `None` at the end of the stream.
-    async fn packets(&mut self) -> io::Result<Option<PacketBatch>> {
+    async fn packets(&mut self) -> io::Result<Option<QuorumPacketBatch>> {
         loop {
             let batch = self.decode_packets()?;
             if !batch.packets.is_empty() {
@@ -248,7 +248,7 @@ impl LinkReader<'_> {
     }
 
     /// Decodes the complete packets in the buffer, stopping after a SNAP packet.
-    fn decode_packets(&mut self) -> io::Result<PacketBatch> {
+    fn decode_packets(&mut self) -> io::Result<QuorumPacketBatch> {
         login::reject_unexpected_login(&self.input)?;
         security::reject_unexpected_tls(&self.input)?;
         let before = self.input.len();
@@ -264,7 +264,7 @@ impl LinkReader<'_> {
             }
             packets.push(ZabInput::Packet { link: self.link.id, packet });
         }
-        Ok(PacketBatch { packets, length: before - self.input.len(), snapshot })
+        Ok(QuorumPacketBatch { packets, length: before - self.input.len(), snapshot })
     }
 
     async fn report_liveness(&mut self) {

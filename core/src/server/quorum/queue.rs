@@ -14,7 +14,7 @@ use crate::wire::jute::Encode;
 use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
 
 /// The next unit of work for a link's writer.
-pub(super) enum LinkSendItem {
+pub(super) enum LinkSendQueueItem {
     /// Encoded packets, coalesced into one write.
     Packets(BytesMut),
     /// A snapshot, to be followed by the signature.
@@ -32,7 +32,7 @@ pub(super) struct LinkSendQueue {
 
 #[derive(Default)]
 struct LinkSendQueueState {
-    items: VecDeque<LinkSendItem>,
+    items: VecDeque<LinkSendQueueItem>,
     /// Encoded ACKs, ping replies and probes from a learner. Sent ahead of its forwarded client requests.
     urgent: BytesMut,
     /// True once the queue is closed and no more items will be added.
@@ -54,23 +54,23 @@ impl LinkSendQueue {
         if is_urgent(packet) {
             return packet.encode(&mut state.urgent);
         }
-        if !matches!(state.items.back(), Some(LinkSendItem::Packets(packets)) if packets.len() < MAX_BATCH_BYTES) {
+        if !matches!(state.items.back(), Some(LinkSendQueueItem::Packets(packets)) if packets.len() < MAX_BATCH_BYTES) {
             let packets = std::mem::take(&mut state.spare);
-            state.items.push_back(LinkSendItem::Packets(packets));
+            state.items.push_back(LinkSendQueueItem::Packets(packets));
         }
-        if let Some(LinkSendItem::Packets(packets)) = state.items.back_mut() {
+        if let Some(LinkSendQueueItem::Packets(packets)) = state.items.back_mut() {
             packet.encode(packets);
         }
     }
 
     /// Queues a snapshot. As with [`LinkSendQueue::push`], the writer is not woken.
     pub(super) fn push_snapshot(&self, source: Box<dyn SnapshotSource>) {
-        self.lock().items.push_back(LinkSendItem::Snapshot(source));
+        self.lock().items.push_back(LinkSendQueueItem::Snapshot(source));
     }
 
     /// Queues a flush marker.
     pub(super) fn push_flush_marker(&self) {
-        self.lock().items.push_back(LinkSendItem::FlushMarker);
+        self.lock().items.push_back(LinkSendQueueItem::FlushMarker);
     }
 
     /// Wakes the writer.
@@ -85,7 +85,7 @@ impl LinkSendQueue {
     }
 
     /// Waits for the next item. Returns `None` once the queue is closed and empty. Supports only one consumer.
-    pub(super) async fn next(&self) -> Option<LinkSendItem> {
+    pub(super) async fn next(&self) -> Option<LinkSendQueueItem> {
         loop {
             // Read the flag before checking for items, or an item pushed just before the close could be missed.
             let closed = self.lock().closed;
@@ -113,12 +113,12 @@ impl LinkSendQueue {
         state.items.is_empty() && state.urgent.is_empty()
     }
 
-    fn take(&self) -> Option<LinkSendItem> {
+    fn take(&self) -> Option<LinkSendQueueItem> {
         let mut state = self.lock();
         if state.urgent.is_empty() {
             return state.items.pop_front();
         }
-        Some(LinkSendItem::Packets(std::mem::take(&mut state.urgent)))
+        Some(LinkSendQueueItem::Packets(std::mem::take(&mut state.urgent)))
     }
 
     fn lock(&self) -> MutexGuard<'_, LinkSendQueueState> {
@@ -164,11 +164,11 @@ mod tests {
         queue.push(&commit(4));
         queue.push_flush_marker();
         assert!(!queue.is_empty());
-        assert!(matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets.len() == 3 * length));
-        assert!(matches!(queue.next().await, Some(LinkSendItem::Snapshot(_))));
+        assert!(matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets.len() == 3 * length));
+        assert!(matches!(queue.next().await, Some(LinkSendQueueItem::Snapshot(_))));
         let last = commit(4).to_bytes();
-        assert!(matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets[..] == last[..]));
-        assert!(matches!(queue.next().await, Some(LinkSendItem::FlushMarker)) && queue.is_empty());
+        assert!(matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets[..] == last[..]));
+        assert!(matches!(queue.next().await, Some(LinkSendQueueItem::FlushMarker)) && queue.is_empty());
     }
 
     /// Regression test: ACKs were queued behind all of a learner's forwarded requests.
@@ -179,13 +179,15 @@ mod tests {
             queue.push(&ZabPacket::Proposal { zxid: Zxid::new(1, 1), payload: vec![0; MAX_BATCH_BYTES].into() });
         }
         assert!(
-            matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets.len() < 2 * MAX_BATCH_BYTES)
+            matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets.len() < 2 * MAX_BATCH_BYTES)
         );
         queue.push(&ack);
         assert!(
-            matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets[..] == ack.to_bytes()[..])
+            matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets[..] == ack.to_bytes()[..])
         );
-        assert!(matches!(queue.next().await, Some(LinkSendItem::Packets(packets)) if packets.len() > MAX_BATCH_BYTES));
+        assert!(
+            matches!(queue.next().await, Some(LinkSendQueueItem::Packets(packets)) if packets.len() > MAX_BATCH_BYTES)
+        );
     }
 
     /// Regression test: the last packet was lost if it was pushed, and the queue closed, between the consumer's check

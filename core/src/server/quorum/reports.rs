@@ -49,11 +49,11 @@ pub(crate) type DiagnosticReportCallback = Box<dyn Fn(&str) -> Option<JoinHandle
 pub(super) struct PeerDiagnosticsExchangeState {
     source: OnceLock<DiagnosticReportCallback>,
     replies: Semaphore,
-    tables: Mutex<PeerDiagnosticsExchangeTables>,
+    tables: Mutex<PeerDiagnosticsTables>,
 }
 
 #[derive(Default)]
-struct PeerDiagnosticsExchangeTables {
+struct PeerDiagnosticsTables {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
     /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because
@@ -72,7 +72,7 @@ impl PeerDiagnosticsExchangeState {
         }
     }
 
-    fn tables(&self) -> MutexGuard<'_, PeerDiagnosticsExchangeTables> {
+    fn tables(&self) -> MutexGuard<'_, PeerDiagnosticsTables> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

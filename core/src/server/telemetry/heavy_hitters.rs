@@ -11,10 +11,10 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::metrics::{
-    ActivitySampleBuffer, ActivitySamplingClass, OpCodeMetricGroup, SampledClientMessage, TrackedPath,
+    ActivitySampleBuffer, ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup, SampledClientMessage,
 };
 use crate::inspect::activity::{
-    ClientDetails, IdentityActivity, PathActivity, SessionTrafficReport, TrafficRankings, TrafficRates,
+    ClientDetails, IdentityTrafficReport, PathActivity, SessionTrafficReport, TrafficRankings, TrafficRates,
 };
 use crate::wire::path;
 
@@ -32,7 +32,7 @@ const LONG_WINDOW_SLICES: usize = 20;
 
 /// The sketches of the last five seconds and of the last five minutes.
 #[derive(Debug, Default)]
-pub(crate) struct ActivityWindows {
+pub(crate) struct ActivitySketchWindows {
     seconds: VecDeque<ActivitySketch>,
     /// The newest, incomplete slice of the five-minute window. It is pruned only when complete, so that a client that
     /// starts late in it is not displaced.
@@ -43,7 +43,7 @@ pub(crate) struct ActivityWindows {
     closed: ActivitySketch,
 }
 
-impl ActivityWindows {
+impl ActivitySketchWindows {
     /// Adds the samples of the last second, which lasted `elapsed_ms` milliseconds.
     pub(crate) fn push(&mut self, samples: &ActivitySampleBuffer, elapsed_ms: u64) {
         if self.open_seconds == SLICE_SECONDS {
@@ -138,7 +138,7 @@ impl ActivitySketch {
         entry.client.get_or_insert_with(|| Arc::new(client.details()));
     }
 
-    fn path_entry(&mut self, tracked: &TrackedPath) -> (Arc<str>, &mut HeavyHitterEntry) {
+    fn path_entry(&mut self, tracked: &BoundedZnodePath) -> (Arc<str>, &mut HeavyHitterEntry) {
         let path: Arc<str> = Arc::from(&*tracked.path);
         let entry = self.paths.entry(Arc::clone(&path)).or_default();
         entry.is_subtree |= tracked.is_shortened;
@@ -209,7 +209,7 @@ impl ActivitySketch {
             op: entry.op(),
             path: entry.path(),
         });
-        let identities = ranked(identities).map(|(identity, entry)| IdentityActivity {
+        let identities = ranked(identities).map(|(identity, entry)| IdentityTrafficReport {
             identity: Some(identity),
             rates: rates(entry.measures),
             op: entry.op(),
@@ -327,7 +327,7 @@ mod tests {
 
     use super::*;
     use crate::server::telemetry::metrics::{
-        ActivityTracker, ConnectionActivityCounts, RequestOrWatchEventSample, SampledClientIdentity,
+        ActivityTracker, ClientTrafficEvent, ConnectionActivityCounts, SampledClientIdentity,
     };
     use crate::wire::jute::Encode;
     use crate::wire::proto::PathRecord;
@@ -336,7 +336,7 @@ mod tests {
     struct Fixture {
         tracker: ActivityTracker,
         batch: ConnectionActivityCounts,
-        windows: ActivityWindows,
+        windows: ActivitySketchWindows,
     }
 
     impl Fixture {
@@ -344,20 +344,14 @@ mod tests {
             Fixture {
                 tracker: ActivityTracker::new(true, 0),
                 batch: ConnectionActivityCounts::default(),
-                windows: ActivityWindows::default(),
+                windows: ActivitySketchWindows::default(),
             }
         }
 
         fn send(&mut self, session: i64, op: OpCodeMetricGroup, path: String, bytes: usize) {
             let record = PathRecord { path }.to_bytes();
-            let message = RequestOrWatchEventSample {
-                op,
-                record: &record,
-                bytes,
-                zxid: Zxid::ZERO,
-                received_ms: 0,
-                replied_ms: 0,
-            };
+            let message =
+                ClientTrafficEvent { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
             self.batch.record(&self.tracker, &message, || SampledClientIdentity {
                 session,
                 remote: SocketAddr::from(([10, 0, 0, 1], 1)),
@@ -386,7 +380,7 @@ mod tests {
                 let entries = sketch.clients.values().chain(sketch.identities.values()).chain(sketch.paths.values());
                 entries.map(entry).sum::<usize>() + sketch.paths.keys().map(|path| path.len()).sum::<usize>()
             };
-            let ActivityWindows { seconds, open, slices, closed, .. } = &self.windows;
+            let ActivitySketchWindows { seconds, open, slices, closed, .. } = &self.windows;
             seconds.iter().chain(slices).chain([open, closed]).map(sketch).sum()
         }
     }

@@ -86,7 +86,7 @@ pub struct LogReader {
 }
 
 /// The reason why a record is invalid. Whether it is a torn tail also depends on the data that follows it.
-enum InvalidRecord {
+enum InvalidRecordReason {
     /// The record header is all zeros.
     Zeros,
     /// The record is invalid in a way that a torn write can cause.
@@ -96,7 +96,7 @@ enum InvalidRecord {
 }
 
 enum RecordReadError {
-    Invalid(InvalidRecord),
+    Invalid(InvalidRecordReason),
     Io(io::Error),
 }
 
@@ -250,10 +250,12 @@ impl LogReader {
             };
             if record.zxid > self.last {
                 let Some(reason) = reject(&record) else { return Ok(Some(self.accept(record))) };
-                break InvalidRecord::MaybeTorn(reason);
+                break InvalidRecordReason::MaybeTorn(reason);
             }
             if !self.is_duplicate(&record)? {
-                break InvalidRecord::Corrupt(format!("the transaction {} follows {}", record.zxid, self.last).into());
+                break InvalidRecordReason::Corrupt(
+                    format!("the transaction {} follows {}", record.zxid, self.last).into(),
+                );
             }
             self.offset += record.length();
         };
@@ -324,48 +326,50 @@ impl LogReader {
     fn read_record(&mut self) -> Result<RawRecord, RecordReadError> {
         let left = self.file_len - self.offset;
         if left < RECORD_HEADER_BYTES as u64 {
-            return Err(InvalidRecord::MaybeTorn("the record header is incomplete").into());
+            return Err(InvalidRecordReason::MaybeTorn("the record header is incomplete").into());
         }
         let mut head = [0; RECORD_HEADER_BYTES];
         self.input.read_exact(&mut head)?;
         let (expected, length) = parse_record_header(&head);
         if length == 0 {
             return Err(if expected == 0 {
-                InvalidRecord::Zeros
+                InvalidRecordReason::Zeros
             } else {
-                InvalidRecord::MaybeTorn("the record length is zero")
+                InvalidRecordReason::MaybeTorn("the record length is zero")
             }
             .into());
         }
         let limit = self.max_entry;
         let Some(length) = usize::try_from(length).ok().filter(|length| *length <= limit) else {
-            return Err(InvalidRecord::Corrupt(unreasonable_length(length, limit).into()).into());
+            return Err(InvalidRecordReason::Corrupt(unreasonable_length(length, limit).into()).into());
         };
         if (length as u64) >= left - RECORD_HEADER_BYTES as u64 {
-            return Err(InvalidRecord::MaybeTorn("the file ends within the record").into());
+            return Err(InvalidRecordReason::MaybeTorn("the file ends within the record").into());
         }
         let mut entry = BytesMut::zeroed(length + 1);
         self.input.read_exact(&mut entry)?;
         if entry[length] != RECORD_END {
-            return Err(InvalidRecord::MaybeTorn("the record's end marker is missing").into());
+            return Err(InvalidRecordReason::MaybeTorn("the record's end marker is missing").into());
         }
         entry.truncate(length);
         let checksum_ok = checksum::compute(&entry) == expected;
         match zxid_of(&entry) {
             Some(zxid) if checksum_ok || zxid > self.last => Ok(RawRecord { zxid, bytes: entry.freeze(), checksum_ok }),
-            _ if !checksum_ok => Err(InvalidRecord::MaybeTorn("the checksum is wrong").into()),
-            _ => Err(InvalidRecord::Corrupt(format!("a transaction of {length} bytes is too short").into()).into()),
+            _ if !checksum_ok => Err(InvalidRecordReason::MaybeTorn("the checksum is wrong").into()),
+            _ => {
+                Err(InvalidRecordReason::Corrupt(format!("a transaction of {length} bytes is too short").into()).into())
+            }
         }
     }
 
     /// Decides how the file ends at an invalid record. The record is corruption if a torn write cannot explain it, or
     /// if a valid record follows it. Otherwise it is a torn tail, or a clean end if only zeros remain.
-    fn classify_invalid(&self, invalid: InvalidRecord) -> Result<LogFileEndState, Error> {
+    fn classify_invalid(&self, invalid: InvalidRecordReason) -> Result<LogFileEndState, Error> {
         let offset = self.offset;
         let (reason, end) = match invalid {
-            InvalidRecord::Corrupt(reason) => return Err(Error::corrupt(&self.path, offset, reason)),
-            InvalidRecord::Zeros => ("the record header is all zeros", LogFileEndState::Clean),
-            InvalidRecord::MaybeTorn(reason) => (reason, LogFileEndState::Torn { offset, reason }),
+            InvalidRecordReason::Corrupt(reason) => return Err(Error::corrupt(&self.path, offset, reason)),
+            InvalidRecordReason::Zeros => ("the record header is all zeros", LogFileEndState::Clean),
+            InvalidRecordReason::MaybeTorn(reason) => (reason, LogFileEndState::Torn { offset, reason }),
         };
         match self.search(offset + 1)? {
             RecordScanResult::RecordAt(next) => {
@@ -407,8 +411,8 @@ impl fmt::Debug for LogReader {
     }
 }
 
-impl From<InvalidRecord> for RecordReadError {
-    fn from(invalid: InvalidRecord) -> Self {
+impl From<InvalidRecordReason> for RecordReadError {
+    fn from(invalid: InvalidRecordReason) -> Self {
         RecordReadError::Invalid(invalid)
     }
 }

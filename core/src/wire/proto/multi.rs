@@ -3,7 +3,9 @@
 
 use bytes::{Bytes, BytesMut};
 
-use super::{CreateRequest, CreateTtlRequest, PathRequest, PathVersionRequest, RemoveRecursiveRequest, SetDataRequest};
+use super::{
+    CreateRequest, CreateTtlRequest, PathVersionRequest, PathWatchRequest, RemoveRecursiveRequest, SetDataRequest,
+};
 use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::{OpCode, Stat};
 
@@ -64,12 +66,12 @@ pub enum MultiOp {
     /// A `getData` operation. Its watch flag is ignored.
     GetData(
         /// The path of the znode to read.
-        PathRequest,
+        PathWatchRequest,
     ),
     /// A `getChildren` operation. Its watch flag is ignored.
     GetChildren(
         /// The path of the znode whose children are listed.
-        PathRequest,
+        PathWatchRequest,
     ),
 }
 
@@ -146,8 +148,8 @@ fn decode_op(code: i32, reader: &mut JuteReader<'_>) -> Result<MultiOp, DecodeEr
         Some(OpCode::Check) => MultiOp::Check(PathVersionRequest::decode(reader)?),
         Some(OpCode::CheckNotExists) => MultiOp::CheckNotExists(PathVersionRequest::decode(reader)?),
         Some(OpCode::RemoveRecursive) => MultiOp::RemoveRecursive(RemoveRecursiveRequest::decode(reader)?),
-        Some(OpCode::GetData) => MultiOp::GetData(PathRequest::decode(reader)?),
-        Some(OpCode::GetChildren) => MultiOp::GetChildren(PathRequest::decode(reader)?),
+        Some(OpCode::GetData) => MultiOp::GetData(PathWatchRequest::decode(reader)?),
+        Some(OpCode::GetChildren) => MultiOp::GetChildren(PathWatchRequest::decode(reader)?),
         _ => {
             return Err(DecodeError::BadValue { field: "opcode in a multi request", value: code.into() });
         }

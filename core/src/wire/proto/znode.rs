@@ -13,7 +13,7 @@ records! {
     }
 
     /// The request record of `exists`, `getData`, `getChildren` and `getChildren2`.
-    pub struct PathRequest {
+    pub struct PathWatchRequest {
         /// Path of the znode.
         pub path: String,
         /// Whether to set a one-shot watch.

@@ -16,7 +16,7 @@ pub use digest::{DigestVerdict, DigestVote, TreeDigestMessage, version_flags};
 pub use greeting::{ElectionGreeting, GreetingError, MAX_GREETING_ADDRESS_BYTES};
 pub use notification::{MAX_NOTIFICATION_BYTES, ServerState, VoteNotification};
 pub use packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};
-pub use stream::{PacketError, missing_packet_bytes, take_packet};
+pub use stream::{QuorumPacketError, missing_packet_bytes, take_packet};
 
 /// The quorum protocol version that Menagerie implements, and the lowest that it accepts. This version negotiates
 /// epochs with LEADERINFO and ACKEPOCH.

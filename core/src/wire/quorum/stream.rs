@@ -8,7 +8,7 @@ use crate::wire::jute::{Decode, DecodeError};
 /// An invalid quorum packet. The stream cannot be resynchronized, so the connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum PacketError {
+pub enum QuorumPacketError {
     /// The packet exceeds the size limit.
     #[error("quorum packet exceeds the limit of {limit} bytes (jute.maxbuffer)")]
     TooLong {
@@ -35,9 +35,9 @@ pub enum PacketError {
 /// A SNAP packet is followed by raw snapshot data, which the caller must consume before calling this again.
 ///
 /// # Errors
-/// Returns [`PacketError`] if the packet exceeds `limit` bytes or contains an invalid length. `input` is left
+/// Returns [`QuorumPacketError`] if the packet exceeds `limit` bytes or contains an invalid length. `input` is left
 /// unchanged.
-pub fn take_packet(input: &mut BytesMut, limit: usize) -> Result<Option<QuorumPacket>, PacketError> {
+pub fn take_packet(input: &mut BytesMut, limit: usize) -> Result<Option<QuorumPacket>, QuorumPacketError> {
     match length(input, limit)? {
         None => Ok(None),
         Some(length) => Ok(Some(QuorumPacket::from_bytes(&input.split_to(length).freeze())?)),
@@ -54,7 +54,7 @@ pub fn missing_packet_bytes(input: &[u8], limit: usize) -> usize {
 
 /// Returns the length of the first packet, or `None` if it is incomplete. Reads only the length fields, so repeated
 /// calls on a partially received packet are cheap.
-fn length(input: &[u8], limit: usize) -> Result<Option<usize>, PacketError> {
+fn length(input: &[u8], limit: usize) -> Result<Option<usize>, QuorumPacketError> {
     let mut scan = QuorumPacketLengthScanner { input, position: 0, limit };
     scan.skip(12)?;
     scan.skip_sized()?;
@@ -78,23 +78,23 @@ struct QuorumPacketLengthScanner<'a> {
 }
 
 impl QuorumPacketLengthScanner<'_> {
-    fn skip(&mut self, bytes: usize) -> Result<(), PacketError> {
+    fn skip(&mut self, bytes: usize) -> Result<(), QuorumPacketError> {
         self.position += bytes;
-        if self.position > self.limit { Err(PacketError::TooLong { limit: self.limit }) } else { Ok(()) }
+        if self.position > self.limit { Err(QuorumPacketError::TooLong { limit: self.limit }) } else { Ok(()) }
     }
 
     /// Reads a length field. Returns `None` if it has not arrived yet, which leaves the cursor past the end of the
     /// input.
-    fn length(&mut self) -> Result<Option<i32>, PacketError> {
+    fn length(&mut self) -> Result<Option<i32>, QuorumPacketError> {
         let bytes = self.input.get(self.position..).and_then(<[u8]>::first_chunk::<4>).copied();
         self.skip(4)?;
         match bytes.map(i32::from_be_bytes) {
-            Some(length) if length < -1 => Err(PacketError::NegativeLength(length)),
+            Some(length) if length < -1 => Err(QuorumPacketError::NegativeLength(length)),
             length => Ok(length),
         }
     }
 
-    fn skip_sized(&mut self) -> Result<(), PacketError> {
+    fn skip_sized(&mut self) -> Result<(), QuorumPacketError> {
         let length = self.length()?.unwrap_or(0).max(0);
         self.skip(length.unsigned_abs() as usize)
     }
@@ -118,14 +118,14 @@ mod tests {
     fn oversized_packet_is_rejected_before_it_is_complete() {
         let mut input = BytesMut::from(&packet(Some(vec![7; 100]), None).to_bytes()[..20]);
         assert_eq!(take_packet(&mut input, 1000), Ok(None));
-        assert_eq!(take_packet(&mut input, 99), Err(PacketError::TooLong { limit: 99 }));
+        assert_eq!(take_packet(&mut input, 99), Err(QuorumPacketError::TooLong { limit: 99 }));
         // A packet that announces two billion identities and contains none yet.
         let mut many = BytesMut::from(&packet(None, Some(Vec::new())).to_bytes()[..]);
         many[16] = 0x7f;
         assert_eq!(take_packet(&mut many, 1000), Ok(None));
         let mut negative = BytesMut::from(&packet(None, None).to_bytes()[..]);
         negative[15] = 0xfe;
-        assert_eq!(take_packet(&mut negative, 1000), Err(PacketError::NegativeLength(-2)));
+        assert_eq!(take_packet(&mut negative, 1000), Err(QuorumPacketError::NegativeLength(-2)));
     }
 
     proptest! {

@@ -13,7 +13,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fallback::FailedElectionTracker;
-pub(super) use fallback::{ElectionWinnerProgress, epoch_in_vote};
+pub(super) use fallback::{FailedWinnerProgress, epoch_in_vote};
 use monitor::{StalledElectionReport, VoterAvailabilityTracker};
 
 pub use monitor::MissingVotes;
@@ -748,7 +748,7 @@ impl FastLeaderElection {
 
     /// Records that this server's role ended before the leader was established. If this server was the winner, decides
     /// whether it keeps its turn or counts as failed.
-    pub(super) fn on_role_failed(&mut self, progress: Option<ElectionWinnerProgress>, is_superseded: bool) {
+    pub(super) fn on_role_failed(&mut self, progress: Option<FailedWinnerProgress>, is_superseded: bool) {
         if self.vote.leader != self.me {
             return;
         }

@@ -5,7 +5,7 @@
 //! not established delays no learner, because it may need each one for its quorum.
 
 use super::{Leader, LearnerHandlerStage};
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 
 impl Leader {
     /// Returns whether any connected learner cannot check unguessable session passwords, such as a ZooKeeper server.
@@ -15,14 +15,14 @@ impl Leader {
 
     /// Returns whether every other voter and observer is connected and protects sessions. A member that is down may be
     /// a ZooKeeper server.
-    pub(in crate::zab) fn all_members_protect_sessions(&self, core: &PeerCore) -> bool {
+    pub(in crate::zab) fn all_members_protect_sessions(&self, core: &ZabPeerCore) -> bool {
         let mut ids = core.members.current().members.keys().chain(core.members.newest().members.keys());
         ids.all(|id| {
             *id == core.config.server_id || self.learners.values().any(|it| it.id == *id && it.protects_sessions)
         })
     }
 
-    pub(in crate::zab) fn delay_unprotecting_learners(&mut self, core: &mut PeerCore, delays: bool) {
+    pub(in crate::zab) fn delay_unprotecting_learners(&mut self, core: &mut ZabPeerCore, delays: bool) {
         if !self.is_established() {
             return;
         }

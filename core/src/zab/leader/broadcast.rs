@@ -6,7 +6,7 @@ use bytes::Bytes;
 use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandlerStage, ReadIndexRequest};
 use crate::wire::Zxid;
 use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, ZabPacket};
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::{LinkId, ProposeError, ServerId, ZabOutput};
 
 impl Leader {
@@ -30,7 +30,7 @@ impl Leader {
     }
 
     /// Assigns the next zxid to `payload`, logs it and proposes it to the followers.
-    pub(in crate::zab) fn propose(&mut self, core: &mut PeerCore, payload: &Bytes) -> Result<Zxid, ProposeError> {
+    pub(in crate::zab) fn propose(&mut self, core: &mut ZabPeerCore, payload: &Bytes) -> Result<Zxid, ProposeError> {
         if !self.is_established() || self.is_draining() {
             return Err(ProposeError::NotLeading);
         }
@@ -44,7 +44,7 @@ impl Leader {
     /// Handles a packet from a synced learner.
     pub(super) fn on_broadcast_packet(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         now_ms: u64,
         link: LinkId,
         packet: ZabPacket,
@@ -90,7 +90,7 @@ impl Leader {
     /// acknowledge each older transaction they received in a DIFF.
     fn on_ack(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         now_ms: u64,
         link: LinkId,
         zxid: Zxid,
@@ -119,7 +119,7 @@ impl Leader {
 
     /// Records that member `id` has made the log durable up to `zxid`, and commits the proposals that now have a
     /// quorum. Does nothing unless the leader is established and `id` has synced with it.
-    pub(super) fn record_ack(&mut self, core: &mut PeerCore, id: ServerId, zxid: Zxid, now_ms: u64) {
+    pub(super) fn record_ack(&mut self, core: &mut ZabPeerCore, id: ServerId, zxid: Zxid, now_ms: u64) {
         if !matches!(self.phase, LeaderPhase::Broadcast) || !self.synced_members.contains(&id) {
             return;
         }
@@ -139,7 +139,7 @@ impl Leader {
         }
     }
 
-    fn commit_proposal(&mut self, core: &mut PeerCore, zxid: Zxid) {
+    fn commit_proposal(&mut self, core: &mut ZabPeerCore, zxid: Zxid) {
         let designated =
             core.members.is_reconfig_at(zxid).then(|| core.members.designate(zxid, |id| self.broadcast.acked(id)));
         self.designated.extend(designated.map(|designated| (zxid, designated)));
@@ -156,7 +156,13 @@ impl Leader {
 
     /// Replies to a session revalidation after the learner has been sent all commits so far. Otherwise the learner
     /// could mistake a transaction from the session's previous connection for the response to a request on the new one.
-    pub(in crate::zab) fn session_revalidated(&mut self, core: &mut PeerCore, link: LinkId, session: i64, valid: bool) {
+    pub(in crate::zab) fn session_revalidated(
+        &mut self,
+        core: &mut ZabPeerCore,
+        link: LinkId,
+        session: i64,
+        valid: bool,
+    ) {
         self.defer_reply(core, link, core.log.delivered(), ZabPacket::Revalidated { session, valid });
     }
 }
@@ -173,11 +179,11 @@ mod tests {
     const LINK: LinkId = 5;
 
     /// Returns an established leader of a two-member ensemble with one active follower.
-    fn established_leader() -> (PeerCore, Leader) {
+    fn established_leader() -> (ZabPeerCore, Leader) {
         let config = ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2".parse().unwrap());
         let members = MembershipState::new(1, config.ensemble.clone());
         let log = RecentLog::new(Zxid::new(1, 0), Vec::new(), 9, 99);
-        let core = PeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
+        let core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
         leader.epoch = 1;
         leader.synced_members.extend([1, 2]);

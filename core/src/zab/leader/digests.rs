@@ -8,14 +8,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{DigestVerdict, DigestVote, TreeDigestMessage, ZabPacket};
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::digests::quorum_digest;
 use crate::zab::{LinkId, ServerId, ZabOutput};
 
 /// The leader's state for comparing tree digests: the round in progress, and when the next one starts.
 #[derive(Debug, Default)]
-pub(super) struct DigestRounds {
-    current: Option<DigestRound>,
+pub(super) struct DigestComparisonState {
+    current: Option<DigestComparisonRound>,
     next_at_ms: u64,
     /// Whether the next round starts as soon as the current one is decided.
     is_urgent: bool,
@@ -26,7 +26,7 @@ pub(super) struct DigestRounds {
 /// One comparison. Members are identified by their links, and the leader by `None`, so that a verdict never reaches a
 /// learner that has reconnected and replaced its tree since it voted.
 #[derive(Debug)]
-struct DigestRound {
+struct DigestComparisonRound {
     zxid: Zxid,
     deadline_ms: u64,
     awaited: BTreeSet<Option<LinkId>>,
@@ -38,7 +38,7 @@ struct DigestRound {
 impl Leader {
     /// Starts a comparison of tree digests now, or as soon as the current one is decided. No comparison starts before
     /// the leader is established, or if digests are disabled.
-    pub(in crate::zab) fn compare_digests_soon(&mut self, core: &mut PeerCore) {
+    pub(in crate::zab) fn compare_digests_soon(&mut self, core: &mut ZabPeerCore) {
         self.digests.is_urgent = true;
         self.advance_digest_rounds(core);
     }
@@ -46,7 +46,7 @@ impl Leader {
     /// Records the vote of the learner on `link`, or the leader's own if `link` is `None`.
     pub(in crate::zab) fn on_digest_vote(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         link: Option<LinkId>,
         zxid: Zxid,
         vote: DigestVote,
@@ -63,7 +63,7 @@ impl Leader {
     }
 
     /// Sends the verdicts that are due, and starts the next round if it is due.
-    pub(super) fn advance_digest_rounds(&mut self, core: &mut PeerCore) {
+    pub(super) fn advance_digest_rounds(&mut self, core: &mut ZabPeerCore) {
         if !core.config.compares_digests || !self.is_established() {
             return;
         }
@@ -79,7 +79,7 @@ impl Leader {
         }
     }
 
-    fn start_digest_round(&mut self, core: &mut PeerCore) {
+    fn start_digest_round(&mut self, core: &mut ZabPeerCore) {
         let zxid = core.log.delivered();
         let mut awaited = BTreeSet::from([None]);
         core.emit(ZabOutput::DigestRequested { zxid });
@@ -91,12 +91,12 @@ impl Leader {
         }
         let deadline_ms = core.now_ms.saturating_add(core.config.sync_ms());
         self.digests.current =
-            Some(DigestRound { zxid, deadline_ms, awaited, votes: BTreeMap::new(), unanswered: Vec::new() });
+            Some(DigestComparisonRound { zxid, deadline_ms, awaited, votes: BTreeMap::new(), unanswered: Vec::new() });
         (self.digests.is_urgent, self.digests.next_at_ms) = (false, core.now_ms + core.config.tick_ms);
     }
 
     /// Counts the votes and sends the verdicts that are certain. Returns the round unless it has ended.
-    fn tally(&mut self, core: &mut PeerCore, mut round: DigestRound) -> Option<DigestRound> {
+    fn tally(&mut self, core: &mut ZabPeerCore, mut round: DigestComparisonRound) -> Option<DigestComparisonRound> {
         round.awaited.retain(|link| link.is_none_or(|link| self.learners.contains_key(&link)));
         let is_complete = round.awaited.is_empty() || core.now_ms >= round.deadline_ms;
         let winner = quorum_digest(&round.votes, core.members.quorums(), is_complete);
@@ -132,7 +132,13 @@ impl Leader {
     }
 
     /// Logs the digests of all members if `member` was outvoted, or if the leader's own tree has just become disputed.
-    fn log_verdict(&mut self, round: &DigestRound, member: ServerId, link: Option<LinkId>, verdict: DigestVerdict) {
+    fn log_verdict(
+        &mut self,
+        round: &DigestComparisonRound,
+        member: ServerId,
+        link: Option<LinkId>,
+        verdict: DigestVerdict,
+    ) {
         let is_disputed = verdict == DigestVerdict::Disputed;
         let is_new_dispute =
             link.is_none() && !std::mem::replace(&mut self.digests.has_logged_dispute, is_disputed) && is_disputed;

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::epoch::NO_HISTORY;
 use crate::zab::{LinkId, RoleExitReason, ServerId, ZabOutput};
 
@@ -16,7 +16,7 @@ const NO_ACCEPTED_EPOCH: Zxid = Zxid::new(u32::MAX, 0);
 impl Leader {
     pub(super) fn register(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         link: LinkId,
         zxid: Zxid,
         info: &LearnerInfo,
@@ -72,7 +72,7 @@ impl Leader {
 
     /// Closes any older connection with the same server id. A server has only one, so the older is dead even if no
     /// error was seen yet.
-    fn replace_older_link(&mut self, core: &mut PeerCore, link: LinkId, id: i64) {
+    fn replace_older_link(&mut self, core: &mut ZabPeerCore, link: LinkId, id: i64) {
         let older = self.links_where(|learner| learner.id == id && learner.stage != LearnerHandlerStage::Unidentified);
         for older in older.into_iter().filter(|older| *older != link) {
             tracing::warn!(
@@ -86,7 +86,7 @@ impl Leader {
     }
 
     /// Chooses the new epoch once a quorum has reported its accepted epochs.
-    pub(super) fn choose_epoch(&mut self, core: &mut PeerCore) {
+    pub(super) fn choose_epoch(&mut self, core: &mut ZabPeerCore) {
         let LeaderPhase::Discovery { accepted, highest } = &self.phase else { return };
         if core.members.quorums().are_met(|id| accepted.contains_key(&id)) {
             // Cannot overflow: every reported epoch was checked to be below the maximum.
@@ -97,7 +97,7 @@ impl Leader {
     }
 
     /// Sends LEADERINFO to the registered learners, now that the leader's own `acceptedEpoch` is durable.
-    pub(super) fn on_accepted_epoch_persisted(&mut self, core: &mut PeerCore, now_ms: u64) {
+    pub(super) fn on_accepted_epoch_persisted(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
         self.phase =
             LeaderPhase::AwaitingEpochAcks { accepted_by: BTreeMap::from([(core.config.server_id, core.log.last())]) };
         self.phase_deadline_ms = now_ms + core.config.init_ms();
@@ -107,7 +107,7 @@ impl Leader {
         self.end_discovery(core);
     }
 
-    pub(super) fn send_leader_info(&mut self, core: &mut PeerCore, link: LinkId) {
+    pub(super) fn send_leader_info(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         if let Some(learner) = self.learners.get_mut(&link)
             && (learner.protects_sessions || !self.delays_unprotecting_learners)
         {
@@ -125,7 +125,7 @@ impl Leader {
 
     pub(super) fn on_ack_epoch(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         now_ms: u64,
         link: LinkId,
         last: Zxid,
@@ -169,7 +169,7 @@ impl Leader {
 
     /// Returns the learner with the most recent history, for the leader to copy. Returns `None` if no learner is ahead
     /// of the leader, or if no quorum would accept the epoch even after the copy.
-    pub(in crate::zab) fn history_donor(&self, core: &PeerCore) -> Option<(LinkId, ServerId)> {
+    pub(in crate::zab) fn history_donor(&self, core: &ZabPeerCore) -> Option<(LinkId, ServerId)> {
         let LeaderPhase::AwaitingEpochAcks { accepted_by } = &self.phase else { return None };
         let newer = || self.learners.iter().filter(|(_, learner)| learner.newer_history.is_some());
         let (link, best) = newer().max_by_key(|(_, learner)| learner.newer_history)?;
@@ -178,7 +178,7 @@ impl Leader {
     }
 
     /// Updates `quorum_missing_since_ms` according to whether the leader and its usable learners form a quorum.
-    pub(in crate::zab) fn track_quorum(&mut self, core: &PeerCore, now_ms: u64) {
+    pub(in crate::zab) fn track_quorum(&mut self, core: &ZabPeerCore, now_ms: u64) {
         let can_count = |learner: &LearnerHandler| match (&self.phase, learner.stage) {
             (_, LearnerHandlerStage::Unidentified) => false,
             (LeaderPhase::AwaitingEpochAcks { accepted_by }, LearnerHandlerStage::EpochAcked { .. }) => {
@@ -197,7 +197,7 @@ impl Leader {
 
     /// Ends discovery if a quorum has accepted the epoch. From then on no older leader can commit, and this leader's
     /// history contains every committed transaction.
-    fn end_discovery(&mut self, core: &mut PeerCore) {
+    fn end_discovery(&mut self, core: &mut ZabPeerCore) {
         if let LeaderPhase::AwaitingEpochAcks { accepted_by } = &self.phase
             && core.members.has_epoch_quorum(accepted_by)
         {

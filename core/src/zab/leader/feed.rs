@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{Leader, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{TreeDigestMessage, ZabPacket};
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::recent_log::LogEntry;
 use crate::zab::{LinkId, ServerId, ZabOutput};
 
@@ -76,7 +76,7 @@ pub(super) struct LearnerFeedContext<'a> {
 impl Leader {
     /// Starts sending the transactions after `after`, followed by NEWLEADER. A snapshot (`by_snapshot`) fills the
     /// in-flight limit, so no transaction is sent until the snapshot is flushed.
-    pub(super) fn begin_feed(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid, by_snapshot: bool) {
+    pub(super) fn begin_feed(&mut self, core: &mut ZabPeerCore, link: LinkId, after: Zxid, by_snapshot: bool) {
         let until = Some(core.history_end(self.is_established()));
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.stage = LearnerHandlerStage::CatchingUp { until, by_snapshot, begun: true };
@@ -88,7 +88,7 @@ impl Leader {
     }
 
     /// Sends pending transactions and commits to one learner, up to its in-flight limit.
-    pub(super) fn feed(&mut self, core: &mut PeerCore, link: LinkId) {
+    pub(super) fn feed(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         let context = LearnerFeedContext {
             epoch: self.epoch,
             is_established: self.is_established(),
@@ -101,7 +101,7 @@ impl Leader {
     }
 
     /// Sends pending transactions and commits to every learner, up to each one's in-flight limit.
-    pub(super) fn feed_all(&mut self, core: &mut PeerCore) {
+    pub(super) fn feed_all(&mut self, core: &mut ZabPeerCore) {
         let context = LearnerFeedContext {
             epoch: self.epoch,
             is_established: self.is_established(),
@@ -113,7 +113,7 @@ impl Leader {
     }
 
     /// Handles the completion of the oldest `Flush` on `link` and resumes sending.
-    pub(in crate::zab) fn on_flushed(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+    pub(in crate::zab) fn on_flushed(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         learner.feed.inflight.marked.pop_front();
         if learner.acked == Zxid::ZERO {
@@ -126,7 +126,7 @@ impl Leader {
 
     /// Queues a reply for a learner, to be sent once the commit of `after` has been sent. The reply is dropped unless
     /// the learner has been sent UPTODATE.
-    pub(super) fn defer_reply(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid, packet: ZabPacket) {
+    pub(super) fn defer_reply(&mut self, core: &mut ZabPeerCore, link: LinkId, after: Zxid, packet: ZabPacket) {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.stage == LearnerHandlerStage::Active)
         else {
             return;
@@ -144,14 +144,14 @@ impl Leader {
     }
 
     /// Asks the log window to retain the entries that some learner has not been sent yet.
-    pub(super) fn retain_unsent_entries(&self, core: &mut PeerCore) {
+    pub(super) fn retain_unsent_entries(&self, core: &mut ZabPeerCore) {
         let fed = self.learners.values().filter(|learner| learner.is_fed());
         core.log.keep_after(fed.map(|learner| learner.feed.sent).min());
     }
 }
 
 impl LearnerHandler {
-    fn feed(&mut self, core: &mut PeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn feed(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
         while self.is_fed() && !self.feed.is_reading_log {
             self.send_commits(core, link, context);
             self.send_new_leader_if_caught_up(core, link, context);
@@ -172,7 +172,7 @@ impl LearnerHandler {
     }
 
     /// Requests the on-disk transactions between the learner's cursor and the in-memory window.
-    pub(super) fn request_log_read(&mut self, core: &mut PeerCore, link: LinkId) {
+    pub(super) fn request_log_read(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         self.feed.is_reading_log = true;
         let begun = !matches!(self.stage, LearnerHandlerStage::CatchingUp { begun: false, .. });
         core.emit(ZabOutput::ReadHistory { link, after: self.feed.sent, through: core.log.base(), begun });
@@ -180,7 +180,7 @@ impl LearnerHandler {
 
     /// Sends NEWLEADER once the learner has been sent the whole history. The end of the history is fixed as soon as the
     /// cursor reaches the in-memory window; otherwise a learner slower than the write rate would never finish syncing.
-    fn send_new_leader_if_caught_up(&mut self, core: &mut PeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn send_new_leader_if_caught_up(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
         let LearnerHandlerStage::CatchingUp { until, by_snapshot, begun: true } = &mut self.stage else { return };
         if until.is_none() && self.feed.sent >= core.log.base() {
             *until = Some(core.history_end(context.is_established));
@@ -197,7 +197,7 @@ impl LearnerHandler {
     /// follower.
     pub(super) fn send_entry(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         link: LinkId,
         entry: LogEntry,
         context: &LearnerFeedContext<'_>,
@@ -226,7 +226,7 @@ impl LearnerHandler {
         self.add_inflight(core, link, bytes);
     }
 
-    fn add_inflight(&mut self, core: &mut PeerCore, link: LinkId, bytes: usize) {
+    fn add_inflight(&mut self, core: &mut ZabPeerCore, link: LinkId, bytes: usize) {
         if self.feed.inflight.add(bytes, core.config.max_inflight_bytes) {
             core.emit(ZabOutput::Flush { link });
         }
@@ -234,7 +234,7 @@ impl LearnerHandler {
 
     /// Sends a follower the commits for the proposals it has been sent. After the synced history, all proposals belong
     /// to the current epoch, so their zxids are contiguous.
-    fn send_commits(&mut self, core: &mut PeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn send_commits(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
         let committed = self.feed.sent.min(core.log.delivered());
         while !self.observer && self.feed.last_commit_sent < committed {
             let last_commit_sent = self.feed.last_commit_sent;
@@ -257,12 +257,12 @@ impl LearnerHandler {
     }
 
     /// Asks for the learner's digest at the committed `zxid`, as soon as that commit has been sent.
-    pub(super) fn request_digest(&mut self, core: &mut PeerCore, link: LinkId, zxid: Zxid) {
+    pub(super) fn request_digest(&mut self, core: &mut ZabPeerCore, link: LinkId, zxid: Zxid) {
         self.feed.digest_request = Some(zxid);
         self.send_due_replies(core, link);
     }
 
-    fn send_due_replies(&mut self, core: &mut PeerCore, link: LinkId) {
+    fn send_due_replies(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         let last_commit_sent = self.feed.last_commit_sent;
         if let Some(zxid) = self.feed.digest_request.take_if(|zxid| *zxid <= last_commit_sent) {
             core.send(link, ZabPacket::Digest { zxid, message: TreeDigestMessage::Request });

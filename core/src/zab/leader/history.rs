@@ -7,7 +7,7 @@ use super::synchronization::TOO_MANY_SYNCS;
 use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::epoch::NO_HISTORY;
 use crate::zab::recent_log::{LogEntry, follows};
 use crate::zab::{LinkId, ServerId};
@@ -15,7 +15,7 @@ use crate::zab::{LinkId, ServerId};
 impl Leader {
     /// Returns whether to try syncing a learner whose log ends at `last` from the on-disk log. A zxid with counter 0 is
     /// not a transaction, so it cannot be found in a log.
-    pub(super) fn may_read_history(&self, core: &PeerCore, id: ServerId, last: Zxid) -> bool {
+    pub(super) fn may_read_history(&self, core: &ZabPeerCore, id: ServerId, last: Zxid) -> bool {
         core.config.reads_history
             && !core.forces_snapshots()
             && last != NO_HISTORY
@@ -24,7 +24,7 @@ impl Leader {
             && !self.needs_snapshot.contains(&id)
     }
 
-    pub(super) fn read_history(&mut self, core: &mut PeerCore, link: LinkId, after: Zxid) {
+    pub(super) fn read_history(&mut self, core: &mut ZabPeerCore, link: LinkId, after: Zxid) {
         if !self.may_start_sync(core, link, false) {
             return self.disconnect_learner(core, link, TOO_MANY_SYNCS);
         }
@@ -38,7 +38,7 @@ impl Leader {
     /// Sends the learner the next batch read from the on-disk log.
     pub(in crate::zab) fn on_history(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         now_ms: u64,
         link: LinkId,
         mut entries: Vec<LogEntry>,
@@ -76,7 +76,7 @@ impl Leader {
 
     /// Falls back to a snapshot because the on-disk log cannot be used. A learner that was already sent part of a DIFF
     /// must reconnect first.
-    pub(in crate::zab) fn on_no_history(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+    pub(in crate::zab) fn on_no_history(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.feed.is_reading_log) else { return };
         learner.feed.is_reading_log = false;
         self.needs_snapshot.insert(learner.id);

@@ -2,7 +2,7 @@
 
 use super::{Leader, LeaderPhase, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::{RoleExitReason, ServerId};
 
 impl Leader {
@@ -15,7 +15,7 @@ impl Leader {
         next_check_ms.min(self.ping_at_ms).min(learner_timeout_ms).min(self.transfer_deadline_ms())
     }
 
-    pub(in crate::zab) fn tick(&mut self, core: &mut PeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
+    pub(in crate::zab) fn tick(&mut self, core: &mut ZabPeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
         if !self.is_established() && now_ms >= self.phase_deadline_ms {
             return Err(RoleExitReason::NoQuorumInTime);
         }
@@ -43,7 +43,7 @@ impl Leader {
 
     /// Disconnects learners with an ACK overdue by `syncLimit`. A learner with a stalled disk would otherwise block its
     /// clients' writes forever. Also disconnects ZooKeeper learners that lag by `syncLimit`, so that they stop serving.
-    fn disconnect_slow_learners(&mut self, core: &mut PeerCore, now_ms: u64) {
+    fn disconnect_slow_learners(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
         let limit = core.config.sync_ms();
         let slow = self.links_where(|learner| {
             learner.stage == LearnerHandlerStage::Active
@@ -63,7 +63,7 @@ impl Leader {
 
     /// Steps down if commits are paused for the leader's own disk, and that disk is a tick behind a quorum of
     /// followers. As a follower, this member delays no commit.
-    fn check_own_disk(&mut self, core: &PeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
+    fn check_own_disk(&mut self, core: &ZabPeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
         if !self.is_established() || !core.is_disk_backlog_full() {
             self.disk_lag = None;
             return Ok(());
@@ -81,7 +81,11 @@ impl Leader {
     /// Records that a voter has started a later election round. Steps down if the leader is not established and the
     /// remaining voters cannot form a quorum. Waiting for `initLimit` would only keep this server out of the next
     /// election, which may need its vote or its history.
-    pub(in crate::zab) fn on_voter_defected(&mut self, core: &PeerCore, voter: ServerId) -> Result<(), RoleExitReason> {
+    pub(in crate::zab) fn on_voter_defected(
+        &mut self,
+        core: &ZabPeerCore,
+        voter: ServerId,
+    ) -> Result<(), RoleExitReason> {
         self.defectors.insert(voter);
         let quorum_possible = core.members.quorums().are_met(|id| !self.defectors.contains(&id));
         let may_continue = self.is_established() || self.is_donor() || quorum_possible;
@@ -93,7 +97,7 @@ impl Leader {
     /// Synced followers count. A follower that is still syncing counts for as long as its sync takes, but only if it
     /// connected within `initLimit` of the last time a synced quorum existed. Otherwise followers that keep
     /// reconnecting without finishing a sync would sustain a leader that cannot commit.
-    fn check_quorum(&mut self, core: &PeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
+    fn check_quorum(&mut self, core: &ZabPeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
         debug_assert!(matches!(self.phase, LeaderPhase::Broadcast));
         let me = core.config.server_id;
         let is_met = |follows: &dyn Fn(&LearnerHandler) -> bool| {

@@ -23,19 +23,19 @@ mod transfer;
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::broadcast::ProposalTracker;
-use super::core::PeerCore;
+use super::core::ZabPeerCore;
 use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
-use digests::DigestRounds;
+use digests::DigestComparisonState;
 use feed::LearnerFeed;
-use read_index::{LearnerPings, ReadIndexQueue};
+use read_index::{LearnerPingTracker, ReadIndexQueue};
 use transfer::LeadershipTransfer;
 
 pub use liveness::{LearnerProgress, LearnerStats};
 pub(super) use read_index::ReadIndexRequest;
-pub use transfer::TransferError;
-pub(super) use transfer::TransferStep;
+pub use transfer::LeadershipTransferError;
+pub(super) use transfer::LeadershipTransferStep;
 
 /// A learner's progress through discovery and sync, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -84,7 +84,7 @@ struct LearnerHandler {
     protects_sessions: bool,
     /// Whether the learner waits for a snapshot that the leader withholds because its tree is disputed.
     is_snapshot_withheld: bool,
-    pings: LearnerPings,
+    pings: LearnerPingTracker,
     /// Whether the learner is a voter that has offered its log, in case it is more recent than the leader's.
     offers_history: bool,
     /// The learner's `currentEpoch` and last zxid, if they are ahead of the leader's during discovery.
@@ -159,7 +159,7 @@ pub(super) struct Leader {
     /// Learners that could not be synced from the on-disk log and need a snapshot.
     needs_snapshot: BTreeSet<ServerId>,
     broadcast: ProposalTracker,
-    digests: DigestRounds,
+    digests: DigestComparisonState,
     /// The leader designated by each reconfiguration of this epoch, keyed by the reconfiguration's zxid.
     designated: BTreeMap<Zxid, ServerId>,
     /// The last time at which a quorum was synced.
@@ -182,7 +182,7 @@ pub(super) struct Leader {
 }
 
 impl Leader {
-    pub(super) fn new(core: &mut PeerCore, now_ms: u64) -> Self {
+    pub(super) fn new(core: &mut ZabPeerCore, now_ms: u64) -> Self {
         let accepted = core.epochs.accepted();
         let known = BTreeMap::from([(core.config.server_id, accepted)]);
         let mut leader = Self::in_phase(core, now_ms, LeaderPhase::Discovery { accepted: known, highest: accepted });
@@ -191,7 +191,7 @@ impl Leader {
         leader
     }
 
-    fn in_phase(core: &PeerCore, now_ms: u64, phase: LeaderPhase) -> Self {
+    fn in_phase(core: &ZabPeerCore, now_ms: u64, phase: LeaderPhase) -> Self {
         Leader {
             phase,
             standalone: false,
@@ -201,7 +201,7 @@ impl Leader {
             defectors: BTreeSet::new(),
             needs_snapshot: BTreeSet::new(),
             broadcast: ProposalTracker::new(core.log.last()),
-            digests: DigestRounds::default(),
+            digests: DigestComparisonState::default(),
             designated: BTreeMap::new(),
             had_quorum_ms: now_ms,
             handover: None,
@@ -218,7 +218,7 @@ impl Leader {
 
     /// Creates the leader of a standalone server. It skips epoch negotiation, and zxids continue from the last logged
     /// transaction.
-    pub(super) fn standalone(core: &PeerCore, now_ms: u64) -> Self {
+    pub(super) fn standalone(core: &ZabPeerCore, now_ms: u64) -> Self {
         let mut leader = Self::in_phase(core, now_ms, LeaderPhase::Broadcast);
         leader.standalone = true;
         leader.epoch = core.log.last().epoch();
@@ -227,7 +227,7 @@ impl Leader {
     }
 
     /// Starts sending this member's log and `currentEpoch` to server `id`, whose log ends at `last`.
-    pub(super) fn donor(core: &mut PeerCore, now_ms: u64, (id, link): (ServerId, LinkId), last: Zxid) -> Self {
+    pub(super) fn donor(core: &mut ZabPeerCore, now_ms: u64, (id, link): (ServerId, LinkId), last: Zxid) -> Self {
         let mut donor = Self::in_phase(core, now_ms, LeaderPhase::Donating);
         (donor.epoch, donor.phase_deadline_ms) = (core.epochs.current(), u64::MAX);
         donor.on_accepted(core, now_ms, link);
@@ -283,7 +283,7 @@ impl Leader {
         self.learners.keys().copied()
     }
 
-    pub(super) fn on_accepted(&mut self, core: &PeerCore, now_ms: u64, link: LinkId) {
+    pub(super) fn on_accepted(&mut self, core: &ZabPeerCore, now_ms: u64, link: LinkId) {
         let learner = LearnerHandler {
             id: 0,
             observer: true,
@@ -298,7 +298,7 @@ impl Leader {
             compares_digests: false,
             protects_sessions: false,
             is_snapshot_withheld: false,
-            pings: LearnerPings::default(),
+            pings: LearnerPingTracker::default(),
             offers_history: false,
             newer_history: None,
         };
@@ -325,7 +325,7 @@ impl Leader {
 
     pub(super) fn on_packet(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         now_ms: u64,
         link: LinkId,
         packet: ZabPacket,
@@ -358,7 +358,7 @@ impl Leader {
     }
 
     /// Resets the learner's timeout because it showed activity.
-    pub(super) fn record_activity(&mut self, core: &PeerCore, now_ms: u64, link: LinkId) {
+    pub(super) fn record_activity(&mut self, core: &ZabPeerCore, now_ms: u64, link: LinkId) {
         if let Some(learner) = self.learners.get_mut(&link) {
             // ZooKeeper learners do not reply to PING before UPTODATE, so `initLimit` applies until then.
             let active = learner.stage == LearnerHandlerStage::Active;
@@ -372,7 +372,7 @@ impl Leader {
 
     /// Returns whether synced and syncing members together form a quorum. If so, the leader waits for the syncs to
     /// finish, however long the transfer takes.
-    fn has_syncing_quorum(&self, core: &PeerCore) -> bool {
+    fn has_syncing_quorum(&self, core: &ZabPeerCore) -> bool {
         let in_sync_phase = |learner: &LearnerHandler| learner.is_syncing(true) || learner.is_syncing(false);
         let syncing: BTreeSet<ServerId> =
             self.learners.values().filter(|it| in_sync_phase(it)).map(|it| it.id).collect();
@@ -380,7 +380,7 @@ impl Leader {
     }
 
     /// Advances the leader after local writes became durable.
-    pub(super) fn on_persisted(&mut self, core: &mut PeerCore, now_ms: u64) {
+    pub(super) fn on_persisted(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
         match self.phase {
             LeaderPhase::PersistingAcceptedEpoch { seq } if core.disk.is_persisted(seq) => {
                 self.on_accepted_epoch_persisted(core, now_ms);
@@ -397,7 +397,7 @@ impl Leader {
         }
     }
 
-    fn disconnect_learner(&mut self, core: &mut PeerCore, link: LinkId, reason: LearnerDisconnectReason) {
+    fn disconnect_learner(&mut self, core: &mut ZabPeerCore, link: LinkId, reason: LearnerDisconnectReason) {
         if let Some(learner) = self.remove_learner(link) {
             tracing::warn!(learner = learner.id, link, reason, "disconnecting learner");
             core.emit(ZabOutput::Disconnect { link });
@@ -428,7 +428,7 @@ mod tests {
         let config = single_member_config();
         let members = MembershipState::new(1, config.ensemble.clone());
         let log = RecentLog::new(Zxid::new(1, u32::MAX - 1), Vec::new(), 9, 99);
-        let mut core = PeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
+        let mut core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
         leader.epoch = 1;
         assert!(leader.is_counter_exhausted());

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, VecDeque};
 use super::{Leader, LearnerHandler, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::{LinkId, ServerId, ZabOutput};
 
 /// A request that needs confirmation. The link is `None` for a request of the leader itself.
@@ -59,7 +59,7 @@ struct SentPing {
 
 /// The PINGs that one learner has not answered, and the commits that it has not confirmed receiving.
 #[derive(Debug, Default)]
-pub(super) struct LearnerPings {
+pub(super) struct LearnerPingTracker {
     /// The PINGs sent after UPTODATE, oldest first.
     unanswered: VecDeque<SentPing>,
     /// Whether the learner's PING replies are matched with `unanswered`, which starts when it acknowledges UPTODATE.
@@ -71,7 +71,7 @@ pub(super) struct LearnerPings {
     unreceived: VecDeque<(Zxid, u64)>,
 }
 
-impl LearnerPings {
+impl LearnerPingTracker {
     /// Records `committed` as the leader's last commit at `now_ms`. Returns whether the learner has not confirmed
     /// receiving a commit that is at least `limit_ms` old. Always false for a learner that monitors its own lag with
     /// probes, or that has not acknowledged UPTODATE.
@@ -86,7 +86,7 @@ impl LearnerPings {
 
 impl Leader {
     /// Answers `request` once leadership is confirmed. It is dropped unless the leader is established.
-    pub(in crate::zab) fn request_read(&mut self, core: &mut PeerCore, request: ReadIndexRequest) {
+    pub(in crate::zab) fn request_read(&mut self, core: &mut ZabPeerCore, request: ReadIndexRequest) {
         if self.is_established() {
             self.reads.last_number += 1;
             let read =
@@ -96,7 +96,7 @@ impl Leader {
         }
     }
 
-    pub(super) fn send_ping(&mut self, core: &mut PeerCore, link: LinkId) {
+    pub(super) fn send_ping(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         let Some(learner) = self.learners.get_mut(&link) else { return };
         if learner.stage == LearnerHandlerStage::Active {
             let ping = SentPing { read_number: self.reads.last_number, last_commit: learner.feed.last_commit_sent };
@@ -105,7 +105,7 @@ impl Leader {
         core.send(link, ZabPacket::Ping { zxid: self.broadcast.last_proposed(), touches: None });
     }
 
-    pub(super) fn on_ping_reply(&mut self, core: &mut PeerCore, link: LinkId) {
+    pub(super) fn on_ping_reply(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.pings.is_counted) else { return };
         let Some(ping) = learner.pings.unanswered.pop_front() else { return };
         learner.pings.unreceived.retain(|(zxid, _)| *zxid > ping.last_commit);
@@ -119,7 +119,7 @@ impl Leader {
     /// Answers the requests that a quorum has confirmed, and asks the idle followers to confirm the others.
     ///
     /// A request needs the same quorums as a new proposal: joint ones during a reconfiguration.
-    pub(super) fn advance_reads(&mut self, core: &mut PeerCore) {
+    pub(super) fn advance_reads(&mut self, core: &mut ZabPeerCore) {
         let me = core.config.server_id;
         while let Some(read) = self.reads.unconfirmed.pop_front_if(|read| {
             let has_confirmed = |id| self.reads.confirmed.get(&id).is_some_and(|number| *number >= read.number);
@@ -142,13 +142,13 @@ impl Leader {
 
     /// Answers the requests that arrived before `zxid` was proposed. A quorum has acknowledged `zxid`, which is about
     /// to commit.
-    pub(super) fn confirm_reads_before(&mut self, core: &mut PeerCore, zxid: Zxid) {
+    pub(super) fn confirm_reads_before(&mut self, core: &mut ZabPeerCore, zxid: Zxid) {
         while let Some(read) = self.reads.unconfirmed.pop_front_if(|read| read.last_proposed < zxid) {
             self.answer_read(core, &read);
         }
     }
 
-    fn answer_read(&mut self, core: &mut PeerCore, read: &PendingReadIndexRequest) {
+    fn answer_read(&mut self, core: &mut ZabPeerCore, read: &PendingReadIndexRequest) {
         match read.request {
             ReadIndexRequest::Sync(Some(link)) => self.defer_reply(core, link, read.last_proposed, ZabPacket::Sync),
             ReadIndexRequest::Sync(None) => {
@@ -164,7 +164,7 @@ impl Leader {
         }
     }
 
-    pub(super) fn complete_local_syncs(&mut self, core: &mut PeerCore) {
+    pub(super) fn complete_local_syncs(&mut self, core: &mut ZabPeerCore) {
         while self.reads.local_syncs.pop_front_if(|after| *after <= core.log.delivered()).is_some() {
             core.emit(ZabOutput::Synced);
         }

@@ -5,7 +5,7 @@ use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandler, Learne
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use crate::zab::broadcast::ProposalTracker;
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::sync_plan::{SyncPlan, plan};
 use crate::zab::{LinkId, ServerId, ZabOutput, ZabRole};
 
@@ -15,7 +15,7 @@ pub(super) const TOO_MANY_SYNCS: LearnerDisconnectReason = "too many concurrent 
 impl Leader {
     /// Enters the synchronization phase once the leader's `currentEpoch` is durable. The leader counts itself as synced
     /// and starts syncing the learners.
-    pub(super) fn start_synchronization(&mut self, core: &mut PeerCore, now_ms: u64) {
+    pub(super) fn start_synchronization(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
         self.phase = LeaderPhase::Synchronization;
         self.phase_deadline_ms = now_ms + core.config.init_ms();
         self.synced_members.insert(core.config.server_id);
@@ -25,7 +25,7 @@ impl Leader {
 
     /// Starts syncing a learner that has acknowledged the epoch. Outstanding and new proposals are sent after the
     /// history. If the sync cannot start now, the learner is either disconnected or left for `resume_waiting`.
-    pub(super) fn synchronize(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+    pub(super) fn synchronize(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
         let Some(LearnerHandler {
             id, observer, stage: LearnerHandlerStage::EpochAcked { last }, members_version, ..
         }) = self.learners.get(&link)
@@ -89,8 +89,8 @@ impl Leader {
     /// Returns whether the concurrent sync limit allows this learner to start a sync of the given kind. Every sync
     /// counts towards the limit, but voters are always admitted because a quorum may need them. That includes a voter
     /// that still registers as an observer.
-    pub(super) fn may_start_sync(&self, core: &PeerCore, link: LinkId, by_snapshot: bool) -> bool {
-        let PeerCore { config, members, .. } = core;
+    pub(super) fn may_start_sync(&self, core: &ZabPeerCore, link: LinkId, by_snapshot: bool) -> bool {
+        let ZabPeerCore { config, members, .. } = core;
         let limit = if by_snapshot { config.max_snapshot_syncs } else { config.max_diff_syncs };
         let is_exempt = |handler: &LearnerHandler| !handler.observer || members.quorums().is_voter(handler.id);
         self.learners.get(&link).is_some_and(is_exempt)
@@ -99,7 +99,7 @@ impl Leader {
 
     /// Syncs the learners that have accepted the epoch but had to wait: for the synchronization phase, for the commit
     /// of outstanding proposals in their logs, or for the end of a dispute about the leader's tree.
-    pub(super) fn resume_waiting(&mut self, core: &mut PeerCore, now_ms: u64) {
+    pub(super) fn resume_waiting(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
         for link in self.links_where(|handler| matches!(handler.stage, LearnerHandlerStage::EpochAcked { .. })) {
             self.synchronize(core, now_ms, link);
         }
@@ -108,7 +108,7 @@ impl Leader {
     /// Handles the ACK of NEWLEADER, which means that the learner has made the history and `currentEpoch` durable.
     pub(super) fn on_new_leader_ack(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         now_ms: u64,
         link: LinkId,
         zxid: Zxid,
@@ -138,7 +138,7 @@ impl Leader {
     }
 
     /// Commits the history and enters the broadcast phase if a quorum has synced.
-    fn try_establish(&mut self, core: &mut PeerCore, now_ms: u64) {
+    fn try_establish(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
         if !matches!(self.phase, LeaderPhase::Synchronization)
             || !core.members.quorums().are_met(|id| self.synced_members.contains(&id))
         {
@@ -158,7 +158,7 @@ impl Leader {
 
     /// Sends UPTODATE to a synced learner, once it has been sent every commit that its snapshot may reflect. Flow
     /// control can delay these commits, and the learner must not serve a tree that no member ever had.
-    pub(super) fn activate_if_ready(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId) {
+    pub(super) fn activate_if_ready(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
         let is_ready = |handler: &LearnerHandler| {
             handler.stage == LearnerHandlerStage::Synced && handler.feed.last_commit_sent >= handler.fuzzy_through
         };
@@ -178,7 +178,7 @@ impl Leader {
 /// Sends DIFF, TRUNC or SNAP to a learner whose log ends at `last`. Returns the zxid after which transactions must be
 /// sent.
 fn open_sync(
-    core: &mut PeerCore,
+    core: &mut ZabPeerCore,
     (learner, link): (ServerId, LinkId),
     plan: SyncPlan,
     last: Zxid,

@@ -8,11 +8,11 @@
 use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
 use crate::zab::ServerId;
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 
 /// The reason why a transfer of leadership cannot start.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
-pub enum TransferError {
+pub enum LeadershipTransferError {
     /// This member is not the established leader, or another transfer or a reconfiguration is in progress.
     #[error("the leadership or the membership is already changing")]
     Busy,
@@ -32,7 +32,7 @@ pub(super) enum LeadershipTransfer {
 
 /// The next step for a leader that may be transferring its leadership.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::zab) enum TransferStep {
+pub(in crate::zab) enum LeadershipTransferStep {
     Continue,
     /// Start an election. `successor` is `None` if the chosen follower has failed, so that any member may win.
     StepDown {
@@ -41,14 +41,18 @@ pub(in crate::zab) enum TransferStep {
 }
 
 impl Leader {
-    pub(in crate::zab) fn check_transfer(&self, core: &PeerCore, to: Option<ServerId>) -> Result<(), TransferError> {
+    pub(in crate::zab) fn check_transfer(
+        &self,
+        core: &ZabPeerCore,
+        to: Option<ServerId>,
+    ) -> Result<(), LeadershipTransferError> {
         if !self.is_established() || self.transfer.is_some() || core.members.is_reconfig_pending() {
-            return Err(TransferError::Busy);
+            return Err(LeadershipTransferError::Busy);
         }
-        self.find_successor(core, to, Zxid::ZERO).map(drop).ok_or(TransferError::NoSuccessor)
+        self.find_successor(core, to, Zxid::ZERO).map(drop).ok_or(LeadershipTransferError::NoSuccessor)
     }
 
-    pub(in crate::zab) fn begin_transfer(&mut self, core: &PeerCore, to: Option<ServerId>) {
+    pub(in crate::zab) fn begin_transfer(&mut self, core: &ZabPeerCore, to: Option<ServerId>) {
         if self.check_transfer(core, to).is_ok() {
             let (mark, until_ms) = (self.last_proposed(), core.now_ms + core.config.tick_ms / 2);
             self.transfer = Some(LeadershipTransfer::Checking { to, mark, until_ms });
@@ -68,7 +72,7 @@ impl Leader {
         }
     }
 
-    pub(in crate::zab) fn advance_transfer(&mut self, core: &PeerCore) -> TransferStep {
+    pub(in crate::zab) fn advance_transfer(&mut self, core: &ZabPeerCore) -> LeadershipTransferStep {
         if let Some(LeadershipTransfer::Checking { to, mark, until_ms }) = self.transfer {
             if core.now_ms >= until_ms || core.members.is_reconfig_pending() {
                 tracing::warn!(?to, "leadership transfer abandoned: the successor is behind, or a reconfig is pending");
@@ -80,20 +84,20 @@ impl Leader {
             }
         }
         let Some(LeadershipTransfer::Draining { successor, until_ms }) = self.transfer else {
-            return TransferStep::Continue;
+            return LeadershipTransferStep::Continue;
         };
         let ready = self.find_successor(core, Some(successor), self.last_proposed());
         let is_drained = self.outstanding() == 0 && (ready.is_some() || !self.has_synced(successor));
         if is_drained || core.now_ms >= until_ms {
-            TransferStep::StepDown { successor: ready }
+            LeadershipTransferStep::StepDown { successor: ready }
         } else {
-            TransferStep::Continue
+            LeadershipTransferStep::Continue
         }
     }
 
     /// Returns `to`, or any member if that is `None`, provided that it is an active follower that may lead and has
     /// acknowledged `zxid`. An active follower has everything before the epoch's first proposal.
-    fn find_successor(&self, core: &PeerCore, to: Option<ServerId>, zxid: Zxid) -> Option<ServerId> {
+    fn find_successor(&self, core: &ZabPeerCore, to: Option<ServerId>, zxid: Zxid) -> Option<ServerId> {
         let active = self.learners.values().filter(|it| it.stage == LearnerHandlerStage::Active && !it.observer);
         active.map(|learner| learner.id).find(|id| {
             to.is_none_or(|to| to == *id)

@@ -4,12 +4,16 @@
 use super::Learner;
 use crate::wire::Zxid;
 use crate::wire::quorum::{DigestVerdict, PROBE_SESSION, TreeDigestMessage, ZabPacket};
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::recent_log::follows;
 use crate::zab::{RoleExitReason, ZabOutput};
 
 impl Learner {
-    pub(super) fn on_broadcast_packet(&mut self, core: &mut PeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
+    pub(super) fn on_broadcast_packet(
+        &mut self,
+        core: &mut ZabPeerCore,
+        packet: ZabPacket,
+    ) -> Result<(), RoleExitReason> {
         match packet {
             ZabPacket::Ping { zxid, .. } => self.reply_to_ping(core, zxid),
             ZabPacket::Revalidated { session: PROBE_SESSION, valid } => {
@@ -32,7 +36,7 @@ impl Learner {
         Ok(())
     }
 
-    fn on_digest_message(&self, core: &mut PeerCore, zxid: Zxid, message: TreeDigestMessage) {
+    fn on_digest_message(&self, core: &mut ZabPeerCore, zxid: Zxid, message: TreeDigestMessage) {
         match message {
             TreeDigestMessage::Request => core.emit(ZabOutput::DigestRequested { zxid }),
             TreeDigestMessage::Verdict(verdict) => {
@@ -46,7 +50,7 @@ impl Learner {
     }
 
     /// Handles a COMMIT. Commits must arrive one at a time, in proposal order.
-    pub(in crate::zab) fn commit(&mut self, core: &mut PeerCore, zxid: Zxid) -> Result<(), RoleExitReason> {
+    pub(in crate::zab) fn commit(&mut self, core: &mut ZabPeerCore, zxid: Zxid) -> Result<(), RoleExitReason> {
         if zxid > self.matched || !follows(self.committed, zxid) {
             return Err(RoleExitReason::CommitWithoutProposal(zxid));
         }
@@ -58,7 +62,7 @@ impl Learner {
 
     /// Sends an ACK for each newly durable transaction, in order. ACKs are not batched because ZooKeeper counts each
     /// zxid separately.
-    pub(super) fn acknowledge(&mut self, core: &mut PeerCore) {
+    pub(super) fn acknowledge(&mut self, core: &mut ZabPeerCore) {
         while let Some(pending) = self.to_ack.pop_front_if(|pending| core.disk.is_persisted(pending.seq)) {
             if let Some(link) = self.link {
                 core.send(link, ZabPacket::Ack { zxid: pending.zxid });
@@ -67,7 +71,7 @@ impl Learner {
     }
 
     /// Replies to a PING with the sessions touched since the last reply.
-    pub(super) fn reply_to_ping(&self, core: &mut PeerCore, zxid: Zxid) {
+    pub(super) fn reply_to_ping(&self, core: &mut ZabPeerCore, zxid: Zxid) {
         let touches = Some(core.take_touches());
         if let Some(link) = self.link {
             core.send(link, ZabPacket::Ping { zxid, touches });

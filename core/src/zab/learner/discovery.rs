@@ -1,15 +1,15 @@
 //! The learner's discovery phase: registers with the leader and accepts its epoch. Each epoch is accepted at most once,
 //! and never one below `acceptedEpoch`.
 
-use super::{Learner, LearnerLogOfferState, LearnerStage};
+use super::{HistoryTransferState, Learner, LearnerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::epoch::{EpochVerdict, NO_HISTORY};
 use crate::zab::{LinkId, RoleExitReason};
 
 impl Learner {
-    pub(super) fn register(&mut self, core: &mut PeerCore, link: LinkId) {
+    pub(super) fn register(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         let zxid = Zxid::new(core.epochs.accepted(), 0);
         let mut protocol_version = PROTOCOL_VERSION;
         if core.config.compares_digests {
@@ -21,7 +21,7 @@ impl Learner {
         if core.tree.disputes.contains(&self.leader) {
             protocol_version |= version_flags::DISPUTES_LEADER;
         }
-        if self.transfer == LearnerLogOfferState::Offered {
+        if self.transfer == HistoryTransferState::Offered {
             protocol_version |= version_flags::OFFERS_HISTORY;
         }
         let info = LearnerInfo {
@@ -35,7 +35,7 @@ impl Learner {
         self.stage = LearnerStage::Registered;
     }
 
-    pub(super) fn on_leader_info(&mut self, core: &mut PeerCore, packet: &ZabPacket) -> Result<(), RoleExitReason> {
+    pub(super) fn on_leader_info(&mut self, core: &mut ZabPeerCore, packet: &ZabPacket) -> Result<(), RoleExitReason> {
         let ZabPacket::LeaderInfo { zxid, protocol_version } = *packet else {
             return Err(RoleExitReason::Unexpected(packet.kind()));
         };
@@ -61,7 +61,7 @@ impl Learner {
 
     /// Sends ACKEPOCH. By now `acceptedEpoch` and all earlier writes are durable, so the leader can rely on the epoch
     /// and the last zxid.
-    pub(super) fn send_ack_epoch(&mut self, core: &mut PeerCore, newly_accepted: bool) {
+    pub(super) fn send_ack_epoch(&mut self, core: &mut ZabPeerCore, newly_accepted: bool) {
         self.stage = LearnerStage::EpochAcked;
         let current_epoch = (newly_accepted && core.epochs.has_history()).then(|| core.epochs.current() as i32);
         if let Some(link) = self.link {

@@ -7,7 +7,7 @@ mod synchronization;
 
 use std::collections::VecDeque;
 
-use super::core::PeerCore;
+use super::core::ZabPeerCore;
 use super::election::ElectionVote;
 use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput, ZabRole};
 use crate::wire::Zxid;
@@ -50,7 +50,7 @@ enum LearnerStage {
 
 /// This learner's part in a history transfer: see [`super::join`].
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum LearnerLogOfferState {
+enum HistoryTransferState {
     None,
     /// The leader may have an older log, so this learner offers its own.
     Offered,
@@ -107,27 +107,27 @@ pub(super) struct Learner {
     pub(super) protects_sessions: bool,
     /// Whether the leader's last reply to a lag probe said that all connected members are Menagerie servers.
     pub(super) has_only_menagerie_members: bool,
-    transfer: LearnerLogOfferState,
+    transfer: HistoryTransferState,
 }
 
 impl Learner {
-    pub(super) fn new(core: &mut PeerCore, now_ms: u64, vote: &ElectionVote, offers_history: bool) -> Self {
+    pub(super) fn new(core: &mut ZabPeerCore, now_ms: u64, vote: &ElectionVote, offers_history: bool) -> Self {
         let leader = vote.leader;
         core.emit(ZabOutput::Connect { leader });
-        let transfer = if offers_history { LearnerLogOfferState::Offered } else { LearnerLogOfferState::None };
+        let transfer = if offers_history { HistoryTransferState::Offered } else { HistoryTransferState::None };
         Learner { transfer, waits_for_turn: vote.is_fallback(), ..Self::unconnected(core, now_ms, leader) }
     }
 
     /// Requests the history of `donor`, which has offered it on `link`. The request is an ACKEPOCH.
-    pub(super) fn copying(core: &mut PeerCore, now_ms: u64, donor: ServerId, link: LinkId) -> Self {
+    pub(super) fn copying(core: &mut ZabPeerCore, now_ms: u64, donor: ServerId, link: LinkId) -> Self {
         let mut learner = Self::unconnected(core, now_ms, donor);
         (learner.link, learner.epoch) = (Some(link), core.epochs.accepted());
-        learner.transfer = LearnerLogOfferState::Copying { from: (core.epochs.current(), core.log.last()) };
+        learner.transfer = HistoryTransferState::Copying { from: (core.epochs.current(), core.log.last()) };
         learner.send_ack_epoch(core, false);
         learner
     }
 
-    fn unconnected(core: &PeerCore, now_ms: u64, leader: ServerId) -> Self {
+    fn unconnected(core: &ZabPeerCore, now_ms: u64, leader: ServerId) -> Self {
         Learner {
             leader,
             observer: core.members.observes(),
@@ -149,24 +149,24 @@ impl Learner {
             compares_digests: false,
             protects_sessions: false,
             has_only_menagerie_members: false,
-            transfer: LearnerLogOfferState::None,
+            transfer: HistoryTransferState::None,
         }
     }
 
     /// Returns the link and the leader's last zxid if the leader has requested this member's history.
     pub(super) fn history_request(&self) -> Option<(LinkId, Zxid)> {
-        let LearnerLogOfferState::Requested { last } = self.transfer else { return None };
+        let HistoryTransferState::Requested { last } = self.transfer else { return None };
         Some((self.link?, last))
     }
 
     /// Returns whether this member was elected and has copied at least a part of a more recent history.
-    pub(super) fn has_copied_history(&self, core: &PeerCore) -> bool {
+    pub(super) fn has_copied_history(&self, core: &ZabPeerCore) -> bool {
         let position = (core.epochs.current(), core.log.last());
-        matches!(self.transfer, LearnerLogOfferState::Copying { from } if position > from)
+        matches!(self.transfer, HistoryTransferState::Copying { from } if position > from)
     }
 
     fn is_copying(&self) -> bool {
-        matches!(self.transfer, LearnerLogOfferState::Copying { .. })
+        matches!(self.transfer, HistoryTransferState::Copying { .. })
     }
 
     /// Returns whether the elected server has not yet proposed an epoch.
@@ -200,7 +200,7 @@ impl Learner {
         self.link
     }
 
-    pub(super) fn connected(&mut self, core: &mut PeerCore, now_ms: u64, link: LinkId, leader: ServerId) {
+    pub(super) fn connected(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId, leader: ServerId) {
         if leader != self.leader || self.link.is_some() {
             core.emit(ZabOutput::Disconnect { link });
             return;
@@ -253,14 +253,14 @@ impl Learner {
     }
 
     /// Resets the leader's timeout because it showed activity.
-    pub(super) fn record_activity(&mut self, core: &PeerCore, now_ms: u64) {
+    pub(super) fn record_activity(&mut self, core: &ZabPeerCore, now_ms: u64) {
         let is_initializing = !matches!(self.stage, LearnerStage::NewLeaderAcked | LearnerStage::Active);
         self.timeout_at_ms = now_ms + if is_initializing { core.config.init_ms() } else { core.config.sync_ms() };
     }
 
     pub(super) fn on_packet(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         now_ms: u64,
         link: LinkId,
         packet: ZabPacket,
@@ -298,7 +298,7 @@ impl Learner {
     /// reported its full log, so the log is kept until the snapshot arrives.
     fn request_snapshot(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         now_ms: u64,
         reason: RoleExitReason,
     ) -> Result<(), RoleExitReason> {
@@ -313,7 +313,7 @@ impl Learner {
 
     /// Applies backpressure: pauses reads from the leader when the local disk backlog is full, and resumes them below
     /// half the limit.
-    fn update_backpressure(&mut self, core: &mut PeerCore) {
+    fn update_backpressure(&mut self, core: &mut ZabPeerCore) {
         let (waiting, limit) = (core.disk.waiting_bytes(), core.config.backlog_bytes);
         let is_reading = if self.is_reading { !core.is_disk_backlog_full() } else { 2 * waiting < limit };
         if let Some(link) = self.link
@@ -334,7 +334,7 @@ impl Learner {
     }
 
     /// Advances the learner after local writes became durable.
-    pub(super) fn on_persisted(&mut self, core: &mut PeerCore) {
+    pub(super) fn on_persisted(&mut self, core: &mut ZabPeerCore) {
         match self.stage {
             LearnerStage::PersistingAcceptedEpoch { seq, newly_accepted } if core.disk.is_persisted(seq) => {
                 self.send_ack_epoch(core, newly_accepted);
@@ -355,7 +355,7 @@ impl Learner {
         }
     }
 
-    pub(super) fn tick(&mut self, core: &mut PeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
+    pub(super) fn tick(&mut self, core: &mut ZabPeerCore, now_ms: u64) -> Result<(), RoleExitReason> {
         if now_ms >= self.timeout_at_ms {
             return Err(RoleExitReason::LeaderTimeout);
         }
@@ -370,15 +370,15 @@ impl Learner {
     }
 
     /// Forwards a client request to the leader. The request is dropped unless this learner is active.
-    pub(super) fn forward(&self, core: &mut PeerCore, request: ForwardedRequest) {
+    pub(super) fn forward(&self, core: &mut ZabPeerCore, request: ForwardedRequest) {
         self.send_to_leader(core, ZabPacket::Request(request));
     }
 
-    pub(super) fn revalidate(&self, core: &mut PeerCore, session: i64, timeout_ms: i32) {
+    pub(super) fn revalidate(&self, core: &mut ZabPeerCore, session: i64, timeout_ms: i32) {
         self.send_to_leader(core, ZabPacket::Revalidate { session, timeout_ms });
     }
 
-    pub(super) fn send_digest(&self, core: &mut PeerCore, zxid: Zxid, message: TreeDigestMessage) {
+    pub(super) fn send_digest(&self, core: &mut ZabPeerCore, zxid: Zxid, message: TreeDigestMessage) {
         if self.compares_digests {
             self.send_to_leader(core, ZabPacket::Digest { zxid, message });
         }
@@ -386,11 +386,11 @@ impl Learner {
 
     /// Sends a lag probe: a REVALIDATE for a session that cannot exist. Both Menagerie and ZooKeeper leaders queue the
     /// reply behind their earlier commits, so its arrival shows that this learner has received them.
-    pub(super) fn probe(&self, core: &mut PeerCore) {
+    pub(super) fn probe(&self, core: &mut ZabPeerCore) {
         self.revalidate(core, PROBE_SESSION, 0);
     }
 
-    fn send_to_leader(&self, core: &mut PeerCore, packet: ZabPacket) {
+    fn send_to_leader(&self, core: &mut ZabPeerCore, packet: ZabPacket) {
         if let (LearnerStage::Active, Some(link)) = (self.stage, self.link) {
             core.send(link, packet);
         }
@@ -403,7 +403,7 @@ impl Learner {
 }
 
 impl Learner {
-    pub(in crate::zab) fn observe(&mut self, core: &mut PeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
+    pub(in crate::zab) fn observe(&mut self, core: &mut ZabPeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match packet {
             ZabPacket::Inform { zxid, payload } => {
                 self.append_from_leader(core, zxid, payload)?;

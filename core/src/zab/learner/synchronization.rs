@@ -7,16 +7,16 @@
 
 use bytes::Bytes;
 
-use super::{Learner, LearnerLogOfferState, LearnerStage, PendingAck};
+use super::{HistoryTransferState, Learner, LearnerStage, PendingAck};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
-use crate::zab::core::PeerCore;
+use crate::zab::core::ZabPeerCore;
 use crate::zab::recent_log::follows;
 use crate::zab::{LinkId, RoleExitReason, ZabOutput};
 
 impl Learner {
-    pub(super) fn begin_sync(&mut self, core: &mut PeerCore, packet: &ZabPacket) -> Result<(), RoleExitReason> {
+    pub(super) fn begin_sync(&mut self, core: &mut ZabPeerCore, packet: &ZabPacket) -> Result<(), RoleExitReason> {
         match *packet {
             // This learner reported `NO_HISTORY`, so only SNAP is valid.
             ZabPacket::Diff { .. } | ZabPacket::Trunc { .. } if !core.epochs.has_history() || self.wants_snapshot => {
@@ -40,9 +40,9 @@ impl Learner {
                 self.stage = LearnerStage::ReceivingSnapshot { zxid };
             }
             ZabPacket::AckEpoch { zxid, .. }
-                if self.transfer == LearnerLogOfferState::Offered && core.epochs.has_history() =>
+                if self.transfer == HistoryTransferState::Offered && core.epochs.has_history() =>
             {
-                self.transfer = LearnerLogOfferState::Requested { last: zxid };
+                self.transfer = HistoryTransferState::Requested { last: zxid };
             }
             _ => return Err(RoleExitReason::Unexpected(packet.kind())),
         }
@@ -53,20 +53,20 @@ impl Learner {
     ///
     /// This does not always prove that the leader lacks the transaction. A leader starts from the state that it has
     /// applied, which can lag behind the commits of its own epoch, or behind its log until it is established.
-    fn ensure_starts_after_committed(&self, core: &PeerCore, start: Zxid) -> Result<(), RoleExitReason> {
+    fn ensure_starts_after_committed(&self, core: &ZabPeerCore, start: Zxid) -> Result<(), RoleExitReason> {
         let committed = core.log.committed();
         let may_lag = committed.epoch() == self.epoch || self.wants_snapshot;
         ensure_keeps_committed(core, start)
             .map_err(|reason| if may_lag { RoleExitReason::LeaderBehind { committed, at: start } } else { reason })
     }
 
-    fn match_up_to(&mut self, core: &PeerCore, zxid: Zxid) {
+    fn match_up_to(&mut self, core: &ZabPeerCore, zxid: Zxid) {
         debug_assert!(zxid <= core.log.last());
         (self.matched, self.committed) = (zxid, zxid);
         self.stage = LearnerStage::Syncing;
     }
 
-    fn on_trunc(&mut self, core: &mut PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
+    fn on_trunc(&mut self, core: &mut ZabPeerCore, to: Zxid) -> Result<(), RoleExitReason> {
         if core.log.contains(to) || to < core.log.base() {
             if to < core.log.base() {
                 self.ensure_starts_after_committed(core, to)?;
@@ -94,7 +94,7 @@ impl Learner {
 
     pub(in super::super) fn snapshot_received(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         link: LinkId,
     ) -> Result<(), RoleExitReason> {
         match self.stage {
@@ -111,7 +111,7 @@ impl Learner {
 
     /// Refuses the snapshot on `link`, which contradicts this member's committed state. A member that has lost its
     /// history accepts the snapshot anyway.
-    pub(in super::super) fn snapshot_conflicts(&self, core: &PeerCore, link: LinkId) -> Result<(), RoleExitReason> {
+    pub(in super::super) fn snapshot_conflicts(&self, core: &ZabPeerCore, link: LinkId) -> Result<(), RoleExitReason> {
         if self.link == Some(link) && core.epochs.has_history() {
             Err(RoleExitReason::ConflictingSnapshot)
         } else {
@@ -127,7 +127,7 @@ impl Learner {
     }
 
     /// Handles a packet that arrives between DIFF, TRUNC or SNAP and UPTODATE.
-    pub(super) fn on_sync_packet(&mut self, core: &mut PeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
+    pub(super) fn on_sync_packet(&mut self, core: &mut ZabPeerCore, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match packet {
             ZabPacket::Proposal { zxid, payload } => self.append_from_leader(core, zxid, payload),
             ZabPacket::Commit { zxid } | ZabPacket::CommitAndActivate { zxid, .. } => self.note_commit(zxid),
@@ -158,7 +158,7 @@ impl Learner {
     /// contains.
     pub(in crate::zab) fn append_from_leader(
         &mut self,
-        core: &mut PeerCore,
+        core: &mut ZabPeerCore,
         zxid: Zxid,
         payload: Bytes,
     ) -> Result<(), RoleExitReason> {
@@ -189,7 +189,7 @@ impl Learner {
         if zxid.epoch() > self.epoch { Err(RoleExitReason::BadZxid(zxid)) } else { Ok(()) }
     }
 
-    fn truncate_divergent_tail(&self, core: &mut PeerCore) -> Result<(), RoleExitReason> {
+    fn truncate_divergent_tail(&self, core: &mut ZabPeerCore) -> Result<(), RoleExitReason> {
         if core.log.last() > self.matched { truncate_log(core, self.matched) } else { Ok(()) }
     }
 
@@ -201,7 +201,12 @@ impl Learner {
         Ok(())
     }
 
-    fn on_new_leader(&mut self, core: &mut PeerCore, zxid: Zxid, config: Option<Bytes>) -> Result<(), RoleExitReason> {
+    fn on_new_leader(
+        &mut self,
+        core: &mut ZabPeerCore,
+        zxid: Zxid,
+        config: Option<Bytes>,
+    ) -> Result<(), RoleExitReason> {
         // A member whose history is being copied sends its own `currentEpoch`, which may be below the accepted epoch.
         let is_copying = self.is_copying();
         let oldest = if is_copying { core.epochs.current() } else { self.epoch };
@@ -226,13 +231,13 @@ impl Learner {
     /// Acknowledges NEWLEADER, now that the history and `currentEpoch` are durable. Transactions committed so far need
     /// no ACK. Later ones do, even if already committed, because a ZooKeeper leader disconnects a follower that does
     /// not acknowledge.
-    pub(super) fn on_current_epoch_persisted(&mut self, core: &mut PeerCore) {
+    pub(super) fn on_current_epoch_persisted(&mut self, core: &mut ZabPeerCore) {
         self.stage = LearnerStage::NewLeaderAcked;
         self.to_ack.retain(|pending| pending.zxid > self.committed);
         self.ack_new_leader(core);
     }
 
-    fn ack_new_leader(&self, core: &mut PeerCore) {
+    fn ack_new_leader(&self, core: &mut ZabPeerCore) {
         if let Some(link) = self.link {
             core.send(link, ZabPacket::Ack { zxid: Zxid::new(self.epoch, 0) });
         }
@@ -240,7 +245,7 @@ impl Learner {
 
     /// Starts serving once the whole local state is committed. After a restart the state includes every logged
     /// transaction, committed or not, and clients must not see uncommitted data.
-    pub(super) fn serve_when_current(&mut self, core: &mut PeerCore) {
+    pub(super) fn serve_when_current(&mut self, core: &mut ZabPeerCore) {
         if !self.serving && core.log.delivered() <= self.committed {
             self.serving = true;
             core.emit(ZabOutput::RoleChanged(self.role()));
@@ -248,7 +253,7 @@ impl Learner {
     }
 
     /// Handles UPTODATE: commits the leader's history and any commits received since.
-    fn on_up_to_date(&mut self, core: &mut PeerCore) {
+    fn on_up_to_date(&mut self, core: &mut ZabPeerCore) {
         self.stage = LearnerStage::Active;
         self.ack_new_leader(core);
         core.commit(self.committed);
@@ -262,7 +267,7 @@ impl Learner {
 
 /// Truncates the log after `to`. Fails if that would drop a committed transaction, or if no snapshot on disk is old
 /// enough to rebuild the state at `to`.
-fn truncate_log(core: &mut PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
+fn truncate_log(core: &mut ZabPeerCore, to: Zxid) -> Result<(), RoleExitReason> {
     ensure_keeps_committed(core, to)?;
     if to < core.oldest_snapshot {
         return Err(RoleExitReason::TruncBelowOldestSnapshot { to, oldest: core.oldest_snapshot });
@@ -273,7 +278,7 @@ fn truncate_log(core: &mut PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
 
 /// Fails if ending the log at `to` would drop a committed transaction. Every legitimate leader has all committed
 /// transactions.
-fn ensure_keeps_committed(core: &PeerCore, to: Zxid) -> Result<(), RoleExitReason> {
+fn ensure_keeps_committed(core: &ZabPeerCore, to: Zxid) -> Result<(), RoleExitReason> {
     let committed = core.log.committed();
     // A zxid with counter 0 is not a transaction, so a leader whose log ends before it may still have everything.
     if to < committed && committed.counter() != 0 {
@@ -283,7 +288,7 @@ fn ensure_keeps_committed(core: &PeerCore, to: Zxid) -> Result<(), RoleExitReaso
 }
 
 /// Fails if the leader's `fingerprint` of transaction `zxid` shows that the two logs belong to different histories.
-fn ensure_same_transaction(core: &PeerCore, zxid: Zxid, fingerprint: Option<&Bytes>) -> Result<(), RoleExitReason> {
+fn ensure_same_transaction(core: &ZabPeerCore, zxid: Zxid, fingerprint: Option<&Bytes>) -> Result<(), RoleExitReason> {
     match (core.log.fingerprint(zxid), fingerprint) {
         (Some(own), Some(leaders)) if own != *leaders => Err(RoleExitReason::DifferentTransaction(zxid)),
         _ => Ok(()),

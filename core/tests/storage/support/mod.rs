@@ -32,7 +32,7 @@ pub(crate) fn dump(tree: &DataTree) -> BTreeMap<String, DumpedNode> {
 
 /// A client operation. Its numeric fields select among the existing znodes, sessions and sample ACLs.
 #[derive(Debug, Clone)]
-pub(crate) enum HistoryStep {
+pub(crate) enum GeneratedClientOp {
     Create { parent: usize, name: u8, kind: u8, data: Option<Vec<u8>>, acl: u8 },
     Delete { node: usize },
     Set { node: usize, data: Option<Vec<u8>> },
@@ -42,22 +42,22 @@ pub(crate) enum HistoryStep {
     CloseSession { session: u8 },
 }
 
-/// A minimal stand-in for a leader. It turns each `HistoryStep` into a transaction that is valid for the tree, or into
+/// A minimal stand-in for a leader. It turns each `GeneratedClientOp` into a transaction that is valid for the tree, or into
 /// an error transaction.
-pub(crate) struct TxnHistory {
+pub(crate) struct TxnGenerator {
     pub(crate) tree: DataTree,
     pub(crate) sessions: BTreeMap<i64, i32>,
     pub(crate) zxid: Zxid,
     pub(crate) changes: Vec<TreeChange>,
 }
 
-impl TxnHistory {
+impl TxnGenerator {
     pub(crate) fn new() -> Self {
-        TxnHistory { tree: DataTree::with_seed(1), sessions: BTreeMap::new(), zxid: Zxid::ZERO, changes: Vec::new() }
+        TxnGenerator { tree: DataTree::with_seed(1), sessions: BTreeMap::new(), zxid: Zxid::ZERO, changes: Vec::new() }
     }
 
     /// Applies one step and returns its transaction record.
-    pub(crate) fn step(&mut self, step: &HistoryStep) -> TxnRecord {
+    pub(crate) fn step(&mut self, step: &GeneratedClientOp) -> TxnRecord {
         let (session, txn) = self.txn(step);
         self.zxid = self.zxid.next();
         let header = TxnHeader {
@@ -83,16 +83,16 @@ impl TxnHistory {
         TxnRecord { header, txn, digest }
     }
 
-    pub(crate) fn entry(&mut self, step: &HistoryStep) -> Bytes {
+    pub(crate) fn entry(&mut self, step: &GeneratedClientOp) -> Bytes {
         self.step(step).to_bytes()
     }
 
-    fn txn(&self, step: &HistoryStep) -> (i64, Txn) {
+    fn txn(&self, step: &GeneratedClientOp) -> (i64, Txn) {
         let session = 1;
         let nodes: Vec<String> = dump(&self.tree).into_keys().filter(|path| !path.starts_with("/zookeeper")).collect();
         let pick = |index: &usize| nodes[index % nodes.len()].clone();
         let txn = match step {
-            HistoryStep::Create { parent, name, kind, data, acl } => {
+            GeneratedClientOp::Create { parent, name, kind, data, acl } => {
                 let create = self.create_txn(&pick(parent), *name, data.clone(), *acl);
                 match (create, kind % 5) {
                     (None, _) => Txn::Error { err: -110 },
@@ -102,26 +102,26 @@ impl TxnHistory {
                     (Some(create), _) => return self.ephemeral(create, *kind),
                 }
             }
-            HistoryStep::Delete { node } => match pick(node) {
+            GeneratedClientOp::Delete { node } => match pick(node) {
                 path if path == "/" || self.tree.node(&path).unwrap().child_count() > 0 => Txn::Error { err: -111 },
                 path => Txn::Delete { path },
             },
-            HistoryStep::Set { node, data } => {
+            GeneratedClientOp::Set { node, data } => {
                 let path = pick(node);
                 let version = self.tree.node(&path).unwrap().stat().version + 1;
                 let data = data.clone().map(Bytes::from);
                 Txn::SetData { path, data, version }
             }
-            HistoryStep::SetAcl { node, acl } => {
+            GeneratedClientOp::SetAcl { node, acl } => {
                 let path = pick(node);
                 let version = self.tree.node(&path).unwrap().stat().aversion + 1;
                 Txn::SetAcl { path, acl: sample_acl(*acl), version }
             }
-            HistoryStep::Multi { parent, name, failing } => self.multi(&pick(parent), *name, *failing),
-            HistoryStep::OpenSession { session } => {
+            GeneratedClientOp::Multi { parent, name, failing } => self.multi(&pick(parent), *name, *failing),
+            GeneratedClientOp::OpenSession { session } => {
                 return (i64::from(*session) + 1, Txn::CreateSession { timeout_ms: 600_000, password: None });
             }
-            HistoryStep::CloseSession { session } => {
+            GeneratedClientOp::CloseSession { session } => {
                 let session = i64::from(*session) + 1;
                 let paths = self.tree.ephemerals(session).collect();
                 return (session, Txn::CloseSession { paths: Some(paths) });

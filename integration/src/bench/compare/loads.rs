@@ -4,7 +4,7 @@ use clap::{Parser, ValueEnum};
 use menagerie::bench::{BenchError, BenchOptions, BenchWorkload};
 
 /// A load's options, named by the arguments they were parsed from.
-pub(super) struct NamedLoad {
+pub(super) struct NamedBenchWorkload {
     pub(super) name: String,
     pub(super) options: BenchOptions,
     pub(super) kill_leader: bool,
@@ -23,7 +23,7 @@ struct BenchWorkloadArgs {
 }
 
 /// Parses the loads. Arguments are split at whitespace, so shell quoting makes no difference.
-pub(super) fn parse(arguments: &[String]) -> Result<Vec<NamedLoad>, BenchError> {
+pub(super) fn parse(arguments: &[String]) -> Result<Vec<NamedBenchWorkload>, BenchError> {
     let mut common: Vec<Vec<&str>> = Vec::new();
     let mut loads: Vec<Vec<&str>> = Vec::new();
     for word in arguments.iter().flat_map(|argument| argument.split_whitespace()) {
@@ -77,7 +77,7 @@ fn accepts_option(load: &[&str], option: &[&str]) -> bool {
     parse_load(load, option).is_ok() || parse_load(load, &[]).is_err()
 }
 
-fn parse_load(load: &[&str], common: &[&str]) -> Result<NamedLoad, BenchError> {
+fn parse_load(load: &[&str], common: &[&str]) -> Result<NamedBenchWorkload, BenchError> {
     let parsed_load = BenchWorkloadArgs::try_parse_from([common, load].concat());
     let usage_error = |error| BenchError::Usage(format!("in the load `{}`: {}", load.join(" "), error_text(&error)));
     let BenchWorkloadArgs { options, kill_leader } = parsed_load.map_err(usage_error)?;
@@ -85,7 +85,7 @@ fn parse_load(load: &[&str], common: &[&str]) -> Result<NamedLoad, BenchError> {
     if kill_leader && options.workload == Some(BenchWorkload::Watch) {
         return Err(BenchError::Usage("--kill-leader applies to the other workloads, not to `watch`".to_owned()));
     }
-    Ok(NamedLoad { name: load.join(" "), options, kill_leader })
+    Ok(NamedBenchWorkload { name: load.join(" "), options, kill_leader })
 }
 
 /// Returns clap's error message without the `error: ` prefix.

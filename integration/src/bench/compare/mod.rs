@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use menagerie::bench::{BenchError, BenchOptions, InterruptCounter, exit_code, measure};
 
-use loads::NamedLoad;
+use loads::NamedBenchWorkload;
 use server::BenchServerProcesses;
 use table::{ComparisonTable, LoadMeasurement, SIDES};
 use target::BenchComparisonServer;
@@ -137,7 +137,7 @@ async fn compare(
 async fn run_load(
     target: &BenchComparisonServer,
     members: u16,
-    load: &NamedLoad,
+    load: &NamedBenchWorkload,
     directory: &Path,
     interrupt: &mut InterruptCounter,
 ) -> Result<LoadMeasurement, BenchError> {

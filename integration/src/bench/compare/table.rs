@@ -5,7 +5,7 @@ use std::fmt::Write;
 use menagerie::bench::BenchReport;
 use serde_json::{Value, json};
 
-use super::loads::NamedLoad;
+use super::loads::NamedBenchWorkload;
 
 /// Labels of the compared servers. The third server is optional.
 pub(super) const SIDES: [&str; 3] = ["a", "b", "c"];
@@ -48,7 +48,7 @@ struct BenchMetricComparisonRow {
 
 impl ComparisonTable {
     /// Creates a table for the given servers and loads, without any results.
-    pub(super) fn new(targets: &[&String], loads: &[NamedLoad]) -> Self {
+    pub(super) fn new(targets: &[&String], loads: &[NamedBenchWorkload]) -> Self {
         let loads = loads
             .iter()
             .map(|load| BenchComparisonTableSection { load: load.name.clone(), rows: Vec::new() })

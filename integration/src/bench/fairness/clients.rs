@@ -9,7 +9,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
-use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathRequest, PathVersionRequest, RemoveRecursiveRequest};
+use menagerie_core::wire::proto::{
+    MultiOp, MultiRequest, PathVersionRequest, PathWatchRequest, RemoveRecursiveRequest,
+};
 use menagerie_core::wire::{ErrorCode, OpCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
 
@@ -42,14 +44,14 @@ pub fn create_znodes(port: u16, children: usize) -> TestResult {
 
 /// The write latencies of a polite client, which has one small write outstanding at a time.
 #[derive(Debug)]
-pub struct LightClientWriteLatencies {
+pub struct PoliteClientLatencies {
     /// The latencies in ascending order. The last write may have failed.
     latencies: Vec<Duration>,
     /// Whether the last write failed, because the connection was lost or the server returned an error.
     pub has_failed: bool,
 }
 
-impl LightClientWriteLatencies {
+impl PoliteClientLatencies {
     /// Writes until `is_done` returns true or a write fails, and sleeps for `think_time` after each write.
     pub fn measure(port: u16, think_time: Duration, mut is_done: impl FnMut() -> bool) -> io::Result<Self> {
         let mut connection = RawConnection::with_session(port, SESSION_TIMEOUT_MS)?;
@@ -63,7 +65,7 @@ impl LightClientWriteLatencies {
             thread::sleep(think_time);
         }
         latencies.sort_unstable();
-        Ok(LightClientWriteLatencies { latencies, has_failed })
+        Ok(PoliteClientLatencies { latencies, has_failed })
     }
 
     /// Returns the latency at `percentile`, in milliseconds.
@@ -75,7 +77,7 @@ impl LightClientWriteLatencies {
 
 /// A kind of client that sends as much as the server accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum GreedyLoad {
+pub enum GreedyClientKind {
     /// 1,000 writes of 100 bytes in flight
     SmallWrites,
     /// Multis of 20,000 writes
@@ -92,28 +94,28 @@ pub enum GreedyLoad {
     Watches,
 }
 
-impl GreedyLoad {
+impl GreedyClientKind {
     /// Encodes the load as batches of frames, each with its number of requests.
     pub(super) fn batches(self) -> Vec<(Bytes, usize)> {
-        let read = |op, path: &str, watch| request_frame(1, op, &PathRequest { path: path.to_owned(), watch });
+        let read = |op, path: &str, watch| request_frame(1, op, &PathWatchRequest { path: path.to_owned(), watch });
         let write = |data: &[u8]| request_frame(1, OpCode::SetData, &set_data_request(GREEDY_PATH, data.to_vec()));
         let repeated = |frame: Bytes, count| vec![(frame.repeat(count).into(), count)];
         match self {
-            GreedyLoad::SmallWrites => repeated(write(VALUE), BATCH_REQUESTS),
-            GreedyLoad::Multis => {
+            GreedyClientKind::SmallWrites => repeated(write(VALUE), BATCH_REQUESTS),
+            GreedyClientKind::Multis => {
                 let ops = vec![MultiOp::SetData(set_data_request(GREEDY_PATH, "")); 20_000];
                 repeated(request_frame(1, OpCode::Multi, &MultiRequest { ops }), 1)
             }
-            GreedyLoad::FailingDeletes => {
+            GreedyClientKind::FailingDeletes => {
                 let remove = RemoveRecursiveRequest { path: DIRECTORY.to_owned(), limit: i32::MAX };
                 let check = PathVersionRequest { path: "/missing".to_owned(), version: -1 };
                 let ops = vec![MultiOp::RemoveRecursive(remove), MultiOp::Check(check)];
                 repeated(request_frame(1, OpCode::Multi, &MultiRequest { ops }), 20)
             }
-            GreedyLoad::LargeWrites => repeated(write(&vec![7; 1_000_000]), 2),
-            GreedyLoad::Listings => repeated(read(OpCode::GetChildren, DIRECTORY, false), 2),
-            GreedyLoad::Reads => repeated(read(OpCode::GetData, POLITE_PATH, false), BATCH_REQUESTS),
-            GreedyLoad::Watches => {
+            GreedyClientKind::LargeWrites => repeated(write(&vec![7; 1_000_000]), 2),
+            GreedyClientKind::Listings => repeated(read(OpCode::GetChildren, DIRECTORY, false), 2),
+            GreedyClientKind::Reads => repeated(read(OpCode::GetData, POLITE_PATH, false), BATCH_REQUESTS),
+            GreedyClientKind::Watches => {
                 let watch = |batch, index| read(OpCode::Exists, &format!("/missing/{batch}/{index}"), true);
                 let batch = |batch| (0..BATCH_REQUESTS).flat_map(|index| watch(batch, index)).collect();
                 (0..200_000 / BATCH_REQUESTS).map(|number| (batch(number), BATCH_REQUESTS)).collect()
@@ -129,7 +131,7 @@ impl GreedyLoad {
         stop: &AtomicBool,
         answered: &AtomicU64,
     ) -> TestResult {
-        let per_connection = if self == GreedyLoad::Watches { batches.len() } else { usize::MAX };
+        let per_connection = if self == GreedyClientKind::Watches { batches.len() } else { usize::MAX };
         while !stop.load(Ordering::Relaxed) {
             let connection = RawConnection::with_session(port, SESSION_TIMEOUT_MS)?;
             let mut stream = connection.stream();
@@ -201,7 +203,7 @@ impl ReaderHerd {
         let list = |stream: TcpStream| async {
             stream.set_nonblocking(true)?;
             let mut stream = tokio::net::TcpStream::from_std(stream)?;
-            let request = PathRequest { path: DIRECTORY.to_owned(), watch: false };
+            let request = PathWatchRequest { path: DIRECTORY.to_owned(), watch: false };
             stream.write_all(&request_frame(1, OpCode::GetChildren, &request)).await?;
             let mut header = [0; 20];
             stream.read_exact(&mut header).await?;
@@ -231,7 +233,7 @@ pub fn pipeline_pairs(connection: &mut RawConnection, pairs: i32) -> TestResult 
     let value = |pair: i32| format!("{pair:0100}");
     let frames = (0..pairs).flat_map(|pair| {
         let write = request_frame(2 * pair + 1, OpCode::SetData, &set_data_request(POLITE_PATH, value(pair)));
-        let read = PathRequest { path: POLITE_PATH.to_owned(), watch: false };
+        let read = PathWatchRequest { path: POLITE_PATH.to_owned(), watch: false };
         [write, request_frame(2 * pair + 2, OpCode::GetData, &read)]
     });
     connection.send_bytes(&frames.collect::<Vec<_>>().concat())?;

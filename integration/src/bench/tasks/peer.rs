@@ -17,7 +17,7 @@ const MAX_IN_FLIGHT: usize = 64;
 
 /// The arguments of `harness task-peer`.
 #[derive(Debug, clap::Args)]
-pub struct TaskPeerArgs {
+pub struct TaskBenchProcessArgs {
     #[arg(value_parser = ["master", "worker", "client"])]
     role: String,
     hosts: String,
@@ -28,7 +28,7 @@ pub struct TaskPeerArgs {
 /// # Panics
 /// Panics if the runtime cannot be created.
 #[tokio::main(flavor = "current_thread")]
-pub async fn run(args: &TaskPeerArgs) -> TestResult {
+pub async fn run(args: &TaskBenchProcessArgs) -> TestResult {
     let client = Client::builder().hosts(&args.hosts).session_timeout(LONG_SESSION).connect().await?;
     let (sender, mut lines) = mpsc::unbounded_channel();
     thread::spawn(move || io::stdin().lines().map_while(Result::ok).try_for_each(|line| sender.send(line)));

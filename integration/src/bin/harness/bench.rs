@@ -9,13 +9,13 @@ use serde_json::Value;
 
 /// The `--binary` option.
 #[derive(clap::Args)]
-pub(crate) struct BinaryArg {
+pub(crate) struct ServerBinaryArg {
     /// The `menagerie` binary to test; by default it is built from this workspace
     #[arg(long, value_name = "FILE", global = true)]
     binary: Option<PathBuf>,
 }
 
-impl BinaryArg {
+impl ServerBinaryArg {
     /// Returns the given binary, or builds one with `profile`.
     pub(crate) fn or_build(&self, profile: CargoProfile) -> TestResult<MenagerieBinary> {
         Ok(match &self.binary {

@@ -8,14 +8,14 @@ use menagerie_integration::bench::fairness::{self, FairnessBenchOptions};
 use menagerie_integration::harness::binary::{CargoProfile, MenagerieBinary};
 use menagerie_integration::harness::software::ServerSoftware;
 
-use crate::bench::BinaryArg;
+use crate::bench::ServerBinaryArg;
 
 #[derive(clap::Args)]
 pub(crate) struct FairnessArgs {
     #[command(flatten)]
     options: FairnessBenchOptions,
     #[command(flatten)]
-    binary: BinaryArg,
+    binary: ServerBinaryArg,
     /// Another `menagerie` binary to measure in alternating rounds
     #[arg(long, value_name = "FILE")]
     baseline: Option<PathBuf>,

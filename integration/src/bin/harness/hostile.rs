@@ -8,10 +8,10 @@ use menagerie_integration::faults::hostile::HostileInputTest;
 use menagerie_integration::harness::binary::CargoProfile;
 use menagerie_integration::harness::software::ServerSoftware;
 
-use crate::bench::BinaryArg;
+use crate::bench::ServerBinaryArg;
 
 #[derive(clap::Args)]
-pub(crate) struct HostileArgs {
+pub(crate) struct HostileInputArgs {
     /// How long to send malformed input
     #[arg(long, default_value_t = 10.0)]
     minutes: f64,
@@ -22,10 +22,10 @@ pub(crate) struct HostileArgs {
     #[arg(long)]
     handshakes: bool,
     #[command(flatten)]
-    binary: BinaryArg,
+    binary: ServerBinaryArg,
 }
 
-pub(crate) fn run(args: &HostileArgs) -> TestResult {
+pub(crate) fn run(args: &HostileInputArgs) -> TestResult {
     let duration = Duration::try_from_secs_f64(args.minutes * 60.0)?;
     let seed = args.seed.unwrap_or_else(|| fastrand::u64(..));
     let software = ServerSoftware::Menagerie(args.binary.or_build(CargoProfile::Dev)?);

@@ -2,7 +2,7 @@
 //! be inspected in `menagerie top` and the web console.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{SlownessIncidentFixture, SlownessIncidentKind};
+use menagerie_integration::faults::incident::{SlowEnsembleFixture, SlownessIncidentKind};
 use menagerie_integration::harness::http::SUPER_USER;
 use tokio::signal::unix::{SignalKind, signal};
 
@@ -17,7 +17,7 @@ pub(crate) struct SlownessIncidentArgs {
 }
 
 pub(crate) fn run(args: &SlownessIncidentArgs) -> TestResult {
-    let mut scene = SlownessIncidentFixture::start()?;
+    let mut scene = SlowEnsembleFixture::start()?;
     println!("server {}", scene.ensemble.connect_string_of(&[1]));
     println!("console http://127.0.0.1:{}/console/activity", scene.console.0);
     println!("super user {SUPER_USER}");

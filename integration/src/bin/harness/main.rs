@@ -50,7 +50,7 @@ enum HarnessCommand {
     /// Measure lock handover among many contenders, for Menagerie, zookeeper-client and Curator
     Handover(handover::LockHandoverArgs),
     /// Send malformed input to a server while healthy clients use it
-    Hostile(hostile::HostileArgs),
+    Hostile(hostile::HostileInputArgs),
     /// Start three servers with a known cause of slowness, and keep them running until Ctrl-C
     Incident(incident::SlownessIncidentArgs),
     /// Migrate three ZooKeeper servers to Menagerie and back under load
@@ -58,7 +58,7 @@ enum HarnessCommand {
     /// Measure queue throughput at several backlog sizes, for Menagerie, Curator and Kazoo
     QueueRate(queue_rate::QueueRateArgs),
     /// Let members rejoin by snapshot while the tree changes, and fail on any digest mismatch
-    Rejoin(rejoin::RejoinArgs),
+    Rejoin(rejoin::RejoinSoakArgs),
     /// Increment a file under `menagerie-run lock` while servers and lock holders fail (needs network namespaces)
     RunChaos(run_chaos::LockRunnerChaosArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
@@ -89,7 +89,7 @@ enum HarnessCommand {
     #[command(hide = true)]
     TaskChaosPeer(chaos_peer::TaskChaosProcessArgs),
     #[command(hide = true)]
-    TaskPeer(tasks::peer::TaskPeerArgs),
+    TaskPeer(tasks::peer::TaskBenchProcessArgs),
 }
 
 fn main() -> ExitCode {

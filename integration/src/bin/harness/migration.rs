@@ -4,7 +4,7 @@
 use std::time::Duration;
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::rolling::RollingMigration;
+use menagerie_integration::faults::rolling::RollingMigrationHarness;
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -19,7 +19,7 @@ pub(crate) struct RollingMigrationTestArgs {
 pub(crate) async fn run(args: &RollingMigrationTestArgs) -> TestResult {
     let menagerie = ServerSoftware::Menagerie(binary::binary(CargoProfile::Release)?);
     let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? else { return Ok(()) };
-    let mut rolling = RollingMigration::start(&zookeeper).await?;
+    let mut rolling = RollingMigrationHarness::start(&zookeeper).await?;
     let mut steps = Vec::new();
     for _ in 0..args.rounds {
         steps.extend(rolling.migrate_to(&menagerie).await?);

@@ -25,14 +25,14 @@ const SERVICE: &str = "contest";
 
 #[derive(clap::Args)]
 pub(crate) struct RecipePeerArgs {
-    recipe: PeerRecipe,
+    recipe: InteropRecipeKind,
     hosts: String,
     folder: PathBuf,
     name: String,
 }
 
 #[derive(Clone, Copy, clap::ValueEnum)]
-enum PeerRecipe {
+enum InteropRecipeKind {
     Lock,
     Rw,
     Semaphore,
@@ -46,12 +46,12 @@ pub(crate) async fn run(RecipePeerArgs { recipe, hosts, folder, name }: RecipePe
     let client = Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?;
     let peer = RecipePeer { client: client.clone(), journal: InteropJournalWriter::open(&folder)?, folder, name };
     match recipe {
-        PeerRecipe::Lock => peer.lock().await?,
-        PeerRecipe::Rw => peer.readers_and_writers().await?,
-        PeerRecipe::Semaphore => peer.semaphore().await?,
-        PeerRecipe::Election => peer.election().await?,
-        PeerRecipe::Queue => peer.queue().await?,
-        PeerRecipe::Registry => peer.registry().await?,
+        InteropRecipeKind::Lock => peer.lock().await?,
+        InteropRecipeKind::Rw => peer.readers_and_writers().await?,
+        InteropRecipeKind::Semaphore => peer.semaphore().await?,
+        InteropRecipeKind::Election => peer.election().await?,
+        InteropRecipeKind::Queue => peer.queue().await?,
+        InteropRecipeKind::Registry => peer.registry().await?,
     }
     drop(peer);
     client.close().await?;

@@ -6,7 +6,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::rejoin;
 
 #[derive(clap::Args)]
-pub(crate) struct RejoinArgs {
+pub(crate) struct RejoinSoakArgs {
     /// How long to keep starting rounds
     #[arg(long, default_value_t = 2)]
     minutes: u64,
@@ -15,7 +15,7 @@ pub(crate) struct RejoinArgs {
     rest: u64,
 }
 
-pub(crate) fn run(args: &RejoinArgs) -> TestResult {
+pub(crate) fn run(args: &RejoinSoakArgs) -> TestResult {
     let soak = rejoin::run(Duration::from_mins(args.minutes), 1, Duration::from_secs(args.rest));
     let rounds = tokio::runtime::Runtime::new()?.block_on(soak)?;
     println!("{rounds} rejoins by snapshot, no digest alarm");

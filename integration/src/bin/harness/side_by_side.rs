@@ -12,7 +12,7 @@ use menagerie_integration::harness::process;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
-use crate::bench::{BenchJsonReport, BinaryArg, LoadGeneratorProcess};
+use crate::bench::{BenchJsonReport, LoadGeneratorProcess, ServerBinaryArg};
 
 const LOAD: &str = "--connections 32 --depth 16 --size 100";
 const FILL: &str = "--znodes 200000 --size 100";
@@ -36,7 +36,7 @@ pub(crate) struct SideBySideArgs {
     #[arg(long, default_value_t = 10)]
     seconds: u64,
     #[command(flatten)]
-    binary: BinaryArg,
+    binary: ServerBinaryArg,
 }
 
 /// A target for the ratio of Menagerie's result to ZooKeeper's.

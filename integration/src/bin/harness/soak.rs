@@ -12,7 +12,7 @@ use menagerie_integration::harness::binary::CargoProfile;
 use menagerie_integration::harness::ensemble::network::NamespaceNetwork;
 use tokio::signal::unix::{SignalKind, signal};
 
-use crate::bench::BinaryArg;
+use crate::bench::ServerBinaryArg;
 
 #[derive(clap::Args)]
 pub(crate) struct SoakArgs {
@@ -23,7 +23,7 @@ pub(crate) struct SoakArgs {
     #[arg(long)]
     seed: Option<u64>,
     #[command(flatten)]
-    binary: BinaryArg,
+    binary: ServerBinaryArg,
     /// Where to write the report, the chart and the members' logs
     #[arg(long, value_name = "DIR", default_value = "target/soak")]
     out: PathBuf,

@@ -5,7 +5,7 @@ use menagerie_integration::faults::stress::{self, StressScenario, StressedServer
 use menagerie_integration::harness::binary::CargoProfile;
 use menagerie_integration::harness::software::ServerSoftware;
 
-use crate::bench::BinaryArg;
+use crate::bench::ServerBinaryArg;
 
 #[derive(clap::Args)]
 pub(crate) struct StressArgs {
@@ -15,7 +15,7 @@ pub(crate) struct StressArgs {
     #[arg(long, global = true, conflicts_with = "binary")]
     zookeeper: bool,
     #[command(flatten)]
-    binary: BinaryArg,
+    binary: ServerBinaryArg,
 }
 
 #[tokio::main]

@@ -11,7 +11,7 @@ use menagerie_integration::harness::process;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
 
-use crate::bench::{BinaryArg, LoadGeneratorProcess};
+use crate::bench::{LoadGeneratorProcess, ServerBinaryArg};
 
 /// Targets: the minimum ratios of Menagerie's rates to ZooKeeper's, and the maximum memory per idle session.
 const MIN_GETS_RATIO: f64 = 8.0;
@@ -31,7 +31,7 @@ const CONCURRENT_HANDSHAKES: usize = 4;
 #[derive(clap::Args)]
 pub(crate) struct TlsCostArgs {
     #[command(flatten)]
-    binary: BinaryArg,
+    binary: ServerBinaryArg,
     /// The key type of the CA, the server and the clients
     #[arg(long, value_enum, default_value = "p256")]
     keys: KeyAlgorithm,

@@ -16,16 +16,16 @@ use crate::harness::downtime::DowntimeMeter;
 use crate::harness::ensemble::client::write_past_digest;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
-use crate::harness::writer::{WriterGroup, expect_no_violations};
+use crate::harness::writer::{BackgroundWriters, expect_no_violations};
 
 const WRITERS: usize = 3;
 
 /// An ensemble under load whose members can be replaced one at a time.
 #[derive(Debug)]
-pub struct RollingMigration {
+pub struct RollingMigrationHarness {
     /// The ensemble under test.
     pub ensemble: ProcessEnsemble,
-    writers: WriterGroup,
+    writers: BackgroundWriters,
     meters: [Arc<DowntimeMeter>; WRITERS],
     lock_workload: LockWorkload,
     reader: Client,
@@ -50,7 +50,7 @@ pub struct MemberReplacement {
     pub locks: usize,
 }
 
-impl RollingMigration {
+impl RollingMigrationHarness {
     /// Starts three members that run `software`, and the clients.
     pub async fn start(software: &ServerSoftware) -> TestResult<Self> {
         Self::with_ensemble(block_in_place(|| ProcessEnsembleBuilder::three(software)?.start())?).await
@@ -59,12 +59,12 @@ impl RollingMigration {
     /// Starts the clients against an ensemble that is already serving.
     pub async fn with_ensemble(ensemble: ProcessEnsemble) -> TestResult<Self> {
         let hosts = ensemble.connect_string();
-        let mut writers = WriterGroup::connect(&hosts, WRITERS).await?;
+        let mut writers = BackgroundWriters::connect(&hosts, WRITERS).await?;
         let meters: [Arc<DowntimeMeter>; WRITERS] = Default::default();
         writers.idle.iter_mut().zip(&meters).for_each(|(writer, meter)| writer.report_to(meter));
         let lock_workload = LockWorkload::start(&hosts).await?;
         let reader = ensemble.connect().await?;
-        Ok(RollingMigration { ensemble, writers, meters, lock_workload, reader })
+        Ok(RollingMigrationHarness { ensemble, writers, meters, lock_workload, reader })
     }
 
     /// Switches the members that run other software to `software`, one at a time and the leader last.
@@ -86,7 +86,7 @@ impl RollingMigration {
     /// Restarts every member, one at a time, with `settings` added to its configuration.
     ///
     /// # Errors
-    /// See [`RollingMigration::migrate_to`].
+    /// See [`RollingMigrationHarness::migrate_to`].
     pub async fn restart_all_with(&mut self, settings: &[(String, String)]) -> TestResult {
         for id in self.ensemble.ids_with_leader_last()? {
             let software = self.ensemble.member(id).software().clone();

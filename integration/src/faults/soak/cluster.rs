@@ -10,7 +10,7 @@ use super::wall_clock::FakeWallClock;
 use crate::TestResult;
 use crate::faults::stress::disk::FreezableDisk;
 use crate::harness::binary::MenagerieBinary;
-use crate::harness::ensemble::logs::MergedMemberTxnLogs;
+use crate::harness::ensemble::logs::MergedTxnLog;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
 
@@ -24,7 +24,7 @@ pub struct SoakCluster {
     /// The member processes.
     pub ensemble: ProcessEnsemble,
     /// The committed transactions collected so far.
-    pub logs: MergedMemberTxnLogs,
+    pub logs: MergedTxnLog,
     /// Whether the members run in network namespaces.
     pub has_network: bool,
     /// Each member's disk, by id. Empty if file systems cannot be mounted.
@@ -57,13 +57,8 @@ impl SoakCluster {
             symlink(disk.mount_point(), data)?;
         }
         ensemble.start_all()?;
-        let mut cluster = SoakCluster {
-            ensemble,
-            logs: MergedMemberTxnLogs::default(),
-            has_network: network.is_some(),
-            disks,
-            clocks,
-        };
+        let mut cluster =
+            SoakCluster { ensemble, logs: MergedTxnLog::default(), has_network: network.is_some(), disks, clocks };
         cluster.wait_for_stable_leader()?;
         Ok(cluster)
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::time::Duration;
 
-use crate::check::{ClientHistoryEvent, ClientLog};
+use crate::check::{ClientHistory, ClientHistoryEvent};
 
 /// The reply times and latencies of all requests in a soak test.
 #[derive(Clone, Debug)]
@@ -28,7 +28,7 @@ pub struct SortedLatencies(Vec<Duration>);
 
 impl LatencyTimeline {
     /// Builds the timeline from client logs whose timestamps are in microseconds.
-    pub fn from_logs(clients: &[ClientLog]) -> Self {
+    pub fn from_logs(clients: &[ClientHistory]) -> Self {
         let (mut replies, mut requests) = (Vec::new(), 0);
         for log in clients {
             let mut pending = BTreeMap::new();

@@ -47,7 +47,7 @@ pub struct HoldSessionsArgs {
 
 /// Child processes that hold idle sessions. They are killed on drop.
 #[derive(Debug)]
-pub struct IdleSessions(Vec<SessionHolderProcess>);
+pub struct IdleSessionProcesses(Vec<SessionHolderProcess>);
 
 #[derive(Debug)]
 struct SessionHolderProcess {
@@ -56,7 +56,7 @@ struct SessionHolderProcess {
     stdout: BufReader<ChildStdout>,
 }
 
-impl IdleSessions {
+impl IdleSessionProcesses {
     /// Opens the sessions, spread evenly over the members. Blocks until every session has created its znodes.
     pub fn open(sessions: IdleSessionSpec, ensemble: &ProcessEnsemble) -> io::Result<Self> {
         let servers: Vec<String> = ensemble.members().iter().map(MemberProcess::connect_string).collect();
@@ -78,7 +78,7 @@ impl IdleSessions {
                 piped.ok_or_else(|| io::Error::other("the child process has no stdin or stdout pipe"))?;
             processes.push(SessionHolderProcess { child: KillOnDrop(child), stdin, stdout: BufReader::new(stdout) });
         }
-        let mut processes = IdleSessions(processes);
+        let mut processes = IdleSessionProcesses(processes);
         processes.expect_from_all("open")?;
         Ok(processes)
     }

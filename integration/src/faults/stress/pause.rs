@@ -5,7 +5,7 @@
 use std::thread;
 use std::time::Duration;
 
-use super::idle_sessions::{IdleSessionSpec, IdleSessions};
+use super::idle_sessions::{IdleSessionProcesses, IdleSessionSpec};
 use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 
@@ -31,7 +31,7 @@ pub fn run(target: &StressedServerSoftware, options: &LeaderPauseOptions) -> Tes
     let mut ensemble = target.ensemble()?;
     let sessions = IdleSessionSpec { count: options.sessions, each: 1, timeout_ms: SESSION_TIMEOUT_MS };
     let (remaining, changes) = tokio::task::block_in_place(|| {
-        let mut idle_sessions = IdleSessions::open(sessions, &ensemble)?;
+        let mut idle_sessions = IdleSessionProcesses::open(sessions, &ensemble)?;
         let leader = ensemble.wait_for_leader()?;
         let start_epoch = ensemble.latest_epoch();
         ensemble.member(leader).pause()?;

@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use super::canary::CanaryClient;
-use super::idle_sessions::{IdleSessionSpec, IdleSessions};
+use super::idle_sessions::{IdleSessionProcesses, IdleSessionSpec};
 use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 use crate::harness::ensemble::ProcessEnsemble;
@@ -41,7 +41,7 @@ pub struct SessionsStressOptions {
 pub async fn run(target: &StressedServerSoftware, options: &SessionsStressOptions) -> TestResult<StressReport> {
     let mut ensemble = target.ensemble()?;
     let sessions = IdleSessionSpec { count: options.sessions, each: options.each, timeout_ms: SESSION_TIMEOUT_MS };
-    let idle_sessions = tokio::task::block_in_place(|| IdleSessions::open(sessions, &ensemble))?;
+    let idle_sessions = tokio::task::block_in_place(|| IdleSessionProcesses::open(sessions, &ensemble))?;
     let canary = CanaryClient::start(&ensemble.connect_string(), "witness").await?;
     let start_epoch = tokio::task::block_in_place(|| ensemble.latest_epoch());
     let ended = Instant::now();

@@ -16,7 +16,7 @@ use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 use crate::harness::ensemble::{MemberProcess, ProcessEnsemble};
 use crate::harness::process;
-use crate::harness::writer::WriterGroup;
+use crate::harness::writer::BackgroundWriters;
 
 /// Number of clients whose acknowledged writes are verified.
 const WRITERS: usize = 4;
@@ -90,7 +90,7 @@ pub async fn run(target: &StressedServerSoftware) -> TestResult<StressReport> {
         let client = Client::builder().hosts(&*hosts).session_timeout(crate::LONG_SESSION).connect().await?;
         load_clients.spawn(generate_load(client, format!("/pump-{number}"), Arc::clone(&stop)));
     }
-    let mut writers = WriterGroup::connect(&hosts, WRITERS).await?;
+    let mut writers = BackgroundWriters::connect(&hosts, WRITERS).await?;
     writers.start_round().await?;
     tokio::time::sleep(WARM_UP).await;
     let measured = tokio::task::block_in_place(|| cluster.freeze_leader())?;

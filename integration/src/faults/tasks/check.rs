@@ -19,7 +19,7 @@ const WORKER_DEATH: &str = "worker died";
 
 /// A task's input: its number and its behaviour.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct ChaosTask(pub(super) u32, pub(super) TaskBehavior);
+pub(super) struct ChaosTask(pub(super) u32, pub(super) ChaosTaskBehavior);
 
 impl TaskKind for ChaosTask {
     const NAME: &str = "chaos";
@@ -30,13 +30,13 @@ impl TaskKind for ChaosTask {
 impl ChaosTask {
     /// Returns task `number` of a run of `tasks` tasks.
     pub(super) fn of(number: u32, tasks: u32) -> Self {
-        ChaosTask(number, TaskBehavior::of(number, tasks))
+        ChaosTask(number, ChaosTaskBehavior::of(number, tasks))
     }
 }
 
 /// What a task's handler and its submitter do.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
-pub enum TaskBehavior {
+pub enum ChaosTaskBehavior {
     /// The handler returns at once.
     Succeeds,
     /// The handler returns after a delay, so that faults hit running tasks.
@@ -61,7 +61,7 @@ pub enum TaskBehavior {
     CancelledRacing,
 }
 
-impl TaskBehavior {
+impl ChaosTaskBehavior {
     /// Returns the behaviour of task `number` in a run of `tasks` tasks.
     pub fn of(number: u32, tasks: u32) -> Self {
         let poison_interval = (tasks / MAX_POISON_TASKS).max(500);
@@ -115,7 +115,7 @@ pub(super) struct ChaosTaskHistory {
 
 /// The state of a run according to its journal.
 #[derive(Debug)]
-pub struct TaskLedger {
+pub struct TaskChaosLedger {
     pub(super) tasks: Vec<ChaosTaskHistory>,
     pub(super) released: u32,
     /// Number of tasks with an outcome.
@@ -128,10 +128,10 @@ pub struct TaskLedger {
     interruptions: BTreeMap<String, usize>,
 }
 
-impl TaskLedger {
+impl TaskChaosLedger {
     /// Creates the ledger for a run of `tasks` tasks.
     pub fn new(tasks: u32) -> Self {
-        TaskLedger {
+        TaskChaosLedger {
             tasks: vec![ChaosTaskHistory::default(); tasks as usize],
             released: 0,
             finished: 0,
@@ -167,7 +167,7 @@ impl TaskLedger {
 
     /// Describes each task that does not have exactly one outcome, or has the wrong one.
     pub fn violations(&self) -> Vec<String> {
-        let describe = |(number, behavior, log): (u32, TaskBehavior, &ChaosTaskHistory)| {
+        let describe = |(number, behavior, log): (u32, ChaosTaskBehavior, &ChaosTaskHistory)| {
             let interruptions = log.name.as_ref().and_then(|name| self.interruptions.get(name)).copied().unwrap_or(0);
             check_task(number, behavior, log, interruptions)
                 .err()
@@ -196,19 +196,19 @@ impl TaskLedger {
         lines.join("\n")
     }
 
-    fn iter(&self) -> impl Iterator<Item = (u32, TaskBehavior, &ChaosTaskHistory)> {
+    fn iter(&self) -> impl Iterator<Item = (u32, ChaosTaskBehavior, &ChaosTaskHistory)> {
         let total = self.tasks.len() as u32;
-        (0..).zip(&self.tasks).map(move |(number, log)| (number, TaskBehavior::of(number, total), log))
+        (0..).zip(&self.tasks).map(move |(number, log)| (number, ChaosTaskBehavior::of(number, total), log))
     }
 }
 
 fn check_task(
     number: u32,
-    behavior: TaskBehavior,
+    behavior: ChaosTaskBehavior,
     log: &ChaosTaskHistory,
     interruptions: usize,
 ) -> Result<(), &'static str> {
-    use TaskBehavior::{CancelledRunning, CancelledWaiting, FailsPermanently, Poison};
+    use ChaosTaskBehavior::{CancelledRunning, CancelledWaiting, FailsPermanently, Poison};
     let require = |condition: bool, problem| if condition { Ok(()) } else { Err(problem) };
     require(log.duplicates.is_empty(), "was created twice")?;
     let outcome = log.outcomes.first().ok_or("has no outcome")?;

@@ -17,7 +17,7 @@ use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{TaskClient, TaskHandle, TaskResults, TaskStatus};
 use tokio::time::{interval, sleep};
 
-use super::check::{ChaosTask, ChaosTaskHistory, MAX_ATTEMPTS, TaskBehavior, TaskLedger};
+use super::check::{ChaosTask, ChaosTaskBehavior, ChaosTaskHistory, MAX_ATTEMPTS, TaskChaosLedger};
 use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
 
@@ -51,7 +51,7 @@ impl TaskChaosClient {
     /// Runs until an error occurs.
     pub(super) async fn run(&self) -> TestResult {
         self.wait_for_predecessor().await?;
-        let (mut reader, mut ledger) = (TaskChaosJournal::open(Path::new("."))?, TaskLedger::new(self.total));
+        let (mut reader, mut ledger) = (TaskChaosJournal::open(Path::new("."))?, TaskChaosLedger::new(self.total));
         ledger.apply(reader.read_new()?);
         self.adopt_unrecorded_tasks(&ledger).await?;
         if self.plant_bugs {
@@ -71,7 +71,7 @@ impl TaskChaosClient {
             let mut bulk = Vec::new();
             for number in next..ledger.released {
                 let (task, log) = (ChaosTask::of(number, self.total), &ledger.tasks[number as usize]);
-                if log.name.is_none() && task.1 == TaskBehavior::Succeeds && !self.plant_bugs {
+                if log.name.is_none() && task.1 == ChaosTaskBehavior::Succeeds && !self.plant_bugs {
                     bulk.push(task);
                 } else if !log.is_collected {
                     running.push(self.run_one(task, log.clone()).boxed_local());
@@ -100,7 +100,7 @@ impl TaskChaosClient {
 
     /// Adds to the journal the tasks that the previous client process submitted, but did not record before it was
     /// killed.
-    async fn adopt_unrecorded_tasks(&self, ledger: &TaskLedger) -> TestResult {
+    async fn adopt_unrecorded_tasks(&self, ledger: &TaskChaosLedger) -> TestResult {
         let names = match until_answered(|| self.client.get_children("/tasks")).await {
             Err(error) if error.is_no_node() => return Ok(()),
             names => names?,
@@ -133,7 +133,7 @@ impl TaskChaosClient {
             None => self.submit(task).await?,
         };
         let is_observed = !log.outcomes.is_empty();
-        if task.1 == TaskBehavior::CancelledRunning && !is_observed {
+        if task.1 == ChaosTaskBehavior::CancelledRunning && !is_observed {
             let mut statuses = handle.status();
             while let Some(status) = statuses.next().await
                 && !matches!(status?, TaskStatus::Assigned { progress: Some(_), .. })
@@ -148,12 +148,12 @@ impl TaskChaosClient {
     async fn submit(&self, task: ChaosTask) -> TestResult<TaskHandle<ChaosTaskOutput>> {
         // A flaky task gets an extra attempt for its planned failure, so that it survives as many worker deaths as a
         // task that never fails.
-        let max_attempts = MAX_ATTEMPTS + u32::from(task.1 == TaskBehavior::Flaky);
+        let max_attempts = MAX_ATTEMPTS + u32::from(task.1 == ChaosTaskBehavior::Flaky);
         let submit = self.tasks.submit(task).max_attempts(max_attempts).backoff(BACKOFF, BACKOFF).result_ttl(FOREVER);
         let is_planted = self.plant_bugs && task.0 == PLANTED_LOSS;
         let submit = match task.1 {
-            TaskBehavior::Hangs => submit.timeout(HANG_TIMEOUT),
-            _ if task.1 == TaskBehavior::CancelledWaiting || is_planted => submit.delay(FOREVER),
+            ChaosTaskBehavior::Hangs => submit.timeout(HANG_TIMEOUT),
+            _ if task.1 == ChaosTaskBehavior::CancelledWaiting || is_planted => submit.delay(FOREVER),
             _ => submit,
         };
         let handle = submit.await?;

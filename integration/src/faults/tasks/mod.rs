@@ -2,7 +2,7 @@
 //! killed and paused.
 //!
 //! Some tasks fail, panic, hang, are cancelled or abort their worker. Every task must have exactly one outcome, which
-//! must fit its [behaviour](check::TaskBehavior). No znode may remain, except for the recipe's empty directories.
+//! must fit its [behaviour](check::ChaosTaskBehavior). No znode may remain, except for the recipe's empty directories.
 //! [`run::run`] is the entry point.
 
 pub mod check;

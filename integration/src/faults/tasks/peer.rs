@@ -14,7 +14,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use tokio::sync::oneshot;
 use tracing::{Instrument, warn};
 
-use super::check::{ChaosTask, TaskBehavior, expected_value};
+use super::check::{ChaosTask, ChaosTaskBehavior, expected_value};
 use super::client::TaskChaosClient;
 use super::journal::{TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
@@ -121,13 +121,13 @@ async fn handle(
     journal.record(&TaskChaosJournalEntry::Started(number, process::id()))?;
     let error = behavior.error(number).unwrap_or_default();
     match behavior {
-        TaskBehavior::Slow => tokio::time::sleep(SLOW_TASK_DURATION).await,
-        TaskBehavior::Flaky if context.attempt() == 1 => return Err("the first attempt fails".into()),
-        TaskBehavior::Fails => return Err(error.into()),
-        TaskBehavior::FailsPermanently => return Err(HandlerError::permanent(error)),
-        TaskBehavior::Panics => std::panic::resume_unwind(Box::new(error)),
-        TaskBehavior::Poison => process::abort(),
-        TaskBehavior::Hangs | TaskBehavior::CancelledRunning => {
+        ChaosTaskBehavior::Slow => tokio::time::sleep(SLOW_TASK_DURATION).await,
+        ChaosTaskBehavior::Flaky if context.attempt() == 1 => return Err("the first attempt fails".into()),
+        ChaosTaskBehavior::Fails => return Err(error.into()),
+        ChaosTaskBehavior::FailsPermanently => return Err(HandlerError::permanent(error)),
+        ChaosTaskBehavior::Panics => std::panic::resume_unwind(Box::new(error)),
+        ChaosTaskBehavior::Poison => process::abort(),
+        ChaosTaskBehavior::Hangs | ChaosTaskBehavior::CancelledRunning => {
             context.progress(0.5);
             pending::<()>().await;
         }

@@ -6,11 +6,11 @@ use std::{io, thread};
 
 use menagerie_core::wire::txn::TxnRecord;
 
-use super::logs::MergedMemberTxnLogs;
+use super::logs::MergedTxnLog;
 use super::workload::RandomWorkload;
 use super::{ProcessEnsemble, ProcessEnsembleBuilder, network};
 use crate::TestResult;
-use crate::check::{self, ClientLog, ConsistencyCheckHistory, HistorySummary, SyncOpConsistencyLevel};
+use crate::check::{self, ClientHistory, ConsistencyCheckHistory, HistorySummary, SyncOpConsistencyLevel};
 use crate::harness::software::ServerSoftware;
 
 /// Number of members.
@@ -58,7 +58,7 @@ pub fn run(
     let mut ensemble = ensemble_builder(software, prefix)?.start()?;
     let servers = ensemble.members().iter().map(|member| member.spec().client_address()).collect();
     let workload = RandomWorkload::start(clients, servers, 10..50, seed);
-    let mut logs = MergedMemberTxnLogs::default();
+    let mut logs = MergedTxnLog::default();
     for step in 1..=steps {
         thread::sleep(Duration::from_millis(rng.u64(300..1_000)));
         let leader = ensemble.wait_for_leader()?;
@@ -119,7 +119,7 @@ fn heal(ensemble: &mut ProcessEnsemble, target: i64) -> io::Result<()> {
 }
 
 fn check_history(
-    clients: Vec<ClientLog>,
+    clients: Vec<ClientHistory>,
     committed: Vec<TxnRecord>,
     guarantee: SyncOpConsistencyLevel,
 ) -> TestResult<HistorySummary> {

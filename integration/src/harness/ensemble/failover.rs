@@ -14,7 +14,7 @@ use crate::TestResult;
 use crate::harness::downtime::DowntimeMeter;
 use crate::harness::jaas::{SUPER_USER, super_user_setting};
 use crate::harness::software::ServerSoftware;
-use crate::harness::writer::{WriterGroup, expect_no_violations};
+use crate::harness::writer::{BackgroundWriters, expect_no_violations};
 
 const WRITERS: usize = 4;
 
@@ -23,7 +23,7 @@ const WRITERS: usize = 4;
 pub struct FailoverTest {
     /// The ensemble under test.
     pub ensemble: ProcessEnsemble,
-    writers: WriterGroup,
+    writers: BackgroundWriters,
     reader: Client,
     meter: Arc<DowntimeMeter>,
 }
@@ -60,7 +60,7 @@ impl FailoverTest {
         let ensemble =
             block_in_place(|| ProcessEnsembleBuilder::three(software)?.default_ticks().set(key, &digest).start())?;
         let meter = Arc::new(DowntimeMeter::default());
-        let mut writers = WriterGroup::connect(&ensemble.connect_string(), WRITERS).await?;
+        let mut writers = BackgroundWriters::connect(&ensemble.connect_string(), WRITERS).await?;
         for writer in &mut writers.idle {
             writer.report_to(&meter);
         }

@@ -13,8 +13,8 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use menagerie_core::wire::CreateMode;
 
-use crate::check::model_client::RecordingClientFrame;
-use crate::check::{ClientLog, ModelRequest, ModelResponse, SansIoRecordingClient};
+use crate::check::model_client::ReceivedModelFrame;
+use crate::check::{ClientHistory, ModelRequest, ModelResponse, SansIoRecordingClient};
 use crate::harness::raw::RawConnection;
 
 /// Socket timeout, after which a client reconnects to a random member.
@@ -28,7 +28,7 @@ const MAX_CHILDREN: usize = 8;
 #[derive(Debug)]
 pub struct RandomWorkload {
     shared: Arc<RandomWorkloadState>,
-    threads: Vec<JoinHandle<io::Result<ClientLog>>>,
+    threads: Vec<JoinHandle<io::Result<ClientHistory>>>,
 }
 
 #[derive(Debug)]
@@ -72,9 +72,9 @@ impl RandomWorkload {
     ///
     /// # Errors
     /// Fails if a client panicked or could not decode a message from a server.
-    pub fn stop(self) -> io::Result<Vec<ClientLog>> {
+    pub fn stop(self) -> io::Result<Vec<ClientHistory>> {
         self.shared.stop.store(true, Ordering::Relaxed);
-        let joined = |thread: JoinHandle<io::Result<ClientLog>>| {
+        let joined = |thread: JoinHandle<io::Result<ClientHistory>>| {
             thread.join().unwrap_or_else(|_| Err(io::Error::other("a client has panicked")))
         };
         self.threads.into_iter().map(joined).collect()
@@ -92,7 +92,7 @@ struct WorkloadClient {
 }
 
 impl WorkloadClient {
-    fn run(mut self) -> io::Result<ClientLog> {
+    fn run(mut self) -> io::Result<ClientHistory> {
         let mut connection = None;
         while !self.shared.stop.load(Ordering::Relaxed) {
             let outcome = match &mut connection {
@@ -121,7 +121,7 @@ impl WorkloadClient {
         let server = self.shared.servers[self.rng.usize(..self.shared.servers.len())];
         let mut connection = RawConnection::connect(server, IO_TIMEOUT)?;
         connection.send_frame(&self.model.connect_request())?;
-        if !matches!(self.receive(&mut connection)?, RecordingClientFrame::Connected) {
+        if !matches!(self.receive(&mut connection)?, ReceivedModelFrame::Connected) {
             return Ok(None);
         }
         if let Some(watches) = self.model.restore_watches() {
@@ -142,14 +142,14 @@ impl WorkloadClient {
         }
         while self.model.in_flight() > 0 {
             match self.receive(connection)? {
-                RecordingClientFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
+                ReceivedModelFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
                     self.model.reset_session();
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
-                RecordingClientFrame::Response(request, _) if request.is_write() => {
+                ReceivedModelFrame::Response(request, _) if request.is_write() => {
                     self.shared.write_replies.fetch_add(1, Ordering::Relaxed);
                 }
-                RecordingClientFrame::Response(
+                ReceivedModelFrame::Response(
                     ModelRequest::GetChildren { path, .. },
                     ModelResponse::Children(names),
                 ) => {
@@ -168,7 +168,7 @@ impl WorkloadClient {
         connection.send_frame(&frame)
     }
 
-    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<RecordingClientFrame> {
+    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<ReceivedModelFrame> {
         let content = connection.receive()?;
         let now = self.now();
         let decode_error =

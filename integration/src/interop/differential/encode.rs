@@ -7,7 +7,7 @@ use menagerie_core::wire::{Acl, Zxid, frame};
 
 use super::schema;
 use super::step::{
-    DifferentialRequestArg, ScriptConnectParams, ScriptOp, ScriptRequest, ScriptSessionPassword, ScriptZxid,
+    ConnectPasswordChoice, DifferentialRequestArg, ScriptConnectParams, ScriptOp, ScriptRequest, ScriptZxid,
 };
 
 /// The values that resolve a script's symbolic zxids on one server.
@@ -54,10 +54,10 @@ pub fn connect(connect: &ScriptConnectParams, session: i64, own_password: &[u8],
     let session_id = if connect.resume { session } else { 0 };
     let own_password = if connect.resume { own_password } else { &[0; PASSWORD_LENGTH] };
     let password = match connect.password {
-        ScriptSessionPassword::Own => Some(own_password.to_vec()),
-        ScriptSessionPassword::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
-        ScriptSessionPassword::Null => None,
-        ScriptSessionPassword::Empty => Some(Vec::new()),
+        ConnectPasswordChoice::Own => Some(own_password.to_vec()),
+        ConnectPasswordChoice::Wrong => Some(own_password.iter().map(|byte| byte ^ 1).collect()),
+        ConnectPasswordChoice::Null => None,
+        ConnectPasswordChoice::Empty => Some(Vec::new()),
     };
     let request = ConnectRequest {
         protocol_version: 0,

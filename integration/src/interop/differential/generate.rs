@@ -12,8 +12,8 @@ use fastrand::Rng;
 use menagerie_core::wire::{Acl, Perms};
 
 use super::step::{
-    DifferentialRequestArg, DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptOp,
-    ScriptRequest, ScriptSessionPassword, ScriptZxid,
+    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams,
+    ScriptOp, ScriptRequest, ScriptZxid,
 };
 
 const CLIENTS: [&str; 4] = ["a", "b", "c", "d"];
@@ -113,10 +113,10 @@ impl DifferentialStepGenerator {
         match self.clients[client] {
             FuzzClientConnectionState::New => {
                 let password = self.pick(&[
-                    ScriptSessionPassword::Own,
-                    ScriptSessionPassword::Own,
-                    ScriptSessionPassword::Null,
-                    ScriptSessionPassword::Empty,
+                    ConnectPasswordChoice::Own,
+                    ConnectPasswordChoice::Own,
+                    ConnectPasswordChoice::Null,
+                    ConnectPasswordChoice::Empty,
                 ]);
                 steps.push(DifferentialScriptStep::new(
                     CLIENTS[client],
@@ -126,7 +126,7 @@ impl DifferentialStepGenerator {
             }
             FuzzClientConnectionState::Disconnected => {
                 let resume = self.resume();
-                let refused = resume.password == ScriptSessionPassword::Wrong;
+                let refused = resume.password == ConnectPasswordChoice::Wrong;
                 steps.push(DifferentialScriptStep::new(CLIENTS[client], DifferentialStepAction::Connect(resume)));
                 self.clients[client] = if refused {
                     FuzzClientConnectionState::Disconnected
@@ -150,7 +150,7 @@ impl DifferentialStepGenerator {
     }
 
     fn resume(&mut self) -> ScriptConnectParams {
-        let password = if self.rng.u8(..8) == 0 { ScriptSessionPassword::Wrong } else { ScriptSessionPassword::Own };
+        let password = if self.rng.u8(..8) == 0 { ConnectPasswordChoice::Wrong } else { ConnectPasswordChoice::Own };
         let seen = if self.rng.bool() { ScriptZxid::Seen } else { ScriptZxid::Exactly(0) };
         ScriptConnectParams { resume: true, seen, password, ..connect() }
     }
@@ -162,7 +162,7 @@ impl DifferentialStepGenerator {
             0 | 1 => (DifferentialStepAction::Drop, FuzzClientConnectionState::Disconnected),
             2 => (
                 DifferentialStepAction::Connect(ScriptConnectParams {
-                    password: ScriptSessionPassword::Own,
+                    password: ConnectPasswordChoice::Own,
                     ..self.resume()
                 }),
                 FuzzClientConnectionState::Connected,

@@ -25,12 +25,12 @@ use menagerie_core::wire::Acl;
 
 use super::schema::{self, RequestFieldType};
 use super::step::{
-    DifferentialRequestArg, DifferentialScript, DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams,
-    ScriptOp, ScriptRequest, ScriptSessionPassword, ScriptZxid,
+    ConnectPasswordChoice, DifferentialRequestArg, DifferentialScript, DifferentialScriptStep, DifferentialStepAction,
+    ScriptConnectParams, ScriptOp, ScriptRequest, ScriptZxid,
 };
 use super::text::{self, DifferentialScriptToken};
 
-type DifferentialStepTokens = Peekable<IntoIter<DifferentialScriptToken>>;
+type ScriptTokenStream = Peekable<IntoIter<DifferentialScriptToken>>;
 
 /// Parses a script.
 ///
@@ -77,7 +77,7 @@ pub fn step(line: &str, number: usize) -> Result<DifferentialScriptStep, String>
     }
 }
 
-fn action(tokens: &mut DifferentialStepTokens) -> Result<DifferentialStepAction, String> {
+fn action(tokens: &mut ScriptTokenStream) -> Result<DifferentialStepAction, String> {
     let mut request = ScriptRequest::from(ScriptOp::new("ping", Vec::new()));
     loop {
         let name = word(tokens)?;
@@ -101,16 +101,16 @@ fn action(tokens: &mut DifferentialStepTokens) -> Result<DifferentialStepAction,
     }
 }
 
-fn connect(tokens: &mut DifferentialStepTokens, resume: bool) -> Result<ScriptConnectParams, String> {
+fn connect(tokens: &mut ScriptTokenStream, resume: bool) -> Result<ScriptConnectParams, String> {
     let mut connect = ScriptConnectParams { resume, ..ScriptConnectParams::default() };
     while tokens.peek().is_some() {
         let option = word(tokens)?;
         match option.split_once('=') {
             Some(("timeout", ms)) => connect.timeout_ms = number(ms)?,
             Some(("seen", seen)) => connect.seen = zxid(seen)?,
-            Some(("password", "wrong")) => connect.password = ScriptSessionPassword::Wrong,
-            Some(("password", "null")) => connect.password = ScriptSessionPassword::Null,
-            Some(("password", "empty")) => connect.password = ScriptSessionPassword::Empty,
+            Some(("password", "wrong")) => connect.password = ConnectPasswordChoice::Wrong,
+            Some(("password", "null")) => connect.password = ConnectPasswordChoice::Null,
+            Some(("password", "empty")) => connect.password = ConnectPasswordChoice::Empty,
             Some(("readonly", "absent")) => connect.read_only = None,
             Some(("readonly", byte)) => connect.read_only = Some(number(byte)?),
             _ => return Err(format!("unknown connect option {option}")),
@@ -119,13 +119,13 @@ fn connect(tokens: &mut DifferentialStepTokens, resume: bool) -> Result<ScriptCo
     Ok(connect)
 }
 
-fn op(name: &str, tokens: &mut DifferentialStepTokens) -> Result<ScriptOp, String> {
+fn op(name: &str, tokens: &mut ScriptTokenStream) -> Result<ScriptOp, String> {
     let spec = schema::by_name(name).ok_or_else(|| format!("unknown operation {name}"))?;
     let args = spec.request.iter().map(|field| argument(*field, tokens)).collect::<Result<_, _>>()?;
     Ok(ScriptOp { spec, args })
 }
 
-fn argument(field: RequestFieldType, tokens: &mut DifferentialStepTokens) -> Result<DifferentialRequestArg, String> {
+fn argument(field: RequestFieldType, tokens: &mut ScriptTokenStream) -> Result<DifferentialRequestArg, String> {
     Ok(match field {
         RequestFieldType::Path | RequestFieldType::Text => DifferentialRequestArg::Str(string(tokens)?),
         RequestFieldType::Data => DifferentialRequestArg::Data(data(tokens)?),
@@ -160,7 +160,7 @@ fn argument(field: RequestFieldType, tokens: &mut DifferentialStepTokens) -> Res
     })
 }
 
-fn string(tokens: &mut DifferentialStepTokens) -> Result<Option<String>, String> {
+fn string(tokens: &mut ScriptTokenStream) -> Result<Option<String>, String> {
     match tokens.next() {
         Some(DifferentialScriptToken::Word(word)) if word == "null" => Ok(None),
         Some(DifferentialScriptToken::Word(string) | DifferentialScriptToken::Quoted(string)) => Ok(Some(string)),
@@ -168,7 +168,7 @@ fn string(tokens: &mut DifferentialStepTokens) -> Result<Option<String>, String>
     }
 }
 
-fn data(tokens: &mut DifferentialStepTokens) -> Result<Option<Vec<u8>>, String> {
+fn data(tokens: &mut ScriptTokenStream) -> Result<Option<Vec<u8>>, String> {
     match tokens.next() {
         Some(DifferentialScriptToken::Word(word)) if word == "null" => Ok(None),
         Some(DifferentialScriptToken::Word(word)) => {
@@ -179,7 +179,7 @@ fn data(tokens: &mut DifferentialStepTokens) -> Result<Option<Vec<u8>>, String> 
     }
 }
 
-fn acl(tokens: &mut DifferentialStepTokens) -> Result<Option<Vec<Acl>>, String> {
+fn acl(tokens: &mut ScriptTokenStream) -> Result<Option<Vec<Acl>>, String> {
     if tokens.next_if_eq(&DifferentialScriptToken::Word("open".to_owned())).is_some() {
         return Ok(Some(Acl::open()));
     }
@@ -192,7 +192,7 @@ fn acl(tokens: &mut DifferentialStepTokens) -> Result<Option<Vec<Acl>>, String> 
 }
 
 fn list<T>(
-    tokens: &mut DifferentialStepTokens,
+    tokens: &mut ScriptTokenStream,
     element: impl Fn(DifferentialScriptToken) -> Result<T, String>,
 ) -> Result<Option<Vec<T>>, String> {
     if tokens.next_if_eq(&DifferentialScriptToken::Word("null".to_owned())).is_some() {
@@ -217,14 +217,14 @@ fn zxid(word: &str) -> Result<ScriptZxid, String> {
     }
 }
 
-fn word(tokens: &mut DifferentialStepTokens) -> Result<String, String> {
+fn word(tokens: &mut ScriptTokenStream) -> Result<String, String> {
     match tokens.next() {
         Some(DifferentialScriptToken::Word(word)) => Ok(word),
         other => Err(format!("expected a word, found {other:?}")),
     }
 }
 
-fn expect(tokens: &mut DifferentialStepTokens, bracket: char) -> Result<(), String> {
+fn expect(tokens: &mut ScriptTokenStream, bracket: char) -> Result<(), String> {
     match tokens.next() {
         Some(DifferentialScriptToken::Bracket(found)) if found == bracket => Ok(()),
         other => Err(format!("expected {bracket}, found {other:?}")),

@@ -54,14 +54,14 @@ pub struct ScriptConnectParams {
     /// Whether to resume the client's session instead of opening a new one.
     pub resume: bool,
     /// The password to send.
-    pub password: ScriptSessionPassword,
+    pub password: ConnectPasswordChoice,
     /// The trailing read-only byte, which old clients omit.
     pub read_only: Option<u8>,
 }
 
 /// The choice of password in a connect request.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ScriptSessionPassword {
+pub enum ConnectPasswordChoice {
     /// The session's password, or zeros for a new session.
     Own,
     /// The session's password with the lowest bit of each byte flipped.
@@ -135,7 +135,7 @@ impl Default for ScriptConnectParams {
             timeout_ms: 60_000,
             seen: ScriptZxid::Exactly(0),
             resume: false,
-            password: ScriptSessionPassword::Own,
+            password: ConnectPasswordChoice::Own,
             read_only: Some(0),
         }
     }
@@ -240,10 +240,10 @@ impl Display for ScriptConnectParams {
             write!(f, " seen={}", self.seen)?;
         }
         match self.password {
-            ScriptSessionPassword::Own => {}
-            ScriptSessionPassword::Wrong => f.write_str(" password=wrong")?,
-            ScriptSessionPassword::Null => f.write_str(" password=null")?,
-            ScriptSessionPassword::Empty => f.write_str(" password=empty")?,
+            ConnectPasswordChoice::Own => {}
+            ConnectPasswordChoice::Wrong => f.write_str(" password=wrong")?,
+            ConnectPasswordChoice::Null => f.write_str(" password=null")?,
+            ConnectPasswordChoice::Empty => f.write_str(" password=empty")?,
         }
         match self.read_only {
             Some(0) => Ok(()),

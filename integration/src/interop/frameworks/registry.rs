@@ -9,7 +9,7 @@ use super::journal::{InteropJournalEvent, InteropJournalLine};
 
 /// The state of the registry after a prefix of the journal.
 #[derive(Debug, Default)]
-struct ServiceRegistryCheckState<'a> {
+struct ServiceRegistryModel<'a> {
     /// The port with which each generation was published.
     published: BTreeMap<&'a str, i64>,
     /// The newest generation of each process.
@@ -31,7 +31,7 @@ struct ServiceRegistryCheckState<'a> {
 ///
 /// Returns the number of generations and the number of observed disappearances.
 pub fn check(lines: &[InteropJournalLine]) -> Result<(usize, usize), String> {
-    let mut state = ServiceRegistryCheckState::default();
+    let mut state = ServiceRegistryModel::default();
     let mut gone = 0;
     for line in lines {
         state.apply(line).map_err(|reason| format!("{reason}: {line:?}"))?;
@@ -42,7 +42,7 @@ pub fn check(lines: &[InteropJournalLine]) -> Result<(usize, usize), String> {
 
 /// Returns true once no live process sees the instance of a killed process, or if the journal violates an invariant.
 pub fn dead_instances_are_gone(lines: &[InteropJournalLine]) -> bool {
-    let mut state = ServiceRegistryCheckState::default();
+    let mut state = ServiceRegistryModel::default();
     if !lines.iter().all(|line| state.apply(line).is_ok()) {
         // Stop waiting, so that `check` can report the violation.
         return true;
@@ -54,7 +54,7 @@ pub fn dead_instances_are_gone(lines: &[InteropJournalLine]) -> bool {
         .all(|((observer, process), (_, is_visible))| is_alive(process) || !is_alive(observer) || !is_visible)
 }
 
-impl<'a> ServiceRegistryCheckState<'a> {
+impl<'a> ServiceRegistryModel<'a> {
     fn apply(&mut self, line: &'a InteropJournalLine) -> Result<(), String> {
         let (author, subject) = (line.process.as_str(), line.subject.as_str());
         match line.event {

@@ -20,7 +20,7 @@ const NAME: &str = "partition";
 pub struct PartitionRecipeScenario;
 
 /// One future for each item that the actor holds. Each returns the name of its item after releasing it.
-type HeldPartitionItemFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
+type ItemReleaseFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
 
 fn items(actors: usize) -> Vec<String> {
     (0..actors.max(6)).map(|item| format!("item-{item}")).collect()
@@ -117,8 +117,8 @@ async fn hold_shares<'a>(
     actor: &'a RecipeActor,
     shares: &mut PartitionShareStream,
     mut is_done: impl FnMut(&[String]) -> bool,
-) -> ScenarioResult<HeldPartitionItemFutures<'a>> {
-    let (mut holds, mut held) = (HeldPartitionItemFutures::new(), Vec::new());
+) -> ScenarioResult<ItemReleaseFutures<'a>> {
+    let (mut holds, mut held) = (ItemReleaseFutures::new(), Vec::new());
     while !is_done(&held) {
         tokio::select! {
             biased;

@@ -80,17 +80,17 @@ impl MemoryNetwork {
 
     /// Returns the connector through which `client` opens its streams.
     pub fn connector(&self, client: usize) -> Arc<dyn Connect> {
-        Arc::new(MemoryConnector { network: self.clone(), client })
+        Arc::new(SimNetworkConnector { network: self.clone(), client })
     }
 }
 
 #[derive(Debug)]
-struct MemoryConnector {
+struct SimNetworkConnector {
     network: MemoryNetwork,
     client: usize,
 }
 
-impl Connect for MemoryConnector {
+impl Connect for SimNetworkConnector {
     /// Connects to the member whose number, starting at 1, is the port.
     fn connect(&self, host: HostPort) -> ConnectFuture {
         let (network, client, member) = (self.network.clone(), self.client, SimMemberIndex::from(host.port) - 1);
@@ -103,7 +103,7 @@ impl Connect for MemoryConnector {
                 id
             };
             network.activity.notify_one();
-            let end = PipeClientEnd { network, id };
+            let end = SimClientStream { network, id };
             std::future::poll_fn(|cx| {
                 end.poll_pipe(cx, |pipe| if pipe.conn.is_some() { Poll::Ready(()) } else { Poll::Pending })
             })
@@ -114,12 +114,12 @@ impl Connect for MemoryConnector {
 }
 
 /// The client's end of a stream.
-struct PipeClientEnd {
+struct SimClientStream {
     network: MemoryNetwork,
     id: u64,
 }
 
-impl PipeClientEnd {
+impl SimClientStream {
     /// Calls `poll` on the stream, and registers the task's waker if the result is pending.
     fn poll_pipe<T>(&self, cx: &Context<'_>, poll: impl FnOnce(&mut MemoryPipe) -> Poll<T>) -> Poll<T> {
         let mut pipes = self.network.pipes();
@@ -132,7 +132,7 @@ impl PipeClientEnd {
     }
 }
 
-impl AsyncRead for PipeClientEnd {
+impl AsyncRead for SimClientStream {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buffer: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         self.poll_pipe(cx, |pipe| {
             if pipe.to_client.is_empty() && !pipe.closed {
@@ -145,7 +145,7 @@ impl AsyncRead for PipeClientEnd {
     }
 }
 
-impl AsyncWrite for PipeClientEnd {
+impl AsyncWrite for SimClientStream {
     fn poll_write(self: Pin<&mut Self>, cx: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
         let wrote = self.poll_pipe(cx, |pipe| {
             if pipe.closed {
@@ -167,7 +167,7 @@ impl AsyncWrite for PipeClientEnd {
     }
 }
 
-impl Drop for PipeClientEnd {
+impl Drop for SimClientStream {
     fn drop(&mut self) {
         if let Some(pipe) = self.network.pipes().all.get_mut(&self.id) {
             pipe.dropped = true;

@@ -14,8 +14,8 @@ use menagerie_core::zab::ZabRole;
 use super::host::SimConnection;
 use super::oracle::violated;
 use super::{QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimConnectionMessage, SimViolation};
-use crate::check::model_client::RecordingClientFrame;
-use crate::check::{ClientLog, ModelRequest, ModelResponse, SansIoRecordingClient};
+use crate::check::model_client::ReceivedModelFrame;
+use crate::check::{ClientHistory, ModelRequest, ModelResponse, SansIoRecordingClient};
 use crate::sim::network::SimMemberIndex;
 use crate::sim::world::SimEvent;
 
@@ -108,7 +108,7 @@ pub struct SimClients {
 
 impl SimClients {
     /// Returns each client's log of requests, replies and watch events.
-    pub fn logs(&self) -> Vec<ClientLog> {
+    pub fn logs(&self) -> Vec<ClientHistory> {
         self.all.iter().map(|client| client.protocol.log().clone()).collect()
     }
 
@@ -429,27 +429,27 @@ impl ServerSimWorld {
         }
         let received = client.protocol.on_frame(now_ms, &frame);
         let received = received.or_else(|error| violated(now_ms, "replies are valid", error.to_string()))?;
-        if let (RecordingClientFrame::Response(request, _), Some(header)) = (&received, header) {
+        if let (ReceivedModelFrame::Response(request, _), Some(header)) = (&received, header) {
             client.check_reply_order(now_ms, request, header.zxid)?;
         }
         match received {
-            RecordingClientFrame::Connected => {
+            ReceivedModelFrame::Connected => {
                 client.since_ms = now_ms;
                 if let Some(watches) = client.protocol.restore_watches() {
                     self.send_request(index, watches);
                 }
             }
-            RecordingClientFrame::SessionExpired => client.conn = None,
-            RecordingClientFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
+            ReceivedModelFrame::SessionExpired => client.conn = None,
+            ReceivedModelFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
                 client.conn = None;
                 client.protocol.on_disconnect(now_ms);
                 client.protocol.reset_session();
             }
-            RecordingClientFrame::Response(request, response) => {
+            ReceivedModelFrame::Response(request, response) => {
                 client.wrote_after_faults |=
                     now_ms > self.options.faults_ms && request.is_write() && !is_failure(&response);
             }
-            RecordingClientFrame::Other => {}
+            ReceivedModelFrame::Other => {}
         }
         Ok(())
     }

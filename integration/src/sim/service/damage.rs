@@ -20,7 +20,7 @@ const MIN_COMMITS_BEFORE_WIPE: usize = 5;
 
 /// A step of the storage fault schedule.
 #[derive(Clone, Copy, Debug)]
-pub enum DamageStep {
+pub enum StorageFaultStep {
     /// Damages a random member, and schedules the next such step.
     Next,
     /// Starts a member that is down.
@@ -30,21 +30,21 @@ pub enum DamageStep {
 }
 
 impl ServerSimWorld {
-    pub(super) fn schedule_damage_step(&mut self, delay_ms: u64, step: DamageStep) {
+    pub(super) fn schedule_damage_step(&mut self, delay_ms: u64, step: StorageFaultStep) {
         self.schedule(delay_ms, SimEvent::Model(ServerSimEvent::Damage(step)));
     }
 
-    pub(super) fn run_damage_step(&mut self, step: DamageStep) -> Result<(), SimViolation> {
+    pub(super) fn run_damage_step(&mut self, step: StorageFaultStep) -> Result<(), SimViolation> {
         match step {
-            DamageStep::Start(at) => self.start(at),
+            StorageFaultStep::Start(at) => self.start(at),
             _ if self.faults_have_ended() => Ok(()),
-            DamageStep::Interrupt(at) => {
+            StorageFaultStep::Interrupt(at) => {
                 self.crash(at);
                 self.start(at)
             }
-            DamageStep::Next => {
+            StorageFaultStep::Next => {
                 let (delay_ms, at) = (self.rng.u64(20..700), self.rng.usize(..self.members.len()));
-                self.schedule_damage_step(delay_ms, DamageStep::Next);
+                self.schedule_damage_step(delay_ms, StorageFaultStep::Next);
                 self.damage_member(at)
             }
         }
@@ -88,10 +88,10 @@ impl ServerSimWorld {
             }
         }
         let down_ms = if self.rng.bool() { self.rng.u64(..10) } else { self.rng.u64(..800) };
-        self.schedule_damage_step(down_ms, DamageStep::Start(at));
+        self.schedule_damage_step(down_ms, StorageFaultStep::Start(at));
         if self.rng.u8(..3) == 0 {
             let up_ms = self.rng.u64(1..50);
-            self.schedule_damage_step(down_ms + up_ms, DamageStep::Interrupt(at));
+            self.schedule_damage_step(down_ms + up_ms, StorageFaultStep::Interrupt(at));
         }
         Ok(())
     }

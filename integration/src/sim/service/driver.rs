@@ -9,7 +9,7 @@ use menagerie_core::wire::quorum::{PROBE_SESSION, ServerState, ZabPacket};
 use menagerie_core::wire::txn::Txn;
 use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
 
-use super::damage::DamageStep;
+use super::damage::StorageFaultStep;
 use super::member::SimMemberVolatileState;
 use super::options::ServerSimBug;
 use super::oracle::violated;
@@ -18,14 +18,14 @@ use super::{ServerSimEvent, ServerSimReport, ServerSimState, ServerSimWorld, Sim
 use crate::sim::disk::EncodedTxn;
 use crate::sim::nemesis::{self, SimFault};
 use crate::sim::network::SimMemberIndex;
-use crate::sim::world::{LinkMessage, SimDriver, SimEvent};
+use crate::sim::world::{SimDriver, SimEvent, SimLinkMessage};
 
 impl SimDriver<ServerSimState> for ServerSimWorld {
     fn start_workload(&mut self) {
         (0..self.options.clients).for_each(|_| self.new_client(60));
         self.schedule(500, SimEvent::Model(ServerSimEvent::OperatorStep));
         if self.options.damages_storage && self.options.has_real_storage() {
-            self.schedule_damage_step(300, DamageStep::Next);
+            self.schedule_damage_step(300, StorageFaultStep::Next);
         }
         self.schedule_corruption();
     }
@@ -120,7 +120,7 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
             .or_else(|error| violated(self.now_ms, "storage is consistent", format!("member {at}: {error}")))?;
         if !is_synced && !may_fail {
             // The member has found damaged files, and restarts by itself.
-            self.schedule_damage_step(1, DamageStep::Start(at));
+            self.schedule_damage_step(1, StorageFaultStep::Start(at));
         }
         Ok(is_synced)
     }
@@ -141,19 +141,19 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
 
     /// Delivers a message to a member. Packets that arrive at the same time are sometimes delivered as one batch, as
     /// after one socket read.
-    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: LinkMessage) -> Result<(), SimViolation> {
+    fn receive(&mut self, link: LinkId, to: SimMemberIndex, message: SimLinkMessage) -> Result<(), SimViolation> {
         let mut packets = match message {
-            LinkMessage::Packet(packet) if self.members[to].is_up() && self.network.try_deliver(link, to) => {
+            SimLinkMessage::Packet(packet) if self.members[to].is_up() && self.network.try_deliver(link, to) => {
                 vec![packet]
             }
             other => return self.check_lineage(to, &other).and_then(|()| self.deliver(link, to, other)),
         };
         let is_next = |event: &SimEvent<_>| match event {
-            SimEvent::Receive(at, on, LinkMessage::Packet(_)) => (*at, *on) == (to, link),
+            SimEvent::Receive(at, on, SimLinkMessage::Packet(_)) => (*at, *on) == (to, link),
             _ => false,
         };
         while self.rng.bool()
-            && let Some(SimEvent::Receive(_, _, LinkMessage::Packet(packet))) = self.next_now_if(is_next)
+            && let Some(SimEvent::Receive(_, _, SimLinkMessage::Packet(packet))) = self.next_now_if(is_next)
         {
             packets.push(packet);
         }
@@ -193,8 +193,8 @@ impl ServerSimWorld {
 
     /// Checks that a snapshot in `message` does not contradict the tree of member `to`. Skips a member that has lost
     /// data.
-    fn check_lineage(&self, to: SimMemberIndex, message: &LinkMessage) -> Result<(), SimViolation> {
-        if let (LinkMessage::Snapshot(_, txns), Some(running)) = (message, &self.members[to].running)
+    fn check_lineage(&self, to: SimMemberIndex, message: &SimLinkMessage) -> Result<(), SimViolation> {
+        if let (SimLinkMessage::Snapshot(_, txns), Some(running)) = (message, &self.members[to].running)
             && running.replica.peer().epochs().has_history()
             && let SnapshotLineage::Conflict { path } = running.shared.lineage(&replay_log(txns, None).0)
         {
@@ -316,7 +316,7 @@ impl ServerSimWorld {
                 if self.has_bug(ServerSimBug::SnapshotShort) {
                     snapshot.pop();
                 }
-                self.send(at, link, LinkMessage::Snapshot(ZabPacket::Snap { zxid }, snapshot));
+                self.send(at, link, SimLinkMessage::Snapshot(ZabPacket::Snap { zxid }, snapshot));
             }
             ReplicaOutput::Zab(output) => self.zab_output(at, output),
             ReplicaOutput::RoleChanged(role) => {
@@ -378,7 +378,7 @@ impl ServerSimWorld {
         if let ZabPacket::Proposal { zxid, .. } = packet
             && self.has_bug(ServerSimBug::ReplyBeforeQuorum)
         {
-            self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(ZabPacket::Ack { zxid })));
+            self.schedule(0, SimEvent::Receive(at, link, SimLinkMessage::Packet(ZabPacket::Ack { zxid })));
         }
         let forged = match (self.options.planted_bug, &packet) {
             (Some(ServerSimBug::SyncNotConfirmed), ZabPacket::Ping { zxid, touches: None }) => {
@@ -399,9 +399,9 @@ impl ServerSimWorld {
             && self.has_bug(ServerSimBug::ForwardedTwice)
             && self.rng.u8(..10) == 0
         {
-            self.send(at, link, LinkMessage::Packet(packet.clone()));
+            self.send(at, link, SimLinkMessage::Packet(packet.clone()));
         }
-        self.send(at, link, LinkMessage::Packet(packet));
+        self.send(at, link, SimLinkMessage::Packet(packet));
         Ok(())
     }
 

@@ -5,14 +5,14 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::replica::pipeline::{
-    InjectedPipelineBug, LazyTreeGuard, PipelineHost, PipelineSubmitOutcome, ReplicaToConnectionMessage,
-    RequestPipeline,
+    InjectedPipelineBug, LazyTreeGuard, PipelineSubmitOutcome, ReplicaToConnectionMessage, RequestPipeline,
+    RequestPipelineHost,
 };
 use menagerie_core::replica::read::{self, ReadRequestCaller};
 use menagerie_core::replica::{ConnId, ReplicaRequest, ReplyAndWatchEventSink, SharedReplicaState};
 use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::wire::jute::{Decode, Encode};
-use menagerie_core::wire::proto::{PathRequest, ReplyHeader, RequestHeader};
+use menagerie_core::wire::proto::{PathWatchRequest, ReplyHeader, RequestHeader};
 use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType, frame};
 
 use super::options::ServerSimBug;
@@ -58,7 +58,7 @@ struct SimPipelineHost {
     bug: Option<ServerSimBug>,
 }
 
-impl PipelineHost for SimPipelineHost {
+impl RequestPipelineHost for SimPipelineHost {
     type Tag = ();
 
     fn caller(&self) -> ReadRequestCaller<'_> {
@@ -224,7 +224,7 @@ impl SimConnection {
             // Turn the `sync` into a read, which this member answers without asking the leader.
             (Some(ServerSimBug::SyncAnsweredLocally), Some(OpCode::Sync)) => {
                 RequestHeader { xid, op: OpCode::Exists.code() }.encode(&mut buffer);
-                PathRequest { path: "/".into(), watch: false }.encode(&mut buffer);
+                PathWatchRequest { path: "/".into(), watch: false }.encode(&mut buffer);
                 buffer.freeze()
             }
             _ => frame,

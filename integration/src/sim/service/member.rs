@@ -13,7 +13,7 @@ use super::ServerSimState;
 use super::file_damage::FileDamage;
 use super::host::{SimConnection, SimReplicaOutbox};
 use super::options::{ServerSimBug, ServerSimOptions};
-use super::storage::{CrashOutcome, SimMemberDataDir};
+use super::storage::{CrashRecoveryOutcome, SimMemberDataDir};
 use super::txns::{SimTreeSnapshot, last_config, last_zxid_of, replay_log};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::world::{self, TICK_MS};
@@ -179,14 +179,14 @@ impl ServerSimMember {
             let writes = self.disk.unsynced_writes(WriteSeq::MAX);
             let outcome = storage.crash(&writes, shared, self.machine.next_damage.take());
             let is_explained = outcome.and_then(|outcome| match outcome {
-                CrashOutcome::Lost(reason) if !storage.is_damaged() && !self.disk.may_be_marked_lost() => {
+                CrashRecoveryOutcome::Lost(reason) if !storage.is_damaged() && !self.disk.may_be_marked_lost() => {
                     Err(format!("recovery reports a loss although no file was damaged: {reason}"))
                 }
-                CrashOutcome::Lost(_) | CrashOutcome::Wiped => {
-                    self.disk.forget(outcome != CrashOutcome::Wiped);
+                CrashRecoveryOutcome::Lost(_) | CrashRecoveryOutcome::Wiped => {
+                    self.disk.forget(outcome != CrashRecoveryOutcome::Wiped);
                     Ok(())
                 }
-                CrashOutcome::Recovered(found) => self.disk.crash_to(found).then_some(()).ok_or_else(|| {
+                CrashRecoveryOutcome::Recovered(found) => self.disk.crash_to(found).then_some(()).ok_or_else(|| {
                     format!("recovery found {found:?}, which matches no prefix of the unsynced writes {writes:?}")
                 }),
             });

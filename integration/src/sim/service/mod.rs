@@ -42,9 +42,9 @@ use crate::check::{self, ConsistencyCheckHistory};
 use crate::sim::command::RunnableSimulation;
 use crate::sim::disk::SimDisk;
 use crate::sim::network::SimMemberIndex;
-use crate::sim::world::{self, SimKindState};
+use crate::sim::world::{self, SimSpecificState};
 use clients::SimClients;
-use damage::DamageStep;
+use damage::StorageFaultStep;
 use member::{ServerSimMember, SimMemberPersistentState, SimMemberVolatileState};
 use operator::SimOperator;
 use oracle::{ServerSimOracle, violated};
@@ -111,7 +111,7 @@ pub enum ServerSimEvent {
     /// The simulated operator, which sends `reconfig` requests, takes its next step.
     OperatorStep,
     /// A step of the storage fault schedule.
-    Damage(DamageStep),
+    Damage(StorageFaultStep),
     /// A member's tree is corrupted.
     CorruptTree,
     /// A planted bug passes a packet to a member, even if the link is cut.
@@ -134,7 +134,7 @@ pub struct ServerSimState {
     pub(super) is_without_quorum: bool,
 }
 
-impl SimKindState for ServerSimState {
+impl SimSpecificState for ServerSimState {
     type Bug = ServerSimBug;
     type Event = ServerSimEvent;
     type Process = SimMemberVolatileState;

@@ -12,8 +12,8 @@ use menagerie_core::replica::SharedReplicaState;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Disk, DurableStore, EpochFile, Error, LocalHistoryIntegrity, MemDisk, RecoveredData, StartedStorage,
-    StorageRecoveryOptions, StorageStartOptions, StoreOptions, TxnLogOptions, WATERMARKS_FILE,
+    self, Disk, DurableStore, DurableStoreOptions, EpochFile, Error, LocalHistoryIntegrity, MemDisk, RecoveredData,
+    StartedStorage, StorageRecoveryOptions, StorageStartOptions, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
@@ -22,7 +22,7 @@ use super::file_damage::{self, FileDamage};
 use super::options::{ServerSimBug, ServerSimOptions};
 use super::txns::{last_zxid_of, replay_log};
 use crate::TestResult;
-use crate::sim::disk::{EncodedTxn, RecoveredPosition};
+use crate::sim::disk::{EncodedTxn, RecoveredEpochsAndZxid};
 
 const DIR: &str = "/data/version-2";
 /// The log directory of the members that have a separate one.
@@ -32,9 +32,9 @@ const RETAINED_SNAPSHOTS: usize = 3;
 
 /// The state that recovery finds after a crash.
 #[derive(Debug, PartialEq, Eq)]
-pub enum CrashOutcome {
+pub enum CrashRecoveryOutcome {
     /// Recovery finds nothing missing.
-    Recovered(RecoveredPosition),
+    Recovered(RecoveredEpochsAndZxid),
     /// Recovery reports a loss, for this reason.
     Lost(String),
     /// All files are gone, which recovery cannot tell from a first start.
@@ -80,7 +80,7 @@ impl SimMemberDataDir {
             is_member: true,
             autocreate: run.autocreates(),
             is_declared_new: !run.autocreates(),
-            store: StoreOptions { log, recover: StorageRecoveryOptions::default() },
+            store: DurableStoreOptions { log, recover: StorageRecoveryOptions::default() },
         };
         SimMemberDataDir {
             disk,
@@ -193,7 +193,7 @@ impl SimMemberDataDir {
         writes: &[(DiskWrite, Vec<EncodedTxn>)],
         shared: Option<&SharedReplicaState>,
         damage: Option<FileDamage>,
-    ) -> Result<CrashOutcome, String> {
+    ) -> Result<CrashRecoveryOutcome, String> {
         let keeps_page_cache = damage.is_none() && self.rng.u8(..3) == 0;
         // Recovery detects most kinds of damage only through the `watermarks` file. So before such damage, the crash
         // interrupts no write, and that file is made durable first.
@@ -256,15 +256,21 @@ impl SimMemberDataDir {
     }
 
     /// Runs recovery on a copy of the disk, so that the member's own start finds the files as the crash left them.
-    fn try_recovery(&self, damage: Option<FileDamage>) -> TestResult<CrashOutcome> {
+    fn try_recovery(&self, damage: Option<FileDamage>) -> TestResult<CrashRecoveryOutcome> {
         let (disk, dir): (Arc<dyn Disk>, _) = (Arc::new(self.disk.fork()), Path::new(DIR));
         let [accepted, current] =
             [EpochFile::accepted(dir), EpochFile::current(dir)].map(|file| file.read(disk.as_ref()).ok().flatten());
         let started = storage::start(&disk, dir, self.log_dir, &self.options)?;
         Ok(match started.history {
-            LocalHistoryIntegrity::Lost { reason, .. } => CrashOutcome::Lost(reason),
-            LocalHistoryIntegrity::Unconfirmed if damage == Some(FileDamage::EmptyDataDirectory) => CrashOutcome::Wiped,
-            _ => CrashOutcome::Recovered(RecoveredPosition { accepted, current, last: started.data.last_zxid }),
+            LocalHistoryIntegrity::Lost { reason, .. } => CrashRecoveryOutcome::Lost(reason),
+            LocalHistoryIntegrity::Unconfirmed if damage == Some(FileDamage::EmptyDataDirectory) => {
+                CrashRecoveryOutcome::Wiped
+            }
+            _ => CrashRecoveryOutcome::Recovered(RecoveredEpochsAndZxid {
+                accepted,
+                current,
+                last: started.data.last_zxid,
+            }),
         })
     }
 

@@ -18,7 +18,7 @@ use super::txns::SimTreeSnapshot;
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
 use crate::sim::disk::EncodedTxn;
 use crate::sim::network::SimMemberIndex;
-use crate::sim::world::{LinkMessage, SimEvent};
+use crate::sim::world::{SimEvent, SimLinkMessage};
 
 /// The znode that the corruption fault changes. It is part of the tree's digest, and no client uses it.
 const CORRUPTED_PATH: &str = "/zookeeper";
@@ -133,7 +133,7 @@ impl ServerSimWorld {
             (Some(ServerSimBug::FuzzyTreeServed), ZabPacket::Ack { zxid })
                 if zxid.counter() == 0 && has_leader(zxid.epoch()) =>
             {
-                self.schedule(0, SimEvent::Receive(at, link, LinkMessage::Packet(ZabPacket::UpToDate)));
+                self.schedule(0, SimEvent::Receive(at, link, SimLinkMessage::Packet(ZabPacket::UpToDate)));
             }
             (Some(bug), ZabPacket::Digest { message, .. }) => match (bug, message) {
                 (ServerSimBug::CopyCounted, TreeDigestMessage::Report(vote)) => vote.is_copy = false,

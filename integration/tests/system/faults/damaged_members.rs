@@ -10,7 +10,7 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
-use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tmpfs::SmallTmpfs;
@@ -37,7 +37,7 @@ async fn wiped_follower_resyncs() -> TestResult {
 /// that restored its vote at once. The member could then elect a leader that lacked committed transactions, which were
 /// truncated. Also, a Menagerie leader disconnected a wiped ZooKeeper member instead of syncing it.
 async fn check_wiped_member_has_no_vote(letters: &str) -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let mut ensemble = pair.builder(letters)?.set("db.autocreate", "false").prepare()?;
     for member in ensemble.members() {
         fs::write(member.data_dir().join("initialize"), "")?;

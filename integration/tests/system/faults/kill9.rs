@@ -13,7 +13,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_integration::harness::raw::{RawConnection, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::writer::{WriteVerifyingClient, WriterGroup, expect_no_violations};
+use menagerie_integration::harness::writer::{BackgroundWriters, WriteVerifyingClient, expect_no_violations};
 use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::time::{Instant, sleep};
 
@@ -68,7 +68,7 @@ async fn checker_detects_planted_violations() -> TestResult {
 async fn kill9(software: ServerSoftware, rounds: usize) -> TestResult {
     let mut server = ServerProcess::start_with(software, SETTINGS)?;
     let hosts = server.connect_string();
-    let mut writers = WriterGroup::connect(&hosts, WRITERS).await?;
+    let mut writers = BackgroundWriters::connect(&hosts, WRITERS).await?;
     let reader = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
     reader.create("/sessions", "", CreateMode::Persistent).await?;
 

@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::{Decode, Encode};
-use menagerie_core::wire::proto::{PathRecord, PathRequest, StatResponse};
+use menagerie_core::wire::proto::{PathRecord, PathWatchRequest, StatResponse};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::peer_proxy::QuorumPortProxy;
 use menagerie_integration::harness::raw::{self, RawConnection};
 use menagerie_integration::harness::software::ServerSoftware;
@@ -65,7 +65,7 @@ fn sync(client: &mut RawConnection) -> io::Result<()> {
 }
 
 fn read_version(client: &mut RawConnection) -> io::Result<usize> {
-    let reply = call(client, OpCode::Exists, &PathRequest { path: "/n".into(), watch: false })?;
+    let reply = call(client, OpCode::Exists, &PathWatchRequest { path: "/n".into(), watch: false })?;
     Ok(StatResponse::from_bytes(&reply).map_err(raw::invalid)?.stat.version as usize)
 }
 
@@ -128,13 +128,13 @@ fn lagging_observer_stops_serving() -> TestResult {
 
 #[test]
 fn lagging_follower_of_a_zookeeper_leader_stops_serving() -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     check_bounded_staleness(pair.builder("oot")?, 1, || ())
 }
 
 #[test]
 fn lagging_zookeeper_follower_is_disconnected() -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("too")?.set("syncLimit", SYNC_LIMIT.0).prepare()?;
     let proxy = QuorumPortProxy::insert(&ensemble, 1, 3)?;
     start_with_leader_3(&mut ensemble)?;
@@ -195,7 +195,7 @@ fn deposed_leader_does_not_answer_sync() -> TestResult {
 /// follower is a ZooKeeper server, so each confirmation needs ZooKeeper's reply.
 #[test]
 fn zookeeper_follower_confirms_syncs() -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("oto")?.prepare()?;
     elect_3(&mut ensemble)?;
     let mut clients = [session(&ensemble, 2)?, session(&ensemble, 3)?];

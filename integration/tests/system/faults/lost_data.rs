@@ -85,10 +85,10 @@ async fn member_with_a_flipped_bit_in_its_last_record_heals() -> TestResult {
 /// Applies `damage` to member 1's files while member 2 lags and member 3, which has the only other copy of the last
 /// writes, is down. Checks that member 1 has no vote until member 3 returns, and then recovers all writes and keeps its
 /// damaged files.
-async fn check_heals(damage: impl FnOnce(&MemberFiles) -> TestResult) -> TestResult {
+async fn check_heals(damage: impl FnOnce(&MemberDataFiles) -> TestResult) -> TestResult {
     let (mut ensemble, client) = lagging_ensemble(three()?).await?;
-    damage(&MemberFiles::of(&ensemble, 1)?)?;
-    let damaged = MemberFiles::of(&ensemble, 1)?;
+    damage(&MemberDataFiles::of(&ensemble, 1)?)?;
+    let damaged = MemberDataFiles::of(&ensemble, 1)?;
     // The member must keep all its remaining files, except `snapshot.0` (the empty tree) if no log remains.
     let snapshots = damaged.snapshots.iter().filter(|path| !path.ends_with("snapshot.0") || !damaged.logs.is_empty());
     let contents = snapshots.chain(&damaged.logs).map(fs::read).collect::<Result<Vec<_>, _>>()?;
@@ -114,7 +114,7 @@ async fn ensemble_without_a_safe_quorum_says_why_until_the_loss_is_accepted() ->
     let (builder, [admin, ..]) = http::three_members()?;
     let (mut ensemble, client) = lagging_ensemble(builder).await?;
     drop(client);
-    fs::remove_dir_all(MemberFiles::of(&ensemble, 1)?.log_dir)?;
+    fs::remove_dir_all(MemberDataFiles::of(&ensemble, 1)?.log_dir)?;
     ensemble.start_members(&[1, 2])?;
     wait_for_no_vote(&mut ensemble)?;
     ensemble.wait("the reason was not logged", |it| it.member(2).log().contains("no safe quorum").then_some(()))?;
@@ -152,15 +152,15 @@ async fn member_that_returns_after_an_accepted_loss_keeps_the_writes_and_says_so
     drop(client);
     ensemble.member_mut(3).terminate()?;
     ensemble.kill_members(&[1])?;
-    fs::remove_dir_all(MemberFiles::of(&ensemble, 1)?.log_dir)?;
+    fs::remove_dir_all(MemberDataFiles::of(&ensemble, 1)?.log_dir)?;
     ensemble.start_members(&[1, 2])?;
     wait_for_no_vote(&mut ensemble)?;
     assert_eq!(offline::run(&["accept-loss", "--empty"], &[&ensemble.member(1).config_path()])?.code, 0);
     ensemble.wait_until_all_serve()?;
-    let logs = MemberFiles::of(&ensemble, 3)?.logs;
+    let logs = MemberDataFiles::of(&ensemble, 3)?.logs;
     ensemble.start_members(&[3])?;
     ensemble.wait("no refusal was reported", |it| srvr(it, 3).contains("refuses the leader").then_some(()))?;
-    assert_eq!(MemberFiles::of(&ensemble, 3)?.logs, logs);
+    assert_eq!(MemberDataFiles::of(&ensemble, 3)?.logs, logs);
     Ok(())
 }
 
@@ -210,7 +210,7 @@ async fn torn_writes_on_all_members_need_no_operator() -> TestResult {
     for id in [1, 2, 3] {
         // Append the start of a record, as a power failure during the next write would leave it.
         let torn = 16..16 + 15 * usize::try_from(id)?;
-        edit(MemberFiles::of(&ensemble, id)?.newest_log(), |bytes, end| bytes.copy_within(torn, end))?;
+        edit(MemberDataFiles::of(&ensemble, id)?.newest_log(), |bytes, end| bytes.copy_within(torn, end))?;
     }
     ensemble.start_members(&[1, 2])?;
     ensemble.wait_until_all_serve()?;
@@ -228,7 +228,7 @@ async fn member_that_first_starts_late_joins_and_votes() -> TestResult {
     ensemble.rejoin(3)?;
     ensemble.kill_members(&[2])?;
     create_znodes(&client, BATCH).await?;
-    assert_eq!(MemberFiles::of(&ensemble, 3)?.kept_files()?, [] as [PathBuf; 0]);
+    assert_eq!(MemberDataFiles::of(&ensemble, 3)?.kept_files()?, [] as [PathBuf; 0]);
     Ok(())
 }
 
@@ -240,7 +240,7 @@ async fn leader_without_an_old_log_sends_no_incomplete_history() -> TestResult {
     ensemble.start_members(&[1, 3])?;
     create_znodes(&client, BEYOND_DIFF_WINDOW).await?;
     for id in [1, 3] {
-        let logs = MemberFiles::of(&ensemble, id)?.logs;
+        let logs = MemberDataFiles::of(&ensemble, id)?.logs;
         fs::remove_file(&logs[logs.len() - 2])?;
     }
     ensemble.rejoin(2)?;
@@ -258,7 +258,7 @@ async fn running_member_that_finds_damage_restarts_and_heals() -> TestResult {
     client.create("/all", "", CreateMode::Persistent).await?;
     create_znodes(&client, BATCH).await?;
     ensemble.wait_until_consistent()?;
-    let files = MemberFiles::of(&ensemble, leader)?;
+    let files = MemberDataFiles::of(&ensemble, leader)?;
     let committed_len = written_len(files.newest_log())?;
     others.iter().try_for_each(|id| ensemble.member(*id).pause())?;
     let _uncommitted = client.create("/all/uncommitted", "", CreateMode::Persistent);
@@ -339,7 +339,8 @@ async fn lagging_ensemble(builder: ProcessEnsembleBuilder) -> TestResult<(Proces
         create_znodes(&client, BATCH).await?;
         let last = ensemble.wait_until_in_sync()?;
         // A follower can apply a committed transaction before its own log has it, so wait for the logs.
-        let is_logged = |it: &ProcessEnsemble, id| MemberFiles::of(it, id).is_ok_and(|files| files.has_logged(last));
+        let is_logged =
+            |it: &ProcessEnsemble, id| MemberDataFiles::of(it, id).is_ok_and(|files| files.has_logged(last));
         ensemble.wait("not logged", |it| it.running().all(|member| is_logged(it, member.spec().id)).then_some(()))?;
         ensemble.kill_members(&[1, 2, 3])?;
         if !next.is_empty() {
@@ -370,21 +371,21 @@ fn edit(path: &Path, change: impl FnOnce(&mut Vec<u8>, usize)) -> TestResult {
 }
 
 /// The directories of a member, and its snapshots and logs, oldest first.
-struct MemberFiles {
+struct MemberDataFiles {
     snap_dir: PathBuf,
     log_dir: PathBuf,
     snapshots: Vec<PathBuf>,
     logs: Vec<PathBuf>,
 }
 
-impl MemberFiles {
+impl MemberDataFiles {
     fn of(ensemble: &ProcessEnsemble, id: i64) -> TestResult<Self> {
         let member = ensemble.member(id);
         let log_home = Some(member.home().join("logs")).filter(|dir| dir.exists()).unwrap_or_else(|| member.data_dir());
         let (snap_dir, log_dir) = (member.version_dir(), log_home.join("version-2"));
         [&snap_dir, &log_dir].into_iter().try_for_each(fs::create_dir_all)?;
         let (snapshots, logs) = (offline::files(&member.data_dir(), "snapshot.")?, offline::files(&log_home, "log.")?);
-        Ok(MemberFiles { snap_dir, log_dir, snapshots, logs })
+        Ok(MemberDataFiles { snap_dir, log_dir, snapshots, logs })
     }
 
     fn newest_log(&self) -> &Path {

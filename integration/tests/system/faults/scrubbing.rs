@@ -10,7 +10,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::harness::writer::WriterGroup;
+use menagerie_integration::harness::writer::BackgroundWriters;
 use menagerie_integration::harness::{offline, wait};
 
 /// Time allowed for the server to scrub a few kilobytes of files and repair them.
@@ -63,7 +63,7 @@ async fn deleted_log_of_an_earlier_epoch_is_repaired_without_a_leader_snapshot()
 async fn concurrent_appends_snapshots_and_purges_are_not_damage() -> TestResult {
     let settings = [("scrub.interval", "1ms"), ("snapCount", "50"), ("autopurge.purgeInterval", "20ms")];
     let mut ensemble = launch(builder(1)?.set_all(&settings))?;
-    let mut writers = WriterGroup::connect(&ensemble.connect_string(), 1).await?;
+    let mut writers = BackgroundWriters::connect(&ensemble.connect_string(), 1).await?;
     writers.start_round().await?;
     ensemble.wait("too few passes and snapshots", |ensemble| {
         let snapshots = ensemble.member(1).log().matches("snapshot written").count();

@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::ValueEnum;
 use menagerie_core::wire::Zxid;
 use menagerie_integration::check::{
-    self, ClientHistoryEvent, ClientLog, ModelRequest, ModelResponse, TimestampedClientEvent,
+    self, ClientHistory, ClientHistoryEvent, ModelRequest, ModelResponse, TimestampedClientEvent,
 };
 use menagerie_integration::faults::soak::chart::SoakChart;
 use menagerie_integration::faults::soak::fault::{FaultRecord, SoakFault};
@@ -91,7 +91,7 @@ fn handover() -> TestResult<scenarios::check::RecipeHistory> {
 /// Returns a timeline of four writes, one of which gets no reply.
 fn timeline() -> LatencyTimeline {
     let times_ms = [(0, Some(10)), (1_980, Some(2_000)), (3_000, None), (6_000, Some(6_500))];
-    let mut log = ClientLog::default();
+    let mut log = ClientHistory::default();
     for ((sent, answered), xid) in times_ms.into_iter().zip(1..) {
         let request = ModelRequest::Delete { path: "/a".to_owned(), version: -1 };
         log.entries

@@ -9,13 +9,13 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     AuthPacket, ChildrenPageRequest, ChildrenPageResponse, CreateRequest, GetChildren2Response,
-    KEEPER_FEATURE_FLAGS_PATH, MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathRecord, PathRequest,
-    PathVersionRequest, RemoveRecursiveRequest, xid,
+    KEEPER_FEATURE_FLAGS_PATH, MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathRecord,
+    PathVersionRequest, PathWatchRequest, RemoveRecursiveRequest, xid,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::raw::{RawConnection, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -173,7 +173,7 @@ fn recursive_delete_finds_uncommitted_children_of_many_parents() -> TestResult {
 
 #[test]
 fn extensions_are_not_announced_in_a_mixed_ensemble() -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("zoo")?.set_all(FLAGS).start()?;
     ensemble.wait_until_all_serve()?;
     for id in [2, 3] {
@@ -300,8 +300,8 @@ fn has_flags(connection: &mut RawConnection) -> TestResult<bool> {
     Ok(header.err == 0 && Option::<Bytes>::from_bytes(&body)?.is_some_and(|flags| flags.starts_with(&[0b1111_1000])))
 }
 
-fn read(path: &str) -> PathRequest {
-    PathRequest { path: path.into(), watch: false }
+fn read(path: &str) -> PathWatchRequest {
+    PathWatchRequest { path: path.into(), watch: false }
 }
 
 fn create(path: &str) -> MultiOp {

@@ -3,14 +3,14 @@
 //! the same with an optimised build and takes measurements.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::rolling::RollingMigration;
+use menagerie_integration::faults::rolling::RollingMigrationHarness;
 use menagerie_integration::harness::software::ServerSoftware;
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rolling_migration_to_menagerie_and_back_under_load() -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper()? else { return Ok(()) };
     let menagerie = ServerSoftware::menagerie()?;
-    let mut rolling = RollingMigration::start(&zookeeper).await?;
+    let mut rolling = RollingMigrationHarness::start(&zookeeper).await?;
     let forward = rolling.migrate_to(&menagerie).await?;
     assert_eq!(forward.len(), 3);
     assert_eq!(

@@ -9,7 +9,7 @@ use std::time::Duration;
 use menagerie_core::client::{Client, Version};
 use menagerie_integration::harness::ensemble::ProcessEnsemble;
 use menagerie_integration::harness::ensemble::client::write_past_digest;
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedLayout, SoftwarePair, letter};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, ServerSoftwarePair, letter};
 use menagerie_integration::interop::differential::compare::{self, Transcript};
 use menagerie_integration::interop::differential::parse;
 use menagerie_integration::interop::differential::step::{DifferentialScript, DifferentialScriptStep};
@@ -92,15 +92,15 @@ async fn zookeeper_observer_of_a_menagerie_ensemble_with_local_sessions() -> Tes
     compare_with_zookeeper_only(&MIXED_LAYOUTS[5], true)
 }
 
-fn compare_with_zookeeper_only(layout: &MixedLayout, local_sessions: bool) -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+fn compare_with_zookeeper_only(layout: &MixedEnsembleLayout, local_sessions: bool) -> TestResult {
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let scripts = scripts()?;
     let settings: Vec<_> = SETTINGS.into_iter().chain(LOCAL_SESSIONS.into_iter().filter(|_| local_sessions)).collect();
     let first_entry = if local_sessions { 2 } else { 0 };
     let (zookeeper_only, cache) = if layout.observers.is_empty() {
-        (MixedLayout { voters: "ttt", observers: "", leader: 't' }, &RECORDED[first_entry])
+        (MixedEnsembleLayout { voters: "ttt", observers: "", leader: 't' }, &RECORDED[first_entry])
     } else {
-        (MixedLayout { voters: "ttt", observers: "t", leader: 't' }, &RECORDED[first_entry + 1])
+        (MixedEnsembleLayout { voters: "ttt", observers: "t", leader: 't' }, &RECORDED[first_entry + 1])
     };
     let recorded = block_in_place(|| -> TestResult<_> {
         let mut recorded = cache.lock().unwrap_or_else(PoisonError::into_inner);
@@ -149,8 +149,8 @@ fn compare_with_zookeeper_only(layout: &MixedLayout, local_sessions: bool) -> Te
 /// Runs the scripts on an ensemble of ZooKeeper only, through the non-leader with the highest id, and returns the
 /// transcripts.
 fn record_zookeeper_baseline(
-    pair: &SoftwarePair,
-    zookeeper_only: &MixedLayout,
+    pair: &ServerSoftwarePair,
+    zookeeper_only: &MixedEnsembleLayout,
     settings: &[(&str, &str)],
     scripts: &[(PathBuf, DifferentialScript)],
 ) -> TestResult<Vec<Transcript>> {

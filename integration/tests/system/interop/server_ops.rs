@@ -4,8 +4,8 @@
 use bytes::BytesMut;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
-    CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathRecord, PathRequest,
-    PathVersionRequest, ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest,
+    CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathRecord, PathVersionRequest,
+    PathWatchRequest, ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
@@ -200,7 +200,7 @@ fn enforced_auth_rejects_unauthenticated_clients() -> TestResult {
     let settings =
         [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest"), ("session.bindIdentity", "false")];
     let lines = compare(&settings, |steps| {
-        let get = PathRequest { path: "/".into(), watch: false };
+        let get = PathWatchRequest { path: "/".into(), watch: false };
         for (label, op) in [("get", OpCode::GetData), ("create", OpCode::Create), ("whoAmI", OpCode::WhoAmI)] {
             steps.send_expecting_close(label, op.code(), &get)?;
         }
@@ -265,7 +265,7 @@ fn every_op_requires_the_same_permission_as_on_zookeeper() -> TestResult {
 }
 
 fn run_every_op(steps: &mut ReplyComparisonScript, path: &str) -> TestResult {
-    let read = PathRequest { path: path.into(), watch: false };
+    let read = PathWatchRequest { path: path.into(), watch: false };
     let only = PathRecord { path: path.into() };
     let (child, none, created) = (format!("{path}/child"), format!("{path}/none"), format!("{path}/made"));
     let at = |path: &str, version| PathVersionRequest { path: path.into(), version };

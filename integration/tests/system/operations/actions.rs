@@ -3,13 +3,13 @@
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, State};
-use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, PathRequest, xid};
+use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, PathWatchRequest, xid};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
-use menagerie_integration::harness::mixed::{MixedLayout, SoftwarePair};
+use menagerie_integration::harness::mixed::{MixedEnsembleLayout, ServerSoftwarePair};
 use menagerie_integration::harness::raw::{EmptyBody, RawConnection, request_frame};
 use menagerie_integration::harness::{process, wait};
 use menagerie_integration::{LONG_SESSION, TestResult};
@@ -130,9 +130,9 @@ async fn move_that_the_leader_does_not_answer_has_an_unknown_outcome() -> TestRe
 
 #[tokio::test(flavor = "multi_thread")]
 async fn actions_work_in_a_mixed_ensemble_or_say_why_not() -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let (layout, (key, digest)) =
-        (MixedLayout { voters: "tto", observers: "", leader: 'o' }, http::super_user_setting());
+        (MixedEnsembleLayout { voters: "tto", observers: "", leader: 'o' }, http::super_user_setting());
     let mut ensemble = layout.start(layout.builder(&pair)?.set(key, &digest))?;
     assert!(message(&ensemble, 3, limit("digest:app", 5)).await?.contains("is limited"));
     end_session(&ensemble, 1, 3).await?;
@@ -194,7 +194,7 @@ async fn pings_and_close_pass_a_limit() -> TestResult {
     assert_eq!(squatted.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
     assert_eq!(act(&server.connect_string(), limit("ip:127.0.0.1", 1)).await?.err, 0);
     let mut raw = RawConnection::with_session(server.port(), 30_000)?;
-    let exists = PathRequest { path: "/".into(), watch: false };
+    let exists = PathWatchRequest { path: "/".into(), watch: false };
     let backlog: Vec<u8> = (1..=1_000).flat_map(|xid| request_frame(xid, OpCode::Exists, &exists)).collect();
     raw.send_bytes(&[&backlog[..], &request_frame(xid::PING, OpCode::Ping, &EmptyBody)].concat())?;
     let mut answered = 0;

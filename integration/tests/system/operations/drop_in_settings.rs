@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use menagerie_core::wire::proto::PathRequest;
+use menagerie_core::wire::proto::PathWatchRequest;
 use menagerie_core::wire::{Acl, ErrorCode, Id, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::binary::{self, CargoProfile};
@@ -105,7 +105,7 @@ fn clients_behind_a_proxy_have_their_own_watch_budgets() -> TestResult {
             let mut watches = 0;
             for xid in 1..=5 {
                 let (reply, _) =
-                    client.request(xid, OpCode::Exists, &PathRequest { path: format!("/{xid}"), watch: true })?;
+                    client.request(xid, OpCode::Exists, &PathWatchRequest { path: format!("/{xid}"), watch: true })?;
                 watches += usize::from(reply.err == ErrorCode::NoNode.code());
             }
             assert_eq!(watches, expected, "proxyAddresses={proxies:?}");

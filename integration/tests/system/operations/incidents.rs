@@ -5,10 +5,10 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::{Acl, CreateMode};
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{SlownessIncidentFixture, SlownessIncidentKind};
+use menagerie_integration::faults::incident::{SlowEnsembleFixture, SlownessIncidentKind};
 use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
-use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{http, offline};
 use serde_json::Value;
@@ -48,7 +48,7 @@ fn column<'a>(list: &'a Value, name: &str) -> Vec<&'a str> {
 /// Plants `incident`, and waits until `menagerie top` and the console both name its cause. The detection times are only
 /// printed, so that a slow machine does not fail the test.
 fn check_incident(incident: SlownessIncidentKind, kind: &str, title: &str, details: &[&str]) -> TestResult {
-    let mut scene = SlownessIncidentFixture::start()?;
+    let mut scene = SlowEnsembleFixture::start()?;
     // Fill the activity report's five-second window with normal load, which the incident then has to outweigh.
     std::thread::sleep(Duration::from_secs(6));
     let healthy = top_json(scene.top()?)?;
@@ -151,7 +151,7 @@ fn top_and_status_report_a_dead_member_and_a_lost_quorum() -> TestResult {
 
 #[test]
 fn top_finds_the_members_through_a_zookeeper_member() -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let software = [pair.zookeeper, pair.menagerie.clone(), pair.menagerie];
     let ensemble = ProcessEnsembleBuilder::new(&software)?.dynamic().start()?;
     let top = anonymous_top(&ensemble.connect_string_of(&[1]))?;

@@ -5,13 +5,13 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::inspect::activity::{
-    LatencySplit, MemberReport, PathActivity, ReportRedactionPolicy, WATCH_EVENT_OP,
+    LatencyBreakdown, MemberReport, PathActivity, ReportRedactionPolicy, WATCH_EVENT_OP,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
-use menagerie_integration::harness::mixed::SoftwarePair;
+use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, process};
 
@@ -204,7 +204,7 @@ async fn report_has_rates_but_no_rankings_if_tracking_is_off() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn in_a_mixed_ensemble_only_zookeeper_refuses_the_report_and_keeps_the_connection() -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let mut ensemble = pair.builder("zoo")?.set_all(LONG_TIMEOUTS).start()?;
     ensemble.wait_until_all_serve()?;
     assert_eq!(report(&connect(&ensemble.connect_string_of(&[2]), None).await?).await?.id, Some(2));
@@ -261,7 +261,7 @@ async fn report_when(
 }
 
 /// Waits until the report lists the create of `path` as a slow request, and returns its latency per stage.
-async fn slow_split(client: &Client, path: &str) -> TestResult<LatencySplit> {
+async fn slow_split(client: &Client, path: &str) -> TestResult<LatencyBreakdown> {
     let find = |report: &MemberReport| report.slow_requests.iter().find(|it| it.path.as_deref() == Some(path)).cloned();
     let slow = find(&report_when(client, idle, |report| find(report).is_some()).await?).unwrap_or_default();
     let split = slow.split.ok_or("the request has no split")?;

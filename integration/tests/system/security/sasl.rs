@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use menagerie_core::client::{Client, CreateOptions, State, Version};
-use menagerie_core::wire::proto::{CreateRequest, PathRequest};
+use menagerie_core::wire::proto::{CreateRequest, PathWatchRequest};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
-use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, SoftwarePair};
+use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, ServerSoftwarePair};
 use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::raw::{EmptyBody, create_request};
@@ -69,7 +69,7 @@ fn sasl_replies_match_zookeeper() -> TestResult {
 #[test]
 fn required_sasl_rejects_unauthenticated_clients() -> TestResult {
     let script = |steps: &mut ReplyComparisonScript| {
-        let get = PathRequest { path: "/".into(), watch: false };
+        let get = PathWatchRequest { path: "/".into(), watch: false };
         for (label, op) in
             [("get", OpCode::GetData), ("whoAmI", OpCode::WhoAmI), ("closeSession", OpCode::CloseSession)]
         {
@@ -213,7 +213,7 @@ const QUORUM_SASL_STEPS: [&str; 3] =
 /// A client's SASL identity must reach the leader when a follower of the other implementation forwards its writes.
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_authenticate_each_other() -> TestResult {
-    let Some(pair) = SoftwarePair::find()? else { return Ok(()) };
+    let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
     let jaas = JaasFile::new(BOB.0, BOB.1)?;
     for layout in &MIXED_LAYOUTS[..4] {
         let builder = QUORUM_SASL_STEPS.iter().fold(layout.builder(&pair)?, |builder, key| builder.set(key, "true"));

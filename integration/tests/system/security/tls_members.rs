@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
-use menagerie_integration::faults::rolling::RollingMigration;
+use menagerie_integration::faults::rolling::RollingMigrationHarness;
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
@@ -175,7 +175,7 @@ async fn plain_members_become_encrypted_as_the_book_describes() -> TestResult {
     let authority = CertificateAuthority::new()?;
     let menagerie = ServerSoftware::menagerie()?;
     let mut rolling =
-        RollingMigration::start(&ServerSoftware::zookeeper()?.unwrap_or_else(|| menagerie.clone())).await?;
+        RollingMigrationHarness::start(&ServerSoftware::zookeeper()?.unwrap_or_else(|| menagerie.clone())).await?;
     let page = workspace::read(PAGE)?;
     for number in 1..=3 {
         let settings = round_settings(&page, number, &authority)?;
@@ -201,7 +201,7 @@ async fn zookeeper_tls_ensemble_migrates_to_menagerie() -> TestResult {
     let authority = CertificateAuthority::new()?;
     let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&zookeeper)?, &authority)?;
     let ensemble = block_in_place(|| builder.start())?;
-    let mut rolling = RollingMigration::with_ensemble(ensemble).await?;
+    let mut rolling = RollingMigrationHarness::with_ensemble(ensemble).await?;
     rolling.migrate_to(&ServerSoftware::menagerie()?).await?;
     rolling.finish().await
 }

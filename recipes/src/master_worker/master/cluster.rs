@@ -17,7 +17,7 @@ use super::ready::{ReadyTaskQueues, ReadyTaskSortKey, TaskCrashRisk, TaskWorkerO
 use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
-use crate::master_worker::transition::{TaskAssignment, TaskAssignmentEndWrite, is_finished};
+use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is_finished};
 
 /// The tasks, workers and assignments of a cluster.
 #[derive(Debug)]
@@ -40,7 +40,7 @@ pub(super) struct MasterSchedulingState {
     pub(super) stale_workers: BTreeSet<TaskWorkerOrKindName>,
     /// The pending writes that end an assignment or delete an expired task, by task name. Any change to a task discards
     /// its entry.
-    pub(super) repairs: BTreeMap<TaskWorkerOrKindName, TaskRepairWrite>,
+    pub(super) repairs: BTreeMap<TaskWorkerOrKindName, TaskCleanupWrite>,
     /// The tasks that events have changed since the last call of [`MasterSchedulingState::settle`].
     touched: BTreeSet<TaskWorkerOrKindName>,
 }
@@ -84,23 +84,23 @@ pub(super) enum TaskAssignmentState {
 
 /// A cleanup write for one task: it ends an obsolete or orphaned assignment, or deletes the expired task.
 #[derive(Debug)]
-pub(super) enum TaskRepairWrite {
-    EndAssignment(Box<TaskAssignmentEndWrite>),
+pub(super) enum TaskCleanupWrite {
+    EndAssignment(Box<PreparedAssignmentEnd>),
     /// Deletes a task whose result has expired.
     Expire(Vec<MasterWorkerMultiOp>),
 }
 
-impl TaskRepairWrite {
+impl TaskCleanupWrite {
     pub(super) fn ops(&self) -> &[MasterWorkerMultiOp] {
         match self {
-            TaskRepairWrite::EndAssignment(transition) => transition.ops(),
-            TaskRepairWrite::Expire(ops) => ops,
+            TaskCleanupWrite::EndAssignment(transition) => transition.ops(),
+            TaskCleanupWrite::Expire(ops) => ops,
         }
     }
 }
 
 /// A task as read from the server.
-pub(super) struct TaskRead {
+pub(super) struct FetchedTask {
     pub(super) data: Bytes,
     pub(super) stat: Stat,
     pub(super) status: Option<Stat>,
@@ -232,7 +232,7 @@ impl MasterSchedulingState {
     pub(super) fn on_task_read(
         &mut self,
         task: &TaskWorkerOrKindName,
-        read: Option<TaskRead>,
+        read: Option<FetchedTask>,
         now: Instant,
         server_ms: Option<u64>,
     ) {
@@ -240,7 +240,7 @@ impl MasterSchedulingState {
         self.risks.remove(task);
         self.unverified_tasks.remove(task);
         let holders = self.holders.get(task).cloned().unwrap_or_default();
-        let Some(TaskRead { data, stat, status }) = read else {
+        let Some(FetchedTask { data, stat, status }) = read else {
             self.tasks.remove(task);
             return self.unassign(task, &holders);
         };
@@ -290,8 +290,8 @@ impl MasterSchedulingState {
 
     fn unassign(&mut self, task: &TaskWorkerOrKindName, holders: &[TaskWorkerOrKindName]) {
         if let Some(worker) = holders.first() {
-            let transition = TaskAssignmentEndWrite::unassign(&self.paths, worker, task);
-            self.repairs.insert(Arc::clone(task), TaskRepairWrite::EndAssignment(Box::new(transition)));
+            let transition = PreparedAssignmentEnd::unassign(&self.paths, worker, task);
+            self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
         }
     }
 
@@ -301,7 +301,7 @@ impl MasterSchedulingState {
         }
         let paths = has_status.then(|| self.paths.status(task)).into_iter().chain([self.paths.task(task)]);
         let ops = paths.map(MasterWorkerMultiOp::Delete).collect();
-        self.repairs.insert(Arc::clone(task), TaskRepairWrite::Expire(ops));
+        self.repairs.insert(Arc::clone(task), TaskCleanupWrite::Expire(ops));
     }
 
     /// Queues the write that takes an unfinished task back, if one of its `holders` has died.
@@ -319,7 +319,7 @@ impl MasterSchedulingState {
         if let Some((worker, was_alone)) = orphaned {
             let assignment = TaskAssignment { worker: worker.to_string(), task: task.to_string(), version, record };
             let transition = assignment.after_death(&self.paths, was_alone);
-            self.repairs.insert(Arc::clone(task), TaskRepairWrite::EndAssignment(Box::new(transition)));
+            self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
         }
     }
 
@@ -428,7 +428,7 @@ mod tests {
         let mut cluster = MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO);
         let task = TaskWorkerOrKindName::from("task");
         let mut read = |version, now| {
-            let read = TaskRead { data: "kind".into(), stat: Stat { version, ..Stat::default() }, status: None };
+            let read = FetchedTask { data: "kind".into(), stat: Stat { version, ..Stat::default() }, status: None };
             cluster.on_task_read(&task, Some(read), now, None);
             cluster.tasks[&task].ready_since
         };

@@ -13,7 +13,7 @@ use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::cluster::{MasterSchedulingState, TaskAssignmentState, TaskRead, TaskRepairWrite, WorkerEntry};
+use super::cluster::{FetchedTask, MasterSchedulingState, TaskAssignmentState, TaskCleanupWrite, WorkerEntry};
 use super::dispatch::AssignmentPlan;
 use super::feed::MasterWatchFeed;
 use super::ready::TaskWorkerOrKindName;
@@ -22,7 +22,7 @@ use super::unhandled::TaskKindsWithoutWorker;
 use crate::common::error::is_session_over;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    AdaptiveMultiSender, BatchReader, MAX_READ_ITEMS, MasterWorkerMultiOp, NodeRead, TaskBatchMultiOutcome,
+    AdaptiveMultiSender, MAX_READ_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult,
     is_conflict, optional,
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
@@ -44,7 +44,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     listener: &'a MasterWorkerEventCallback<MasterEvent>,
     feed: MasterWatchFeed,
     cluster: MasterSchedulingState,
-    reader: BatchReader,
+    reader: ZnodeBatchReader,
     writer: AdaptiveMultiSender,
     needs_listing: bool,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
@@ -77,7 +77,7 @@ impl<'a> MasterTaskScheduler<'a> {
             listener,
             feed: MasterWatchFeed::start(&term.client, [&paths.assign, &paths.workers, &paths.tasks]).await?,
             cluster: MasterSchedulingState::new(Arc::clone(paths), result_ttl),
-            reader: BatchReader::new(),
+            reader: ZnodeBatchReader::new(),
             writer: AdaptiveMultiSender::new(),
             needs_listing: true,
             tasks_czxid: None,
@@ -262,7 +262,7 @@ impl<'a> MasterTaskScheduler<'a> {
                 match (read, status) {
                     (Ok(read), Ok(status)) => {
                         let status = status.map(|(_, stat)| stat);
-                        let read = read.map(|(data, stat)| TaskRead { data, stat, status });
+                        let read = read.map(|(data, stat)| FetchedTask { data, stat, status });
                         self.cluster.on_task_read(task, read, now, server_ms);
                     }
                     (Err(error), _) | (_, Err(error)) => self.defer(task, &error),
@@ -310,24 +310,24 @@ impl<'a> MasterTaskScheduler<'a> {
     async fn write(&mut self, changes: Vec<PlannedMasterWrite>) -> Result<Option<Deposed>, Error> {
         let repairs = &self.cluster.repairs;
         let batch = self.writer.fit(changes.iter().map(|change| match change {
-            PlannedMasterWrite::Repair(task) => repairs.get(task).map_or(&[][..], TaskRepairWrite::ops),
+            PlannedMasterWrite::Repair(task) => repairs.get(task).map_or(&[][..], TaskCleanupWrite::ops),
             PlannedMasterWrite::Assign { ops, .. } => &ops[..],
             PlannedMasterWrite::RemoveInbox { ops, .. } => &ops[..],
         }));
         let sent = batch.len();
         let outcome = self.writer.commit(&self.term.client, &self.term.fence(), &batch).await?;
-        let committed = if matches!(outcome, TaskBatchMultiOutcome::Committed(_)) { sent } else { 0 };
+        let committed = if matches!(outcome, TaskBatchOutcome::Committed(_)) { sent } else { 0 };
         for (index, change) in changes.iter().enumerate() {
             match change {
                 PlannedMasterWrite::Repair(task) if index < committed => {
-                    if let Some(TaskRepairWrite::EndAssignment(transition)) = self.cluster.repairs.remove(task) {
+                    if let Some(TaskCleanupWrite::EndAssignment(transition)) = self.cluster.repairs.remove(task) {
                         transition.report();
                     }
                 }
                 PlannedMasterWrite::Assign { worker, task, .. } if index >= committed => {
                     self.cluster.remove_assignment(worker, task);
                     self.cluster.make_ready(task);
-                    if matches!(outcome, TaskBatchMultiOutcome::Unknown(_)) {
+                    if matches!(outcome, TaskBatchOutcome::Unknown(_)) {
                         // The worker may even have finished the task by now.
                         self.cluster.mark_stale(Arc::clone(task));
                     }
@@ -339,13 +339,13 @@ impl<'a> MasterTaskScheduler<'a> {
             }
         }
         match outcome {
-            TaskBatchMultiOutcome::Committed(_) | TaskBatchMultiOutcome::Retry => {}
-            TaskBatchMultiOutcome::PrefixRejected { .. } => return Ok(Some(Deposed)),
-            TaskBatchMultiOutcome::Unknown(_) => self.needs_listing = true,
-            TaskBatchMultiOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
-            TaskBatchMultiOutcome::TooLarge(limit) => {
+            TaskBatchOutcome::Committed(_) | TaskBatchOutcome::Retry => {}
+            TaskBatchOutcome::PrefixRejected { .. } => return Ok(Some(Deposed)),
+            TaskBatchOutcome::Unknown(_) => self.needs_listing = true,
+            TaskBatchOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
+            TaskBatchOutcome::TooLarge(limit) => {
                 if let PlannedMasterWrite::Repair(task) = &changes[0]
-                    && let Some(TaskRepairWrite::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
+                    && let Some(TaskCleanupWrite::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
                 {
                     transition.shrink(&self.term.paths, &limit);
                 } else {
@@ -392,10 +392,10 @@ fn is_departed(worker: &WorkerEntry) -> bool {
     worker.registration.is_none() && worker.has_inbox && worker.assigned.is_empty()
 }
 
-fn has_finished(task: &NodeRead) -> bool {
+fn has_finished(task: &ZnodeReadResult) -> bool {
     matches!(task, Ok(Some((_, stat))) if is_finished(stat))
 }
 
-fn depends_on_clock(task: &NodeRead) -> bool {
+fn depends_on_clock(task: &ZnodeReadResult) -> bool {
     has_finished(task) || matches!(task, Ok(Some((data, _))) if !TaskRecord::decode(data).options.delay.is_zero())
 }

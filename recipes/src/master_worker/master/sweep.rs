@@ -8,7 +8,7 @@ use tracing::{info, warn};
 
 use super::term::MasterTerm;
 use crate::common::retry::{children_or_empty, until_answered};
-use crate::master_worker::batch::{AdaptiveMultiSender, BatchReader, MasterWorkerMultiOp, TaskBatchMultiOutcome};
+use crate::master_worker::batch::{AdaptiveMultiSender, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader};
 
 const SWEEPS_PER_TTL: u32 = 10;
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -33,7 +33,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     }
     let paths: Vec<_> = names.iter().map(|name| format!("{directory}/{name}")).collect();
     let now_ms = term.server_ms().await?;
-    let (mut reader, mut next, mut expired, mut newest) = (BatchReader::new(), 0, Vec::new(), 0);
+    let (mut reader, mut next, mut expired, mut newest) = (ZnodeBatchReader::new(), 0, Vec::new(), 0);
     while next < paths.len() {
         for read in reader.read_some(&term.client, &paths[next..]).await? {
             if let Ok(Some((_, stat))) = read
@@ -60,17 +60,17 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         let batch = writer.fit(rest.iter().rev().map(|item| &item[..]));
         let count = batch.len();
         match writer.commit(&term.client, &prefix, &batch).await? {
-            TaskBatchMultiOutcome::Committed(_) => rest.truncate(rest.len() - count),
-            TaskBatchMultiOutcome::Rejected { item, error, .. } if error.is_no_node() || error.is_not_empty() => {
+            TaskBatchOutcome::Committed(_) => rest.truncate(rest.len() - count),
+            TaskBatchOutcome::Rejected { item, error, .. } if error.is_no_node() || error.is_not_empty() => {
                 rest.swap_remove(rest.len() - 1 - item);
             }
-            TaskBatchMultiOutcome::Retry => {}
-            TaskBatchMultiOutcome::PrefixRejected { error, .. } | TaskBatchMultiOutcome::Rejected { error, .. } => {
+            TaskBatchOutcome::Retry => {}
+            TaskBatchOutcome::PrefixRejected { error, .. } | TaskBatchOutcome::Rejected { error, .. } => {
                 return Err(error);
             }
             // The next sweep finds the znodes that remain.
-            TaskBatchMultiOutcome::Unknown(_) => break,
-            TaskBatchMultiOutcome::TooLarge(limit) => {
+            TaskBatchOutcome::Unknown(_) => break,
+            TaskBatchOutcome::TooLarge(limit) => {
                 warn!(directory, limit, "request to delete an expired znode seems too large; retrying later");
                 break;
             }

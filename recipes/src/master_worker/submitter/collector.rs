@@ -10,7 +10,7 @@ use tracing::warn;
 use super::receipt::UsedSubmitReceipts;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    AdaptiveMultiSender, BatchReader, MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchMultiOutcome,
+    AdaptiveMultiSender, MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader,
 };
 use crate::master_worker::paths::MasterWorkerPaths;
 
@@ -30,7 +30,7 @@ pub(super) struct TaskDeleteRequest {
 
 /// Reads the requested status znodes in batches, until all senders are gone.
 pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::UnboundedReceiver<TaskOutcomeReadRequest>) {
-    let (mut reader, mut batch) = (BatchReader::new(), Vec::new());
+    let (mut reader, mut batch) = (ZnodeBatchReader::new(), Vec::new());
     while requests.recv_many(&mut batch, MAX_READ_ITEMS).await > 0 {
         let (paths, replies): (Vec<_>, Vec<_>) = batch.drain(..).map(|request| (request.path, request.reply)).unzip();
         let reads = reader.read_all(client, &paths).await.unwrap_or_else(|error| vec![Err(error); paths.len()]);
@@ -81,25 +81,25 @@ async fn delete_batch(
     let batch = writer.fit(queue.iter().map(|(ops, _)| &ops[..]));
     let count = batch.len();
     match receipts.commit(writer, client, Vec::new(), &batch).await? {
-        TaskBatchMultiOutcome::Committed(_) => drop(queue.drain(..count)),
-        TaskBatchMultiOutcome::Retry | TaskBatchMultiOutcome::PrefixRejected { .. } => {}
-        TaskBatchMultiOutcome::TooLarge(limit) => {
+        TaskBatchOutcome::Committed(_) => drop(queue.drain(..count)),
+        TaskBatchOutcome::Retry | TaskBatchOutcome::PrefixRejected { .. } => {}
+        TaskBatchOutcome::TooLarge(limit) => {
             if let Some((_, TaskDeleteRequest { task, .. })) = &queue.pop_front() {
                 warn!(task, limit, "request to delete a finished task seems too large; it remains until it expires");
             }
         }
-        TaskBatchMultiOutcome::Rejected { item, error, .. } => {
+        TaskBatchOutcome::Rejected { item, error, .. } => {
             // `NONODE` means that another handle or the master has deleted the task.
             if let Some((_, request)) = queue.remove(item).filter(|_| !error.is_no_node()) {
                 warn!(task = request.task, %error, "cannot delete a finished task; it remains until it expires");
             }
         }
-        TaskBatchMultiOutcome::Unknown(_) => {
+        TaskBatchOutcome::Unknown(_) => {
             // The reply was lost. Check which tasks are gone, because resending an applied multi would cost one
             // rejection for each task.
             until_answered(|| client.sync(&paths.tasks)).await?;
             let statuses: Vec<_> = queue.iter().take(count).map(|(_, request)| paths.status(&request.task)).collect();
-            let mut reads = BatchReader::new().read_all(client, &statuses).await?.into_iter();
+            let mut reads = ZnodeBatchReader::new().read_all(client, &statuses).await?.into_iter();
             queue.retain(|_| !matches!(reads.next(), Some(Ok(None))));
         }
     }

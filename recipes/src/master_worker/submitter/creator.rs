@@ -14,7 +14,7 @@ use super::receipt::{self, LostMultiOutcome, UsedSubmitReceipts};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{RETRY_DELAY, until_answered};
-use crate::master_worker::batch::{AdaptiveMultiSender, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchMultiOutcome};
+use crate::master_worker::batch::{AdaptiveMultiSender, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome};
 use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
 
@@ -143,25 +143,24 @@ impl<'a> TaskCreator<'a> {
             self.record_counter(Some(&stat));
         }
         match outcome {
-            TaskBatchMultiOutcome::Committed(outcomes) => {
+            TaskBatchOutcome::Committed(outcomes) => {
                 self.receipts.add(receipt);
                 // The first created znode is the receipt.
                 let mut names = outcomes.into_iter().filter_map(created_name).skip(1);
                 self.reply(items.len(), |_| Ok(names.next().unwrap_or_default()));
             }
-            TaskBatchMultiOutcome::Retry => self.counter = None,
-            TaskBatchMultiOutcome::Unknown(source) => self.resolve(receipt, items, before, source).await,
-            TaskBatchMultiOutcome::TooLarge(limit) => {
+            TaskBatchOutcome::Retry => self.counter = None,
+            TaskBatchOutcome::Unknown(source) => self.resolve(receipt, items, before, source).await,
+            TaskBatchOutcome::TooLarge(limit) => {
                 self.reply(1, |request| Err(Error::TaskTooLarge { bytes: request.data.len(), limit: limit.clone() }));
             }
-            TaskBatchMultiOutcome::PrefixRejected { error, .. }
-            | TaskBatchMultiOutcome::Rejected { op: 0, error, .. }
+            TaskBatchOutcome::PrefixRejected { error, .. } | TaskBatchOutcome::Rejected { op: 0, error, .. }
                 if error.is_no_node() =>
             {
                 self.paths.ensure(self.client).await?;
             }
-            TaskBatchMultiOutcome::PrefixRejected { error, .. } => return Err(error.into()),
-            TaskBatchMultiOutcome::Rejected { item, error, .. } => self.on_rejection(item, error),
+            TaskBatchOutcome::PrefixRejected { error, .. } => return Err(error.into()),
+            TaskBatchOutcome::Rejected { item, error, .. } => self.on_rejection(item, error),
         }
         Ok(())
     }

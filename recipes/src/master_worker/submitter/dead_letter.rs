@@ -8,7 +8,7 @@ use menagerie_core::client::Client;
 use crate::common::error::Error;
 use crate::common::retry::children_or_empty;
 use crate::common::server_clock::created_at;
-use crate::master_worker::batch::BatchReader;
+use crate::master_worker::batch::ZnodeBatchReader;
 #[cfg(feature = "json")]
 use crate::master_worker::kind::{self, TaskKind};
 use crate::master_worker::paths::MasterWorkerPaths;
@@ -72,7 +72,7 @@ pub(super) async fn list(client: &Client, paths: &MasterWorkerPaths) -> Result<V
     let tasks = children_or_empty(client, &paths.dead).await?;
     let letter_paths: Vec<_> = tasks.iter().map(|task| paths.dead_letter(task)).collect();
     let mut letters = Vec::new();
-    for (task, read) in tasks.into_iter().zip(BatchReader::new().read_all(client, &letter_paths).await?) {
+    for (task, read) in tasks.into_iter().zip(ZnodeBatchReader::new().read_all(client, &letter_paths).await?) {
         let Some((data, stat)) = read? else { continue };
         let TaskRecord { kind, payload, history, .. } = TaskRecord::decode(&data);
         let (attempts, failed_at) = (history.attempts(), created_at(&stat));

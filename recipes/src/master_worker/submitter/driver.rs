@@ -19,14 +19,14 @@ use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 
 /// A client's drivers, by the server path of the cluster's root.
 #[derive(Default)]
-struct TaskSubmitDriverRegistry(Mutex<BTreeMap<String, Weak<TaskSubmitterBatchHandle>>>);
+struct SubmitterHandleRegistry(Mutex<BTreeMap<String, Weak<TaskBatcherHandle>>>);
 
 /// A handle to the background task that creates, reads and deletes tasks in batches. The background task ends when this
 /// handle is dropped or the client ends.
 ///
 /// The channels hold one entry for each caller that is waiting, and bulk operations limit their own entries.
 #[derive(Debug)]
-pub(super) struct TaskSubmitterBatchHandle {
+pub(super) struct TaskBatcherHandle {
     pub(super) client: Client,
     pub(super) paths: Arc<MasterWorkerPaths>,
     creates: mpsc::UnboundedSender<TaskCreateRequest>,
@@ -34,13 +34,13 @@ pub(super) struct TaskSubmitterBatchHandle {
     deletes: mpsc::UnboundedSender<TaskDeleteRequest>,
 }
 
-impl TaskSubmitterBatchHandle {
+impl TaskBatcherHandle {
     /// Returns the driver for the cluster at `root`, and starts it if necessary.
     pub(super) fn get(client: &Client, root: &str) -> Arc<Self> {
         let drivers = if client.is_bound() {
-            client.extension(TaskSubmitDriverRegistry::default)
+            client.extension(SubmitterHandleRegistry::default)
         } else {
-            client.client_extension(TaskSubmitDriverRegistry::default)
+            client.client_extension(SubmitterHandleRegistry::default)
         };
         // No code panics while holding this lock.
         let mut drivers = drivers.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -48,7 +48,7 @@ impl TaskSubmitterBatchHandle {
         if let Some(driver) = drivers.get(&key).and_then(Weak::upgrade) {
             return driver;
         }
-        let driver = Arc::new(TaskSubmitterBatchHandle::start(client.clone(), MasterWorkerPaths::new(root)));
+        let driver = Arc::new(TaskBatcherHandle::start(client.clone(), MasterWorkerPaths::new(root)));
         drivers.retain(|_, driver| driver.strong_count() > 0);
         drivers.insert(key, Arc::downgrade(&driver));
         driver
@@ -58,8 +58,7 @@ impl TaskSubmitterBatchHandle {
         let (creates, create_requests) = mpsc::unbounded_channel();
         let (reads, read_requests) = mpsc::unbounded_channel();
         let (deletes, delete_requests) = mpsc::unbounded_channel();
-        let driver =
-            TaskSubmitterBatchHandle { client: client.clone(), paths: Arc::clone(&paths), creates, reads, deletes };
+        let driver = TaskBatcherHandle { client: client.clone(), paths: Arc::clone(&paths), creates, reads, deletes };
         // `ended` resolves when the client drops its spawned work, soon after the client has ended. Watching the
         // client's state instead would wake the loops on every reconnect, in an order that simulations cannot
         // reproduce.

@@ -7,14 +7,14 @@ use bytes::Bytes;
 use futures_util::Stream;
 use menagerie_core::wire::CreateMode;
 
-use super::driver::TaskSubmitterBatchHandle;
+use super::driver::TaskBatcherHandle;
 use super::status::{self, TaskStatus};
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::optional;
 use crate::master_worker::record::TaskOutcomeRecord;
-use crate::master_worker::span::TaskSubmitTracingSpan;
+use crate::master_worker::span::TaskSubmitSpan;
 
 /// A function that decodes a task's output.
 pub(super) type TaskOutputDecodeFn<O> = fn(&Bytes) -> Result<O, CodecError>;
@@ -38,12 +38,12 @@ pub(super) const DECODE_RAW: TaskOutputDecodeFn<Bytes> = |output| Ok(output.clon
 /// # Ok(()) });
 /// ```
 pub struct TaskHandle<O> {
-    driver: Arc<TaskSubmitterBatchHandle>,
+    driver: Arc<TaskBatcherHandle>,
     name: String,
     decode: TaskOutputDecodeFn<O>,
     /// The outcome, which is stored here before the task is deleted. All clones share it.
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
-    span: Option<Arc<TaskSubmitTracingSpan>>,
+    span: Option<Arc<TaskSubmitSpan>>,
 }
 
 /// The output of a task, together with how it was produced.
@@ -72,10 +72,10 @@ pub struct CompletedTask<O> {
 
 impl<O> TaskHandle<O> {
     pub(super) fn new(
-        driver: Arc<TaskSubmitterBatchHandle>,
+        driver: Arc<TaskBatcherHandle>,
         name: String,
         decode: TaskOutputDecodeFn<O>,
-        span: Option<Arc<TaskSubmitTracingSpan>>,
+        span: Option<Arc<TaskSubmitSpan>>,
     ) -> Self {
         TaskHandle { driver, name, decode, outcome: Arc::default(), span }
     }
@@ -169,7 +169,7 @@ impl<O> fmt::Debug for TaskHandle<O> {
 }
 
 pub(super) fn decode_outcome<O>(
-    driver: &TaskSubmitterBatchHandle,
+    driver: &TaskBatcherHandle,
     task: &str,
     record: TaskOutcomeRecord,
     decode: TaskOutputDecodeFn<O>,

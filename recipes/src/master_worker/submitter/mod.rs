@@ -16,12 +16,12 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, Version};
 
 pub use self::dead_letter::DeadLetter;
-use self::driver::TaskSubmitterBatchHandle;
+use self::driver::TaskBatcherHandle;
 pub use self::handle::{CompletedTask, TaskHandle};
 use self::handle::{DECODE_RAW, TaskOutputDecodeFn};
 pub use self::results::TaskResults;
 pub use self::status::TaskStatus;
-use self::submit::SubmitTemplate;
+use self::submit::TaskSubmitTemplate;
 pub use self::submit::{SubmitAllTasksBuilder, SubmitTaskBuilder};
 use super::batch::optional;
 #[cfg(feature = "json")]
@@ -55,7 +55,7 @@ pub struct TaskClient {
     client: Option<Client>,
     root: String,
     /// The driver that was used last. Keeping it alive lets later submits reuse its reading of the sequence counter.
-    driver: Arc<Mutex<Option<Arc<TaskSubmitterBatchHandle>>>>,
+    driver: Arc<Mutex<Option<Arc<TaskBatcherHandle>>>>,
 }
 
 impl TaskClient {
@@ -76,7 +76,7 @@ impl TaskClient {
     #[cfg(feature = "json")]
     #[expect(clippy::needless_pass_by_value, reason = "a task is usually constructed in the call")]
     pub fn submit<T: TaskKind>(&self, task: T) -> SubmitTaskBuilder<T::Output> {
-        SubmitTemplate::new(self, T::NAME, kind::decode).one(kind::encode(&task))
+        TaskSubmitTemplate::new(self, T::NAME, kind::decode).one(kind::encode(&task))
     }
 
     /// Prepares to submit many tasks and to stream their outcomes. See [`SubmitAllTasksBuilder`].
@@ -85,13 +85,13 @@ impl TaskClient {
         &self,
         tasks: impl IntoIterator<Item = T, IntoIter: Send + 'a>,
     ) -> SubmitAllTasksBuilder<'a, T::Output> {
-        SubmitTemplate::new(self, T::NAME, kind::decode)
+        TaskSubmitTemplate::new(self, T::NAME, kind::decode)
             .many(Box::new(tasks.into_iter().map(|task| kind::encode(&task))))
     }
 
     /// Like [`TaskClient::submit`], but the input and the output are bytes.
     pub fn submit_raw(&self, kind: impl Into<String>, payload: impl Into<Bytes>) -> SubmitTaskBuilder<Bytes> {
-        SubmitTemplate::new(self, kind, DECODE_RAW).one(Ok(payload.into()))
+        TaskSubmitTemplate::new(self, kind, DECODE_RAW).one(Ok(payload.into()))
     }
 
     /// Like [`TaskClient::submit_all`], but the inputs and the outputs are bytes.
@@ -100,7 +100,7 @@ impl TaskClient {
         kind: impl Into<String>,
         payloads: impl IntoIterator<Item: Into<Bytes>, IntoIter: Send + 'a>,
     ) -> SubmitAllTasksBuilder<'a, Bytes> {
-        SubmitTemplate::new(self, kind, DECODE_RAW)
+        TaskSubmitTemplate::new(self, kind, DECODE_RAW)
             .many(Box::new(payloads.into_iter().map(|payload| Ok(payload.into()))))
     }
 
@@ -223,9 +223,8 @@ impl TaskClient {
         Ok(TaskHandle::new(self.driver().await?, name, decode, None))
     }
 
-    async fn driver(&self) -> Result<Arc<TaskSubmitterBatchHandle>, Error> {
-        let driver =
-            TaskSubmitterBatchHandle::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
+    async fn driver(&self) -> Result<Arc<TaskBatcherHandle>, Error> {
+        let driver = TaskBatcherHandle::get(&ambient::select(self.client.clone(), &self.root).await?, &self.root);
         // No code panics while holding this lock.
         *self.driver.lock().unwrap_or_else(PoisonError::into_inner) = Some(Arc::clone(&driver));
         Ok(driver)

@@ -14,7 +14,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid};
 use crate::common::random;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    AdaptiveMultiSender, BatchReader, MAX_READ_ITEMS, MasterWorkerMultiOp, TaskBatchMultiOutcome, optional,
+    AdaptiveMultiSender, MAX_READ_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader, optional,
 };
 use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX, ensure_directory};
 
@@ -49,15 +49,15 @@ impl UsedSubmitReceipts {
         client: &Client,
         mut prefix: Vec<MasterWorkerMultiOp>,
         items: &[&[MasterWorkerMultiOp]],
-    ) -> Result<TaskBatchMultiOutcome, Error> {
+    ) -> Result<TaskBatchOutcome, Error> {
         let (first, mut used) = (prefix.len(), std::mem::take(&mut *self.paths()));
         prefix.extend(used.iter().cloned().map(MasterWorkerMultiOp::Delete));
         let outcome = match writer.commit(client, &prefix, items).await? {
-            committed @ TaskBatchMultiOutcome::Committed(_) => return Ok(committed),
+            committed @ TaskBatchOutcome::Committed(_) => return Ok(committed),
             // The receipt is gone, or it cannot be deleted and is left to the master.
-            TaskBatchMultiOutcome::PrefixRejected { op, .. } if op >= first => {
+            TaskBatchOutcome::PrefixRejected { op, .. } if op >= first => {
                 used.swap_remove(op - first);
-                TaskBatchMultiOutcome::Retry
+                TaskBatchOutcome::Retry
             }
             outcome => outcome,
         };
@@ -128,7 +128,7 @@ pub(super) async fn find_tasks(
     let end = until_answered(|| client.exists(&paths.tasks)).await?.map_or(0, |stat| next_number(&stat));
     // The numbers start again if `/tasks` was recreated.
     let mut range = if lowest < end { lowest } else { 0 }..end;
-    let (mut reader, name) = (BatchReader::new(), |number: u32| format!("{TASK_PREFIX}{number:010}"));
+    let (mut reader, name) = (ZnodeBatchReader::new(), |number: u32| format!("{TASK_PREFIX}{number:010}"));
     let hit = 'search: loop {
         if range.is_empty() {
             return Ok(Vec::new());

@@ -11,11 +11,11 @@ use futures_util::{FutureExt, Stream, StreamExt};
 use menagerie_core::client::OneshotWatch;
 use tokio::sync::oneshot;
 
-use super::driver::TaskSubmitterBatchHandle;
+use super::driver::TaskBatcherHandle;
 use super::handle::{TaskOutputDecodeFn, decode_outcome, is_delivered};
 use crate::common::error::Error;
 use crate::master_worker::record::TaskOutcomeRecord;
-use crate::master_worker::span::TaskSubmitTracingSpan;
+use crate::master_worker::span::TaskSubmitSpan;
 
 /// The number of unfinished tasks that a stream watches at a time. It keeps well below a server's limit on watches.
 const MAX_WATCHED_TASKS: usize = 16_384;
@@ -52,7 +52,7 @@ type IndexedTaskStatus = (usize, Result<(TaskOutcomeRecord, Option<OneshotWatch>
 /// ```
 #[must_use = "the tasks are not collected unless the stream is polled"]
 pub struct TaskResults<O> {
-    driver: Arc<TaskSubmitterBatchHandle>,
+    driver: Arc<TaskBatcherHandle>,
     names: Arc<[Option<String>]>,
     decode: TaskOutputDecodeFn<O>,
     statuses: stream::Fuse<BoxStream<'static, IndexedTaskStatus>>,
@@ -60,16 +60,16 @@ pub struct TaskResults<O> {
     deletes_on_next_poll: bool,
     /// The index and the watch of the last yielded task, until its deletion starts.
     yielded: Option<(usize, Option<OneshotWatch>)>,
-    _span: Option<Arc<TaskSubmitTracingSpan>>,
+    _span: Option<Arc<TaskSubmitSpan>>,
 }
 
 impl<O> TaskResults<O> {
     /// Creates the stream from each task's name, or the reason why it was not submitted.
     pub(super) fn new(
-        driver: Arc<TaskSubmitterBatchHandle>,
+        driver: Arc<TaskBatcherHandle>,
         submitted: Vec<Result<String, Error>>,
         decode: TaskOutputDecodeFn<O>,
-        span: Option<Arc<TaskSubmitTracingSpan>>,
+        span: Option<Arc<TaskSubmitSpan>>,
     ) -> Self {
         let mut rejected: Vec<IndexedTaskStatus> = Vec::new();
         let names = submitted.into_iter().enumerate();

@@ -10,10 +10,10 @@ use futures_util::{Stream, StreamExt, stream};
 use menagerie_core::client::{self, Client, OneshotWatch};
 use menagerie_core::wire::Zxid;
 
-use super::driver::TaskSubmitterBatchHandle;
+use super::driver::TaskBatcherHandle;
 use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
-use crate::master_worker::batch::{BatchReader, optional};
+use crate::master_worker::batch::{ZnodeBatchReader, optional};
 use crate::master_worker::paths::MasterWorkerPaths;
 use crate::master_worker::record::{TaskHistory, TaskOutcomeRecord, TaskRecord, WorkerRecord, decode_progress};
 use crate::master_worker::transition::is_finished;
@@ -117,7 +117,7 @@ impl fmt::Display for TaskStatus {
 pub(super) async fn has_worker(client: &Client, paths: &MasterWorkerPaths, kind: &str) -> Result<bool, Error> {
     let names = children_or_empty(client, &paths.workers).await?;
     let workers: Vec<_> = names.iter().map(|name| paths.worker(name)).collect();
-    let mut reader = BatchReader::new();
+    let mut reader = ZnodeBatchReader::new();
     for read in reader.read_all(client, &workers).await? {
         if read?.is_some_and(|(data, _)| WorkerRecord::decode(&data).kinds.is_none_or(|kinds| kinds.contains(kind))) {
             return Ok(true);
@@ -133,7 +133,7 @@ pub(super) async fn list(
     paths: &MasterWorkerPaths,
 ) -> Result<Vec<(String, String, TaskStatus)>, Error> {
     // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
-    let (mut reader, mut placements) = (BatchReader::new(), BTreeMap::new());
+    let (mut reader, mut placements) = (ZnodeBatchReader::new(), BTreeMap::new());
     for worker in children_or_empty(client, &paths.assign).await? {
         let tasks = children_or_empty(client, &paths.inbox(&worker)).await?;
         let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(&worker, task)).collect();
@@ -177,7 +177,7 @@ pub(super) async fn list(
 /// Returns a stream of one task's status changes, which ends after a final status or an error. `outcome` is the cache
 /// of the task's handle.
 pub(super) fn watch(
-    driver: Arc<TaskSubmitterBatchHandle>,
+    driver: Arc<TaskBatcherHandle>,
     task: String,
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
 ) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<> {
@@ -192,7 +192,7 @@ pub(super) fn watch(
 }
 
 struct TaskStatusWatcher {
-    driver: Arc<TaskSubmitterBatchHandle>,
+    driver: Arc<TaskBatcherHandle>,
     task: String,
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
     last: Option<TaskStatus>,

@@ -9,14 +9,14 @@ use bytes::Bytes;
 use futures_util::future::{BoxFuture, Either, ready};
 
 use super::TaskClient;
-use super::driver::TaskSubmitterBatchHandle;
+use super::driver::TaskBatcherHandle;
 use super::handle::{TaskHandle, TaskOutputDecodeFn};
 use super::results::TaskResults;
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
 use crate::master_worker::batch::MAX_WRITE_ITEMS;
 use crate::master_worker::record::{TaskRecord, check_word, keyed_name};
-use crate::master_worker::span::TaskSubmitTracingSpan;
+use crate::master_worker::span::TaskSubmitSpan;
 
 /// The maximum length of an idempotency key in bytes.
 const MAX_KEY_BYTES: usize = 256;
@@ -54,7 +54,7 @@ pub(super) type EncodedTaskInputs<'a> = Box<dyn Iterator<Item = Result<Bytes, Co
 /// ```
 #[must_use = "a task is not submitted until this is awaited"]
 pub struct SubmitTaskBuilder<O> {
-    template: SubmitTemplate<O>,
+    template: TaskSubmitTemplate<O>,
     payload: Result<Bytes, CodecError>,
     key: Option<String>,
 }
@@ -81,12 +81,12 @@ pub struct SubmitTaskBuilder<O> {
 /// ```
 #[must_use = "no task is submitted until this is awaited"]
 pub struct SubmitAllTasksBuilder<'a, O> {
-    template: SubmitTemplate<O>,
+    template: TaskSubmitTemplate<O>,
     payloads: EncodedTaskInputs<'a>,
 }
 
 /// The parts of a submit that all its tasks share: the client, the kind, the options and the output decoder.
-pub(super) struct SubmitTemplate<O> {
+pub(super) struct TaskSubmitTemplate<O> {
     tasks: TaskClient,
     record: TaskRecord,
     decode: TaskOutputDecodeFn<O>,
@@ -164,9 +164,9 @@ impl<O> SubmitAllTasksBuilder<'_, O> {
     task_options!();
 }
 
-impl<O> SubmitTemplate<O> {
+impl<O> TaskSubmitTemplate<O> {
     pub(super) fn new(tasks: &TaskClient, kind: impl Into<String>, decode: TaskOutputDecodeFn<O>) -> Self {
-        SubmitTemplate {
+        TaskSubmitTemplate {
             tasks: tasks.clone(),
             record: TaskRecord { kind: kind.into(), ..TaskRecord::default() },
             decode,
@@ -182,12 +182,12 @@ impl<O> SubmitTemplate<O> {
     }
 
     /// Validates the options, selects the client and opens the span.
-    async fn begin(&mut self) -> Result<(Arc<TaskSubmitterBatchHandle>, Option<Arc<TaskSubmitTracingSpan>>), Error> {
+    async fn begin(&mut self) -> Result<(Arc<TaskBatcherHandle>, Option<Arc<TaskSubmitSpan>>), Error> {
         check_word("task kind", &self.record.kind)?;
         if self.record.options.retry.max_attempts == 0 {
             return Err(Error::Invalid("max_attempts must be at least 1".to_owned()));
         }
-        let span = TaskSubmitTracingSpan::open(&self.record.kind);
+        let span = TaskSubmitSpan::open(&self.record.kind);
         self.record.options.link = span.as_ref().map(|span| span.link);
         Ok((self.tasks.driver().await?, span))
     }

@@ -28,13 +28,13 @@ use crate::execution::attempt::panic_error;
 use crate::execution::drain::DrainableJobConsumer;
 use crate::execution::slots::TaskHandlerLimiter;
 use crate::master_worker::batch::{
-    AdaptiveMultiSender, BatchReader, MasterWorkerMultiOp, NodeRead, TaskBatchMultiOutcome, optional,
+    AdaptiveMultiSender, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult, optional,
 };
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
 use crate::master_worker::transition::{
-    TaskAssignment, TaskAssignmentEndWrite, is_finished, is_obsolete, make_room_for_dead_letter,
+    PreparedAssignmentEnd, TaskAssignment, is_finished, is_obsolete, make_room_for_dead_letter,
 };
 
 /// The minimum time between two writes of progress.
@@ -62,7 +62,7 @@ pub(super) struct AssignmentInbox<'a> {
     advertised: Option<(usize, bool)>,
     is_draining: bool,
     next_progress: Instant,
-    reader: BatchReader,
+    reader: ZnodeBatchReader,
     writer: AdaptiveMultiSender,
 }
 
@@ -75,7 +75,7 @@ struct AssignmentInboxEntry {
 enum AssignmentInboxPhase {
     /// The handler is running or waiting for a slot.
     Active(ActiveTaskAttempt),
-    Ending(Box<TaskAssignmentEndWrite>),
+    Ending(Box<PreparedAssignmentEnd>),
 }
 
 /// An attempt whose handler is running or waiting for a slot. Dropping it cancels the handler.
@@ -177,7 +177,7 @@ impl<'a> AssignmentInbox<'a> {
             advertised: Some((record.slots, false)),
             is_draining: false,
             next_progress: Instant::now(),
-            reader: BatchReader::new(),
+            reader: ZnodeBatchReader::new(),
             writer: AdaptiveMultiSender::new(),
         }
     }
@@ -272,8 +272,8 @@ impl<'a> AssignmentInbox<'a> {
     fn on_read(
         &mut self,
         task: &str,
-        assignment: NodeRead,
-        record: NodeRead,
+        assignment: ZnodeReadResult,
+        record: ZnodeReadResult,
     ) -> Result<Option<(TaskAssignment, Zxid)>, client::Error> {
         // An assignment that is older than the registration belonged to a dead worker. The master counts the death.
         let czxid = assignment?.map(|(_, stat)| stat.czxid).filter(|czxid| *czxid > self.registration.czxid);
@@ -288,7 +288,7 @@ impl<'a> AssignmentInbox<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((data, stat)) = unfinished else {
-            let phase = AssignmentInboxPhase::Ending(Box::new(TaskAssignmentEndWrite::unassign(
+            let phase = AssignmentInboxPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
                 &self.registration.paths,
                 &worker,
                 &task,
@@ -399,25 +399,25 @@ impl<'a> AssignmentInbox<'a> {
         let batch = self.writer.fit(pending.iter().map(|(_, ops)| *ops));
         let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, _)| (*task).clone()).collect();
         match self.writer.commit(client, &prefix, &batch).await? {
-            TaskBatchMultiOutcome::Committed(_) => {
+            TaskBatchOutcome::Committed(_) => {
                 self.advertised = Some(wanted);
                 for task in tasks {
                     self.on_committed(task);
                 }
             }
-            TaskBatchMultiOutcome::Retry => {}
-            TaskBatchMultiOutcome::Unknown(_) => {
+            TaskBatchOutcome::Retry => {}
+            TaskBatchOutcome::Unknown(_) => {
                 self.needs_listing = true;
                 self.advertised = self.advertised.filter(|_| prefix.is_empty());
             }
-            TaskBatchMultiOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
+            TaskBatchOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
                 return Err(Error::lost(paths.worker(&self.worker.name), LossReason::NodeDeleted));
             }
-            TaskBatchMultiOutcome::PrefixRejected { error, .. } => {
+            TaskBatchOutcome::PrefixRejected { error, .. } => {
                 warn!(%error, "cannot update the worker's registration; the master keeps the old slot count");
                 self.advertised = Some(wanted);
             }
-            TaskBatchMultiOutcome::Rejected { item, error, .. } => {
+            TaskBatchOutcome::Rejected { item, error, .. } => {
                 let task = tasks.swap_remove(item);
                 if is_obsolete(paths, &error) {
                     self.drop_entry(&task);
@@ -428,13 +428,11 @@ impl<'a> AssignmentInbox<'a> {
                     self.defer(task, &error);
                 }
             }
-            TaskBatchMultiOutcome::TooLarge(limit) => {
-                match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
-                    Some(AssignmentInboxPhase::Ending(transition)) => transition.shrink(paths, &limit),
-                    Some(AssignmentInboxPhase::Active(active)) => active.progress = None,
-                    None => {}
-                }
-            }
+            TaskBatchOutcome::TooLarge(limit) => match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
+                Some(AssignmentInboxPhase::Ending(transition)) => transition.shrink(paths, &limit),
+                Some(AssignmentInboxPhase::Active(active)) => active.progress = None,
+                None => {}
+            },
         }
         Ok(true)
     }

@@ -33,7 +33,7 @@ pub(super) struct MirrorUpdater<T> {
 }
 
 /// The result of reading a set of paths. `None` means that the znode is missing or excluded.
-type MirrorZnodeReadResults<T> = Vec<(Arc<str>, Option<CacheEntry<T>>)>;
+type FetchedCacheEntries<T> = Vec<(Arc<str>, Option<CacheEntry<T>>)>;
 
 /// The notifications received from the persistent watch since the last update.
 #[derive(Debug, Default)]
@@ -215,7 +215,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         mut paths: Vec<Arc<str>>,
         listed: &CacheSnapshot<T>,
         known: &CacheSnapshot<T>,
-    ) -> Result<MirrorZnodeReadResults<T>, client::Error> {
+    ) -> Result<FetchedCacheEntries<T>, client::Error> {
         let mut found = Vec::new();
         while !paths.is_empty() {
             let mut parents = Vec::new();
@@ -247,7 +247,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         &self,
         client: &Client,
         parents: &[Arc<str>],
-        found: &mut MirrorZnodeReadResults<T>,
+        found: &mut FetchedCacheEntries<T>,
     ) -> Result<Vec<Arc<str>>, client::Error> {
         let mut children = Vec::new();
         for chunk in parents.chunks(MAX_CONCURRENT_READS) {
@@ -294,7 +294,7 @@ fn entry_from_error<T>(error: client::Error) -> Result<Option<CacheEntry<T>>, cl
 }
 
 /// Applies read results to the snapshot, and logs the changes. Returns `true` if there were any.
-fn apply<T>(MirrorState { snapshot, changes, .. }: &mut MirrorState<T>, found: MirrorZnodeReadResults<T>) -> bool {
+fn apply<T>(MirrorState { snapshot, changes, .. }: &mut MirrorState<T>, found: FetchedCacheEntries<T>) -> bool {
     let mut changed = false;
     for (path, entry) in found {
         let existing = snapshot.entries.get(&path);

@@ -7,7 +7,7 @@ use menagerie_core::inspect::acl;
 use menagerie_core::wire::CreateMode;
 
 use super::super::args::{FlagSpec, ParsedArgs};
-use super::super::command::{DataFormat, ShellCommand};
+use super::super::command::{ShellCommand, ZnodeDataFormat};
 use super::{BASE64, CommandSpec, IF_ACL_VERSION, IF_VERSION, JSON, STAT};
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
@@ -42,9 +42,9 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |args| {
             let data_format = match (args.has("b"), args.has("x")) {
-                (false, false) => DataFormat::Text,
-                (true, false) => DataFormat::Base64,
-                (false, true) => DataFormat::HexDump,
+                (false, false) => ZnodeDataFormat::Text,
+                (true, false) => ZnodeDataFormat::Base64,
+                (false, true) => ZnodeDataFormat::HexDump,
                 (true, true) => return Err("-b and -x are mutually exclusive".to_owned()),
             };
             let path = args.path(false)?;

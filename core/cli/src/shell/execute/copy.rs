@@ -37,7 +37,7 @@ struct CopyJob<'a> {
 
 /// One operation of a transaction.
 #[derive(Clone, Copy)]
-enum CopyMultiOp<'a> {
+enum ZnodeCopyOp<'a> {
     Create(&'a ZnodeContents),
     /// Checks the source znode's version (`cp`), or deletes the source znode at that version (`mv`).
     Finish(&'a ZnodeContents),
@@ -68,7 +68,7 @@ impl CopyJob<'_> {
                 ZnodeWalkItem::Denied(path) => return Err(self.refused(&format!("this session may not read {path}"))),
             };
             let ZnodeContents { path, stat, acl, .. } = &znode;
-            bytes += self.size(CopyMultiOp::Create(&znode)) + size_of::<ZnodeContents>();
+            bytes += self.size(ZnodeCopyOp::Create(&znode)) + size_of::<ZnodeContents>();
             let refusal = if stat.ephemeral_owner != 0 {
                 format!("{path} is ephemeral, and belongs to session 0x{:x}", stat.ephemeral_owner)
             } else if has_masked_digest(acl) {
@@ -85,8 +85,8 @@ impl CopyJob<'_> {
     }
 
     async fn write(&self, znodes: &[ZnodeContents]) -> Result<(), ShellExecutionError> {
-        let steps: Vec<CopyMultiOp<'_>> =
-            znodes.iter().map(CopyMultiOp::Create).chain(znodes.iter().rev().map(CopyMultiOp::Finish)).collect();
+        let steps: Vec<ZnodeCopyOp<'_>> =
+            znodes.iter().map(ZnodeCopyOp::Create).chain(znodes.iter().rev().map(ZnodeCopyOp::Finish)).collect();
         let mut done = 0;
         while done < steps.len() {
             let mut bytes = 0;
@@ -106,12 +106,12 @@ impl CopyJob<'_> {
     }
 
     /// Commits `batch`. Returns the path of a source that has changed since it was read, if that prevented the commit.
-    async fn commit(&self, batch: &[CopyMultiOp<'_>]) -> Result<Option<String>, Error> {
+    async fn commit(&self, batch: &[ZnodeCopyOp<'_>]) -> Result<Option<String>, Error> {
         // A transaction can check only the data version. That misses a new ACL, and a znode that was recreated with
         // the same version, so read each source's Stat again.
         let mut rereads = Vec::new();
         for step in batch {
-            if let CopyMultiOp::Finish(znode) = *step {
+            if let ZnodeCopyOp::Finish(znode) = *step {
                 rereads.push((znode, self.client.exists(&znode.path)));
             }
         }
@@ -124,20 +124,20 @@ impl CopyJob<'_> {
         let multi = batch.iter().fold(self.client.multi(), |multi, step| self.add(multi, *step));
         let Err(error) = multi.commit().await else { return Ok(None) };
         match error.multi_failure().and_then(|(index, code)| Some((batch.get(index)?, code))) {
-            Some((CopyMultiOp::Finish(znode), ErrorCode::BadVersion | ErrorCode::NotEmpty | ErrorCode::NoNode)) => {
+            Some((ZnodeCopyOp::Finish(znode), ErrorCode::BadVersion | ErrorCode::NotEmpty | ErrorCode::NoNode)) => {
                 Ok(Some(znode.path.clone()))
             }
             _ => Err(error),
         }
     }
 
-    fn add(&self, multi: MultiBuilder, step: CopyMultiOp<'_>) -> MultiBuilder {
+    fn add(&self, multi: MultiBuilder, step: ZnodeCopyOp<'_>) -> MultiBuilder {
         match step {
-            CopyMultiOp::Create(znode) => {
+            ZnodeCopyOp::Create(znode) => {
                 multi.create(&self.target(znode), znode.data.clone(), CreateOptions::default().acl(znode.acl.clone()))
             }
-            CopyMultiOp::Finish(znode) if self.is_move => multi.delete(&znode.path, Version::Is(znode.stat.version)),
-            CopyMultiOp::Finish(znode) => multi.check(&znode.path, znode.stat.version),
+            ZnodeCopyOp::Finish(znode) if self.is_move => multi.delete(&znode.path, Version::Is(znode.stat.version)),
+            ZnodeCopyOp::Finish(znode) => multi.check(&znode.path, znode.stat.version),
         }
     }
 
@@ -146,14 +146,14 @@ impl CopyJob<'_> {
     }
 
     /// Returns an upper bound on the encoded size of `step`, in bytes. Paths on the wire include the chroot.
-    fn size(&self, step: CopyMultiOp<'_>) -> usize {
+    fn size(&self, step: ZnodeCopyOp<'_>) -> usize {
         match step {
-            CopyMultiOp::Create(znode) => {
+            ZnodeCopyOp::Create(znode) => {
                 let acl = znode.acl.iter().map(|entry| OVERHEAD_BYTES + entry.id.scheme.len() + entry.id.id.len());
                 let path = self.client.complete_path(&self.target(znode));
                 OVERHEAD_BYTES + path.len() + znode.data.len() + acl.sum::<usize>()
             }
-            CopyMultiOp::Finish(znode) => OVERHEAD_BYTES + self.client.complete_path(&znode.path).len(),
+            ZnodeCopyOp::Finish(znode) => OVERHEAD_BYTES + self.client.complete_path(&znode.path).len(),
         }
     }
 
@@ -171,7 +171,7 @@ impl CopyJob<'_> {
         }
     }
 
-    fn failed(&self, error: &Error, batch: &[CopyMultiOp<'_>], progress: &str) -> ShellExecutionError {
+    fn failed(&self, error: &Error, batch: &[ZnodeCopyOp<'_>], progress: &str) -> ShellExecutionError {
         if error.may_have_applied() {
             return ShellExecutionError::Other(ShellError::no_connection(format_args!(
                 "{}\n  the last transaction may or may not have been applied; before it, {progress}",
@@ -179,10 +179,10 @@ impl CopyJob<'_> {
             )));
         }
         let cause = match error.multi_failure().and_then(|(index, code)| Some((batch.get(index)?, code))) {
-            Some((CopyMultiOp::Create(znode), ErrorCode::NoAuth)) => {
+            Some((ZnodeCopyOp::Create(znode), ErrorCode::NoAuth)) => {
                 format!("the ACL of {} forbids creating children", path::parent(&self.target(znode)))
             }
-            Some((CopyMultiOp::Finish(znode), ErrorCode::NoAuth)) if self.is_move => {
+            Some((ZnodeCopyOp::Finish(znode), ErrorCode::NoAuth)) if self.is_move => {
                 format!("the ACL of {} forbids deleting children", path::parent(&znode.path))
             }
             _ => error.to_string(),

@@ -5,7 +5,7 @@ use menagerie_core::inspect::text::hex_dump;
 use menagerie_core::wire::{Acl, Stat};
 use serde_json::json;
 
-use super::super::command::{DataFormat, ShellCommand};
+use super::super::command::{ShellCommand, ZnodeDataFormat};
 use super::super::format;
 use super::super::json::{self, DataJson, StatJson, ZnodeJson};
 use super::super::watches::WatchedChangeKind;
@@ -38,8 +38,11 @@ impl ShellCommandRunner<'_> {
             ShellCommand::Get { path, stat, watch, data_format } => {
                 let (data, node) = self.data(path, *watch).await?;
                 if self.format.json {
-                    let data =
-                        if *data_format == DataFormat::Text { DataJson::of(&data) } else { DataJson::base64(&data) };
+                    let data = if *data_format == ZnodeDataFormat::Text {
+                        DataJson::of(&data)
+                    } else {
+                        DataJson::base64(&data)
+                    };
                     let data = Some(data);
                     return print_json(ZnodeJson { path, data, ..ZnodeJson::default() }, *stat, &node, out);
                 }
@@ -136,12 +139,12 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn format_data(&self, data: &[u8], data_format: DataFormat) -> Vec<u8> {
+    fn format_data(&self, data: &[u8], data_format: ZnodeDataFormat) -> Vec<u8> {
         use base64::Engine;
         match data_format {
-            DataFormat::Text => format::text(data, self.format.for_terminal),
-            DataFormat::Base64 => (base64::engine::general_purpose::STANDARD.encode(data) + "\n").into_bytes(),
-            DataFormat::HexDump => hex_dump(data).into_bytes(),
+            ZnodeDataFormat::Text => format::text(data, self.format.for_terminal),
+            ZnodeDataFormat::Base64 => (base64::engine::general_purpose::STANDARD.encode(data) + "\n").into_bytes(),
+            ZnodeDataFormat::HexDump => hex_dump(data).into_bytes(),
         }
     }
 

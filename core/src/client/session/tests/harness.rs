@@ -14,10 +14,10 @@ use crate::client::net::four_letter::ServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::{
-    CallResponder, ClientSessionElapsedTime, EmptyRecord, RawResult, SessionCommand, UnsentRequest, WatchId, WatchKind,
-    WatchRequest, WatchSink,
+    CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand, UnsentRequest, WatchId,
+    WatchKind, WatchRequest, WatchSink,
 };
-use crate::client::{HostFailure, SessionCredentials, State};
+use crate::client::{HostConnectFailure, SessionCredentials, State};
 use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent, xid};
 use crate::wire::{HostPort, OpCode, Zxid, frame};
@@ -28,7 +28,7 @@ pub(super) const ID: i64 = 0x10;
 /// A test call that stores its result.
 #[derive(Debug, Clone, Default)]
 pub(super) struct TestCall {
-    result: Rc<RefCell<Option<RawResult>>>,
+    result: Rc<RefCell<Option<RawCallResult>>>,
     abandoned: Rc<Cell<bool>>,
 }
 
@@ -63,7 +63,7 @@ impl CallResponder for TestCall {
         self.abandoned.get()
     }
 
-    fn complete(self, result: RawResult) {
+    fn complete(self, result: RawCallResult) {
         assert!(self.result.replace(Some(result)).is_none(), "completed twice");
     }
 }
@@ -114,7 +114,7 @@ pub(super) struct SessionHarness {
     /// Outage warnings, recoveries and `srvr` probes.
     pub(super) outage_log: Vec<String>,
     /// The most recently published host failures.
-    pub(super) failures: Vec<HostFailure>,
+    pub(super) failures: Vec<HostConnectFailure>,
     serial: u64,
 }
 

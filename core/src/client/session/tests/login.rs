@@ -11,9 +11,9 @@ use crate::wire::{ErrorCode, OpCode, Secret, Zxid};
 
 /// A fake SASL exchange that sends `hello`, answers `who?` with `bob`, and completes on `fine`.
 #[derive(Debug)]
-struct FakeExchange;
+struct FakeSaslExchange;
 
-impl SaslExchange for FakeExchange {
+impl SaslExchange for FakeSaslExchange {
     fn step(&mut self, token: &[u8]) -> Result<Option<Secret>, String> {
         match token {
             b"" => Ok(Some("hello".into())),
@@ -35,7 +35,7 @@ impl Encode for SaslReply {
 
 fn harness(hosts: u16) -> SessionHarness {
     let mut harness = SessionHarness::with(hosts, |_| {});
-    harness.new_sasl_exchange = || Some(Box::new(FakeExchange));
+    harness.new_sasl_exchange = || Some(Box::new(FakeSaslExchange));
     harness
 }
 

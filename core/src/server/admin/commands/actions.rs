@@ -14,12 +14,12 @@ use crate::wire::ErrorCode;
 use crate::wire::proto::OperatorAction;
 
 /// Builds an action from the query parameters of a request.
-pub(super) type OperatorActionHttpParser = fn(&HttpRequest) -> Result<OperatorAction, AdminError>;
+pub(super) type ParseOperatorActionFn = fn(&HttpRequest) -> Result<OperatorAction, AdminError>;
 
 pub(super) async fn handle(
     context: &Arc<ServerContext>,
     request: &HttpRequest,
-    parse: OperatorActionHttpParser,
+    parse: ParseOperatorActionFn,
 ) -> AdminResult {
     let action = parse(request)?;
     let ids = access::identities(context, request).unwrap_or_default();

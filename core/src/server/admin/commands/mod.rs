@@ -22,7 +22,7 @@ use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use super::request::HttpRequest;
 use super::response::{HttpResponse, method_not_allowed, response};
 use crate::server::ServerContext;
-use table::{AdminCommand, AdminCommandHandler, COMMANDS, CommandPrecondition};
+use table::{AdminCommand, AdminCommandHandler, AdminCommandPrecondition, COMMANDS};
 use transfers::BackupTransferLock;
 
 /// State shared by all admin commands of one server.
@@ -35,12 +35,12 @@ pub(super) struct AdminCommandRunner {
 
 /// The response body of a command whose output grows with the number of clients. Holds the `listing` permit until the
 /// body has been sent.
-struct AdminListingResponseBody {
+struct PermitHoldingBody {
     json: Vec<u8>,
     _permit: OwnedSemaphorePermit,
 }
 
-impl AsRef<[u8]> for AdminListingResponseBody {
+impl AsRef<[u8]> for PermitHoldingBody {
     fn as_ref(&self) -> &[u8] {
         &self.json
     }
@@ -81,14 +81,16 @@ impl AdminCommandRunner {
         let context = &self.context;
         access::throttle_login(context, &request).await;
         match command.precondition {
-            CommandPrecondition::SuperUser => drop(access::require_super_user(context, &request, command.name)?),
-            CommandPrecondition::WhitelistedWord(word) => {
+            AdminCommandPrecondition::SuperUser => drop(access::require_super_user(context, &request, command.name)?),
+            AdminCommandPrecondition::WhitelistedWord(word) => {
                 access::require_whitelisted_or_super_user(context, &request, command.name, word)?;
             }
-            CommandPrecondition::Nothing | CommandPrecondition::Serving => {}
+            AdminCommandPrecondition::Nothing | AdminCommandPrecondition::Serving => {}
         }
-        if matches!(command.precondition, CommandPrecondition::Serving | CommandPrecondition::WhitelistedWord(_))
-            && context.mode().is_none()
+        if matches!(
+            command.precondition,
+            AdminCommandPrecondition::Serving | AdminCommandPrecondition::WhitelistedWord(_)
+        ) && context.mode().is_none()
         {
             return Err(AdminError::not_serving(StatusCode::OK));
         }
@@ -97,10 +99,7 @@ impl AdminCommandRunner {
             AdminCommandHandler::List(run) => {
                 let permit = Arc::clone(&self.listing).acquire_owned().await.map_err(AdminError::failed)?;
                 let list = move |context: &ServerContext| {
-                    Ok(AdminListingResponseBody {
-                        json: output::json(command.name, &run(context)?, None),
-                        _permit: permit,
-                    })
+                    Ok(PermitHoldingBody { json: output::json(command.name, &run(context)?, None), _permit: permit })
                 };
                 return Ok(response(StatusCode::OK, output::JSON, Bytes::from_owner(blocking(context, list).await?)));
             }

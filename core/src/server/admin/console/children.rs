@@ -18,7 +18,7 @@ const MAX_DATA_BYTES: usize = 16 << 10;
 
 /// Selects a page of the sorted child names.
 #[derive(Clone, Copy)]
-pub(super) enum ChildListPageCursor<'a> {
+pub(super) enum ChildPageCursor<'a> {
     After(&'a str),
     Before(&'a str),
     End,
@@ -38,15 +38,15 @@ pub(super) fn page(
     request: &ConsoleRequest,
     path: &str,
     filter: &str,
-    anchor: ChildListPageCursor<'_>,
+    anchor: ChildPageCursor<'_>,
 ) -> Result<ChildPage, ConsoleError> {
-    let is_forward = matches!(anchor, ChildListPageCursor::After(_));
+    let is_forward = matches!(anchor, ChildPageCursor::After(_));
     let nearest = |a: &str, b: &str| if is_forward { a.cmp(b) } else { b.cmp(a) };
     let (mut listing, mut beyond) = (ChildPage::default(), 0);
     for_each_batch(request, path, |mut names| {
         names.retain(|name| name.contains(filter));
         listing.matching += names.len();
-        if let ChildListPageCursor::After(from) | ChildListPageCursor::Before(from) = anchor {
+        if let ChildPageCursor::After(from) | ChildPageCursor::Before(from) = anchor {
             names.retain(|name| nearest(name, from).is_gt());
         }
         beyond += names.len();

@@ -51,7 +51,7 @@ pub(super) enum MemberStatus {
 
 /// The client connections of all members at one time.
 #[derive(Default)]
-pub(super) struct SessionSamples {
+pub(super) struct SessionPacketRates {
     pub(super) by_session: BTreeMap<i64, SessionPacketRateSample>,
     /// The monotonic time of the sample, in milliseconds.
     at_ms: u64,
@@ -76,7 +76,7 @@ pub(super) struct MemberQueryCache {
     peers: Option<PeerDiagnosticsExchange>,
     /// The latest statuses, and their monotonic expiry time in milliseconds.
     statuses: Mutex<(MemberStatuses, u64)>,
-    sessions: Mutex<Option<Arc<SessionSamples>>>,
+    sessions: Mutex<Option<Arc<SessionPacketRates>>>,
 }
 
 enum RawMemberStatusReply {
@@ -129,7 +129,7 @@ impl MemberQueryCache {
 
     /// Returns the connections of this member and of the members that answer. With `needs_rates`, samples them twice, a
     /// second apart, if there is no recent sample to compare with.
-    pub(super) fn sessions(&self, context: &ServerContext, needs_rates: bool) -> Arc<SessionSamples> {
+    pub(super) fn sessions(&self, context: &ServerContext, needs_rates: bool) -> Arc<SessionPacketRates> {
         let mut cache = self.sessions.lock().unwrap_or_else(PoisonError::into_inner);
         let mut latest = match cache.take() {
             Some(cached) if context.clock.monotonic_ms() < cached.at_ms + SESSIONS_MAX_AGE_MS => cached,
@@ -143,7 +143,11 @@ impl MemberQueryCache {
         Arc::clone(cache.insert(latest))
     }
 
-    fn sample_sessions(&self, context: &ServerContext, previous: Option<&SessionSamples>) -> Arc<SessionSamples> {
+    fn sample_sessions(
+        &self,
+        context: &ServerContext,
+        previous: Option<&SessionPacketRates>,
+    ) -> Arc<SessionPacketRates> {
         let at_ms = context.clock.monotonic_ms();
         let previous = previous.filter(|previous| (1..=MAX_SAMPLE_DISTANCE_MS).contains(&(at_ms - previous.at_ms)));
         let sample = |session: i64, remote_member: Option<ServerId>, address: String, received: u64| {
@@ -168,7 +172,7 @@ impl MemberQueryCache {
             by_session
                 .extend(listed.map(|one| sample(one.session, Some(member), one.address.to_owned(), one.received)));
         }
-        Arc::new(SessionSamples { by_session, at_ms, has_rates: previous.is_some() })
+        Arc::new(SessionPacketRates { by_session, at_ms, has_rates: previous.is_some() })
     }
 
     /// Asks each other member listed in the report `own` for its data on `topic`. If that fails without a timeout,

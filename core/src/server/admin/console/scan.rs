@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::params::MAX_PATH_BYTES;
 use crate::inspect::recipes::{
-    KAZOO_SEMAPHORE_SUFFIX, RecipeDetectionChild, RecipeKind, RecipeLibrary, detect_by_contents, detect_by_names,
+    InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, detect_by_contents, detect_by_names,
     is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
 };
 use crate::server::ServerContext;
@@ -182,6 +182,6 @@ pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> O
             |name| tree.node(&path::join(path, name)).filter(|child| matches!(child.kind(), NodeKind::Ephemeral(_)));
         let data = ephemeral(first)?.data().filter(|data| data.len() <= MAX_SAMPLE_BYTES).unwrap_or_default();
         let all_ephemeral = node.children().take(SAMPLE_CHILDREN).all(|name| ephemeral(name).is_some());
-        detect_by_contents(&[], &[RecipeDetectionChild { name: first, is_ephemeral: all_ephemeral, data }])
+        detect_by_contents(&[], &[InspectedChildZnode { name: first, is_ephemeral: all_ephemeral, data }])
     })
 }

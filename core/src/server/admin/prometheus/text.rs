@@ -2,7 +2,7 @@
 
 use std::fmt::{Arguments, Display, Write};
 
-use crate::server::telemetry::metrics::{Histogram, SummaryValues, bucket_of, nth_sample};
+use crate::server::telemetry::metrics::{Histogram, MetricSummaryValues, bucket_of, nth_sample};
 
 /// Upper bounds of the histogram buckets, in microseconds.
 const BOUNDS_US: [u64; 18] = [
@@ -59,7 +59,7 @@ impl PrometheusEncoder {
     }
 
     /// Writes a summary. Quantiles are computed from the bucket counts in `recent`, and are NaN if it has no samples.
-    pub(super) fn summary(&mut self, name: &str, quantiles: &[f64], recent: &[u64], all: SummaryValues) {
+    pub(super) fn summary(&mut self, name: &str, quantiles: &[f64], recent: &[u64], all: MetricSummaryValues) {
         self.family(name, "summary", name);
         self.summary_series(name, None, quantiles, recent, all);
     }
@@ -72,7 +72,7 @@ impl PrometheusEncoder {
         key: Option<&str>,
         quantiles: &[f64],
         recent: &[u64],
-        all: SummaryValues,
+        all: MetricSummaryValues,
     ) {
         let (first, only) =
             key.map(|key| (format!("key=\"{key}\","), format!("{{key=\"{key}\"}}"))).unwrap_or_default();

@@ -10,6 +10,6 @@ mod requests;
 use crate::server::config::{NewSessionThrottleConfig, ThrottleConfig};
 pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
 pub(crate) use memory_budget::{ClientBufferBudget, MemoryReservation};
-pub(crate) use new_sessions::{ConnectKind, NewSessionThrottle};
+pub(crate) use new_sessions::{ConnectRequestKind, NewSessionThrottle};
 pub(crate) use read_gate::ExpensiveReadGate;
 pub(crate) use requests::{QueuedWriteDecision, WritePermit, WritePermitWaiter, WriteThrottle};

@@ -7,7 +7,7 @@ use super::NewSessionThrottleConfig;
 
 /// The kind of connect request, which determines its token cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ConnectKind {
+pub(crate) enum ConnectRequestKind {
     /// Creates a global session.
     Open,
     /// Creates a local session.
@@ -41,7 +41,7 @@ impl NewSessionThrottle {
 
     /// Returns whether a connect request is admitted at `now_ms`, and if so deducts its tokens. `random` is a random
     /// number in `0.0..1.0`.
-    pub(crate) fn admit(&self, kind: ConnectKind, now_ms: u64, random: f64) -> bool {
+    pub(crate) fn admit(&self, kind: ConnectRequestKind, now_ms: u64, random: f64) -> bool {
         let Some(capacity) = self.config.tokens.map(u64::from) else { return true };
         let mut state = self.lock();
         self.fill(&mut state, capacity, now_ms);
@@ -69,12 +69,12 @@ impl NewSessionThrottle {
         self.lock().drop_probability
     }
 
-    fn cost(&self, kind: ConnectKind) -> u64 {
+    fn cost(&self, kind: ConnectRequestKind) -> u64 {
         match kind {
             _ if !self.config.weight_enabled => 1,
-            ConnectKind::Open => self.config.global_session_weight.into(),
-            ConnectKind::OpenLocal => self.config.local_session_weight.into(),
-            ConnectKind::Renew => self.config.renew_session_weight.into(),
+            ConnectRequestKind::Open => self.config.global_session_weight.into(),
+            ConnectRequestKind::OpenLocal => self.config.local_session_weight.into(),
+            ConnectRequestKind::Renew => self.config.renew_session_weight.into(),
         }
     }
 
@@ -111,7 +111,7 @@ mod tests {
 
     /// Returns how many of `tries` new sessions are admitted at `now_ms`.
     fn admitted(bucket: &NewSessionThrottle, tries: usize, now_ms: u64) -> usize {
-        (0..tries).filter(|_| bucket.admit(ConnectKind::Open, now_ms, 0.5)).count()
+        (0..tries).filter(|_| bucket.admit(ConnectRequestKind::Open, now_ms, 0.5)).count()
     }
 
     #[test]
@@ -137,9 +137,9 @@ mod tests {
     fn sessions_cost_their_configured_weight() {
         let config = NewSessionThrottleConfig { tokens: Some(6), weight_enabled: true, ..Default::default() };
         let bucket = NewSessionThrottle::new(config);
-        assert!(bucket.admit(ConnectKind::Open, 0, 0.5) && bucket.admit(ConnectKind::Renew, 0, 0.5));
-        assert!(!bucket.admit(ConnectKind::Renew, 0, 0.5), "one token is left");
-        assert!(bucket.admit(ConnectKind::OpenLocal, 0, 0.5));
+        assert!(bucket.admit(ConnectRequestKind::Open, 0, 0.5) && bucket.admit(ConnectRequestKind::Renew, 0, 0.5));
+        assert!(!bucket.admit(ConnectRequestKind::Renew, 0, 0.5), "one token is left");
+        assert!(bucket.admit(ConnectRequestKind::OpenLocal, 0, 0.5));
     }
 
     #[test]
@@ -153,13 +153,13 @@ mod tests {
             ..Default::default()
         };
         let bucket = NewSessionThrottle::new(config);
-        assert!(bucket.admit(ConnectKind::Open, 0, 0.0));
+        assert!(bucket.admit(ConnectRequestKind::Open, 0, 0.0));
         for (now_ms, probability) in [(6, 0.25), (7, 0.25), (12, 0.5), (18, 0.75), (24, 1.0), (30, 1.0)] {
-            assert!(!bucket.admit(ConnectKind::Open, now_ms, 0.9));
+            assert!(!bucket.admit(ConnectRequestKind::Open, now_ms, 0.9));
             assert!((bucket.drop_probability() - probability).abs() < 1e-9, "at {now_ms}");
         }
-        assert!(!bucket.admit(ConnectKind::Open, 2000, 0.7), "dropped at random although a token is available");
+        assert!(!bucket.admit(ConnectRequestKind::Open, 2000, 0.7), "dropped at random although a token is available");
         assert!((bucket.drop_probability() - 0.75).abs() < 1e-9);
-        assert!(bucket.admit(ConnectKind::Open, 2006, 0.7), "a full bucket lowers the drop probability");
+        assert!(bucket.admit(ConnectRequestKind::Open, 2006, 0.7), "a full bucket lowers the drop probability");
     }
 }

@@ -16,7 +16,7 @@ const MAX_CHUNK_BYTES: usize = 1 << 20;
 const MAX_CHUNK_ENTRIES: usize = 1000;
 /// The directories and entry size limit needed to read the transaction log.
 #[derive(Debug, Clone)]
-pub(crate) struct LogHistorySettings {
+pub(crate) struct TxnLogReadSettings {
     pub(crate) snapshot_dir: PathBuf,
     pub(crate) log_dir: PathBuf,
     /// Maximum size of a log entry, in bytes.
@@ -34,13 +34,13 @@ pub(crate) struct LogRangeRequest {
 
 /// The log reader threads, one per learner link.
 pub(crate) struct LogHistoryReaders {
-    location: LogHistorySettings,
+    location: TxnLogReadSettings,
     events: LoopEventSender,
     running: BTreeMap<LinkId, Sender<LogRangeRequest>>,
 }
 
 impl LogHistoryReaders {
-    pub(crate) fn new(location: LogHistorySettings, events: LoopEventSender) -> Self {
+    pub(crate) fn new(location: TxnLogReadSettings, events: LoopEventSender) -> Self {
         LogHistoryReaders { location, events, running: BTreeMap::new() }
     }
 
@@ -71,7 +71,7 @@ impl LogHistoryReaders {
 /// The state of one learner's log reader thread.
 struct LogHistoryReader {
     link: LinkId,
-    location: LogHistorySettings,
+    location: TxnLogReadSettings,
     events: LoopEventSender,
     requests: Receiver<LogRangeRequest>,
     /// The open log range and the zxid at which it ends.
@@ -165,10 +165,10 @@ impl LogHistoryReader {
 }
 
 fn open(
-    location: &LogHistorySettings,
+    location: &TxnLogReadSettings,
     LogRangeRequest { after, through, .. }: LogRangeRequest,
 ) -> Result<LogRangeIterator, storage::Error> {
-    let LogHistorySettings { snapshot_dir, log_dir, max_entry_bytes } = location;
+    let TxnLogReadSettings { snapshot_dir, log_dir, max_entry_bytes } = location;
     storage::log_range(&disk(), snapshot_dir, log_dir, after, through, *max_entry_bytes)
 }
 

@@ -22,7 +22,7 @@ struct LogHistoryFixture {
 /// Creates a fixture whose log holds transactions 3 to 2,500 of epoch 1.
 fn fixture() -> LogHistoryFixture {
     let directory = tempfile::tempdir().unwrap();
-    let location = LogHistorySettings {
+    let location = TxnLogReadSettings {
         snapshot_dir: directory.path().into(),
         log_dir: directory.path().into(),
         max_entry_bytes: 4096,

@@ -58,7 +58,7 @@ pub(super) struct UncommittedProposalCounts {
 }
 
 /// The recent history of proposals, which decides whether to delay the next ones.
-pub(crate) struct GroupCommit {
+pub(crate) struct GroupCommitPolicy {
     phase: GroupCommitPhase,
     window: ProposalRateWindow,
     /// The number of windows until the phase ends.
@@ -115,9 +115,9 @@ impl ProposalRateWindow {
     }
 }
 
-impl GroupCommit {
+impl GroupCommitPolicy {
     pub(crate) fn new(now: Instant) -> Self {
-        GroupCommit {
+        GroupCommitPolicy {
             phase: GroupCommitPhase::Observing,
             window: ProposalRateWindow::starting_at(now),
             windows_left: 1,
@@ -132,7 +132,7 @@ impl GroupCommit {
         }
     }
 
-    /// Returns true if [`GroupCommit::hold_until`] may delay the next proposals.
+    /// Returns true if [`GroupCommitPolicy::hold_until`] may delay the next proposals.
     pub(super) fn is_delaying(&self) -> bool {
         self.phase != GroupCommitPhase::Observing
     }

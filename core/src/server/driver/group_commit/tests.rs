@@ -1,4 +1,4 @@
-//! Runs [`GroupCommit`] against a model of a leader, its disk and its clients, in virtual time.
+//! Runs [`GroupCommitPolicy`] against a model of a leader, its disk and its clients, in virtual time.
 
 use std::cmp::Reverse;
 use std::collections::{BinaryHeap, VecDeque};
@@ -22,7 +22,7 @@ struct Load {
     period_us: Option<u64>,
 }
 
-struct Measured {
+struct GroupCommitMeasurements {
     writes_per_second: f64,
     mean_latency_us: f64,
     /// The share of the writes that were held.
@@ -48,9 +48,9 @@ impl Load {
         Load { fsync_us, network_us: 0, turnaround_us, open_loop_us: None, period_us: None }
     }
 
-    fn run(&self, is_enabled: bool) -> Measured {
+    fn run(&self, is_enabled: bool) -> GroupCommitMeasurements {
         let (start, mut rng) = (Instant::now(), fastrand::Rng::with_seed(1));
-        let (mut policy, fsync) = (GroupCommit::new(start), Duration::from_micros(self.fsync_us));
+        let (mut policy, fsync) = (GroupCommitPolicy::new(start), Duration::from_micros(self.fsync_us));
         let clients = self.turnaround_us.iter().enumerate().map(|(client, at)| (*at, Event::Arrival(Some(client))));
         let mut events: BinaryHeap<_> =
             clients.chain(self.open_loop_us.map(|at| (at, Event::Arrival(None)))).map(Reverse).collect();
@@ -99,7 +99,7 @@ impl Load {
             }
         }
         assert!(latencies.len() >= WRITES, "the writes stopped");
-        Measured {
+        GroupCommitMeasurements {
             writes_per_second: WRITES as f64 * 1e6 / now as f64,
             mean_latency_us: latencies.iter().sum::<u64>() as f64 / WRITES as f64,
             delayed_share: delays.len() as f64 / WRITES as f64,
@@ -139,8 +139,9 @@ fn writers_on_a_timer_are_not_delayed() {
 #[test]
 fn forced_releases_of_incomplete_batches_end_the_delays() {
     let (now, fsync) = (Instant::now(), Duration::from_micros(200));
-    let delaying = GroupCommit { phase: GroupCommitPhase::Delaying, batch_size: 8, ..GroupCommit::new(now) };
-    let mut policy = GroupCommit { credit: MAX_CREDIT, ..delaying };
+    let delaying =
+        GroupCommitPolicy { phase: GroupCommitPhase::Delaying, batch_size: 8, ..GroupCommitPolicy::new(now) };
+    let mut policy = GroupCommitPolicy { credit: MAX_CREDIT, ..delaying };
     let lone = UncommittedProposalCounts { new: 1, held: 1, in_flight: 0, must_release: false };
     for _ in 0..MISSES_TO_SHRINK {
         assert!(policy.hold_until(lone, fsync, now).is_some());

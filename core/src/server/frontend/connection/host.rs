@@ -7,9 +7,9 @@ use bytes::{Buf, Bytes, BytesMut};
 
 use super::scheduler::{RequestScheduler, RequestSchedulingContext};
 use super::{LENGTH_BYTES, buffers};
-use crate::replica::fairness::WriteWindow;
+use crate::replica::fairness::InFlightWriteWindow;
 use crate::replica::pipeline::{
-    PipelineHost, REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, UnansweredClientRequest, WriteAdmission,
+    REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, UnansweredClientRequest, WriteAdmission,
 };
 use crate::replica::read::ReadRequestCaller;
 use crate::replica::{ConnId, RequestRoute, route};
@@ -20,7 +20,7 @@ use crate::server::context::throttle::{LargeRequestPermit, QueuedWriteDecision, 
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
-    ConnectionActivityCounts, MetricsBatch, OpCodeMetricGroup, RequestOrWatchEventSample, SampledClientIdentity,
+    ClientTrafficEvent, ConnectionActivityCounts, MetricsBatch, OpCodeMetricGroup, SampledClientIdentity,
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -36,7 +36,7 @@ const REQUEST_PREFIX_BYTES: usize = LENGTH_BYTES + REQUEST_HEADER_BYTES;
 
 /// The server's state for one pending request.
 #[derive(Debug)]
-pub(super) struct RequestMetadata {
+pub(super) struct PendingRequestState {
     /// Monotonic time at which the request was taken from the input, in milliseconds.
     received_ms: u64,
     /// The request's record, if activity tracking is enabled. Its path is read only if the request is sampled or slow.
@@ -45,9 +45,9 @@ pub(super) struct RequestMetadata {
     audit: Option<Box<AuditedWrite>>,
     /// The throttle permit of a forwarded write. Empty for all other requests.
     pub(super) permit: WritePermit,
-    /// The share of a forwarded write in the connection's [`WriteWindow`]. Zero for all other requests.
+    /// The share of a forwarded write in the connection's [`InFlightWriteWindow`]. Zero for all other requests.
     cost: u64,
-    /// The result of [`WriteWindow::min_cost`] for a write. Zero for all other requests.
+    /// The result of [`InFlightWriteWindow::min_cost`] for a write. Zero for all other requests.
     min_cost: u64,
     /// True once the scheduler has admitted a write.
     is_scheduled: bool,
@@ -160,7 +160,7 @@ impl ConnectionPipelineHost {
     fn track(&mut self, op: OpCodeMetricGroup, record: &[u8], bytes: usize, zxid: Zxid, received_ms: u64) {
         let tracker = &self.context.metrics.activity;
         if tracker.is_enabled() {
-            let message = RequestOrWatchEventSample { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
+            let message = ClientTrafficEvent { op, record, bytes, zxid, received_ms, replied_ms: self.now_ms };
             let client = || SampledClientIdentity {
                 session: self.session,
                 remote: self.handle.remote,
@@ -170,7 +170,7 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn count_reply(&mut self, request: &UnansweredClientRequest<RequestMetadata>, frame: &[u8]) {
+    fn count_reply(&mut self, request: &UnansweredClientRequest<PendingRequestState>, frame: &[u8]) {
         let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
         self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
         let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
@@ -195,7 +195,7 @@ impl ConnectionPipelineHost {
     }
 
     /// Audits a forwarded write whose reply will never arrive. The write may still have been committed.
-    pub(super) fn audit_unanswered(&self, tag: &RequestMetadata) {
+    pub(super) fn audit_unanswered(&self, tag: &PendingRequestState) {
         let Some(write) = &tag.audit else { return };
         for record in write.request.unanswered(|operation, result| self.audit_record(&write.ids, operation, result)) {
             self.context.audit.log(|| record);
@@ -222,8 +222,8 @@ impl ConnectionPipelineHost {
     }
 }
 
-impl PipelineHost for ConnectionPipelineHost {
-    type Tag = RequestMetadata;
+impl RequestPipelineHost for ConnectionPipelineHost {
+    type Tag = PendingRequestState;
 
     fn caller(&self) -> ReadRequestCaller<'_> {
         ReadRequestCaller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
@@ -253,7 +253,7 @@ impl PipelineHost for ConnectionPipelineHost {
         self.first_message.is_none() && self.handle.is_idle() && !self.handle.has_gap.load(Ordering::Relaxed)
     }
 
-    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> RequestMetadata {
+    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> PendingRequestState {
         let audit = write
             .filter(|_| self.context.audit.is_enabled())
             .and_then(|op| AuditedRequest::parse(op, body))
@@ -265,20 +265,21 @@ impl PipelineHost for ConnectionPipelineHost {
             *body = arena.pack(body.len(), |out| out.extend_from_slice(body));
         }
         let large_request = self.large_request.take();
-        RequestMetadata {
+        PendingRequestState {
             received_ms: self.now_ms,
             body: if self.context.metrics.activity.is_enabled() { body.clone() } else { Bytes::new() },
             audit,
             permit: WritePermit::default(),
             cost: 0,
-            min_cost: write.map_or(0, |op| WriteWindow::min_cost(op, body)),
+            min_cost: write.map_or(0, |op| InFlightWriteWindow::min_cost(op, body)),
             is_scheduled: false,
             _large_request: large_request,
         }
     }
 
-    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut RequestMetadata) -> WriteAdmission {
-        let (cost, was_waiting) = (WriteWindow::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
+    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut PendingRequestState) -> WriteAdmission {
+        let (cost, was_waiting) =
+            (InFlightWriteWindow::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
         // The scheduler is asked only until it agrees, so that a write never waits for it while holding a permit.
         let (scheduler, client) = self.scheduler_and_client();
         if !tag.is_scheduled && !scheduler.schedule_write(&client, cost, tag.received_ms) {
@@ -352,7 +353,7 @@ impl PipelineHost for ConnectionPipelineHost {
         self.count_packet();
     }
 
-    fn on_reply(&mut self, request: UnansweredClientRequest<RequestMetadata>, frame: &[u8]) {
+    fn on_reply(&mut self, request: UnansweredClientRequest<PendingRequestState>, frame: &[u8]) {
         self.count_reply(&request, frame);
         if let Some(write) = &request.tag.audit {
             let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());
@@ -372,7 +373,15 @@ impl PipelineHost for ConnectionPipelineHost {
         }
     }
 
-    fn on_read(&mut self, xid: i32, op: OpCode, body: &[u8], zxid: Zxid, frames: &[u8], tag: Option<&RequestMetadata>) {
+    fn on_read(
+        &mut self,
+        xid: i32,
+        op: OpCode,
+        body: &[u8],
+        zxid: Zxid,
+        frames: &[u8],
+        tag: Option<&PendingRequestState>,
+    ) {
         let (mut packets, mut reply_bytes) = (0, 0);
         for frame in frame::split(frames) {
             (packets, reply_bytes) = (packets + 1, (frame.len() - LENGTH_BYTES) as u64);
@@ -393,7 +402,7 @@ impl PipelineHost for ConnectionPipelineHost {
         });
     }
 
-    fn on_refused(&mut self, tag: &RequestMetadata, code: ErrorCode) {
+    fn on_refused(&mut self, tag: &PendingRequestState, code: ErrorCode) {
         if let Some(write) = &tag.audit {
             let record = |operation, result| self.audit_record(&write.ids, operation, result);
             self.context.audit.log(|| write.request.refused(code, record));

@@ -28,7 +28,7 @@ use crate::server::mailbox::LoopEvent;
 use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
 use gate::ConnectionRateLimitGate;
-use host::{ConnectionPipelineHost, RequestMetadata};
+use host::{ConnectionPipelineHost, PendingRequestState};
 use login::SaslLoginState;
 pub(super) use resume::{ResumeIdentityDecision, catch_up_for_resume, check_resume};
 use socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES};
@@ -40,7 +40,7 @@ pub(super) const MAX_UNAUTHENTICATED_FRAME_BYTES: usize = 64 << 10;
 
 /// A client connection with an established session.
 pub(super) struct ClientConnection {
-    pipeline: RequestPipeline<RequestMetadata>,
+    pipeline: RequestPipeline<PendingRequestState>,
     host: ConnectionPipelineHost,
     login: SaslLoginState,
     gate: ConnectionRateLimitGate,
@@ -302,7 +302,7 @@ impl ClientConnection {
             }
         }
         // Release the `largeRequestMaxBytes` reservation. A request that is still pending has already moved it into its
-        // `RequestMetadata`.
+        // `PendingRequestState`.
         self.host.large_request = None;
     }
 

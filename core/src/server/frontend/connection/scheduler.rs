@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::sync::OwnedSemaphorePermit;
 
-use crate::replica::fairness::{WriteWindow, WriteWindowAdmission};
+use crate::replica::fairness::{InFlightWriteWindow, WriteWindowAdmission};
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionHandle;
 use crate::server::context::throttle::MemoryReservation;
@@ -34,7 +34,7 @@ pub(super) struct RequestSchedulingContext<'a> {
 /// The scheduling state of one connection.
 #[derive(Default)]
 pub(super) struct RequestScheduler {
-    pub(super) window: WriteWindow,
+    pub(super) window: InFlightWriteWindow,
     wait: RequestWaitReason,
     /// The monotonic time at which the current wait began, in milliseconds.
     since_ms: u64,

@@ -24,7 +24,7 @@ use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::AuthConfig;
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
-use crate::wire::proto::{AuthPacket, PathRequest, ReplyHeader, RequestHeader, SetDataRequest};
+use crate::wire::proto::{AuthPacket, PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest};
 use crate::wire::{Acl, OpCode, WatchEventType};
 
 struct NullSink;
@@ -130,7 +130,7 @@ fn request(xid: i32, op: OpCode, body: &[u8]) -> Bytes {
 }
 
 fn read_request(xid: i32) -> Bytes {
-    request(xid, OpCode::GetData, &PathRequest { path: "/".into(), watch: false }.to_bytes())
+    request(xid, OpCode::GetData, &PathWatchRequest { path: "/".into(), watch: false }.to_bytes())
 }
 
 fn write_request(xid: i32) -> Bytes {
@@ -263,7 +263,7 @@ async fn pause_before_a_huge_write_is_limited_by_the_session_timeout() {
 
 /// Returns a `getData` that is expensive because of its long path.
 fn expensive_read(xid: i32) -> Bytes {
-    request(xid, OpCode::GetData, &PathRequest { path: "/a".repeat(40_000), watch: false }.to_bytes())
+    request(xid, OpCode::GetData, &PathWatchRequest { path: "/a".repeat(40_000), watch: false }.to_bytes())
 }
 
 async fn receive_xid(client: &mut TcpStream) -> i32 {

@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::namespaces::NamespaceMetricsTable;
-use super::operation::{ActivitySamplingClass, OpCodeMetricGroup, TrackedPath};
+use super::operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
 use super::timeline::WriteTimeline;
 use super::values::CounterMetric;
 use crate::inspect::activity::{ClientDetails, MemberReport};
@@ -68,7 +68,7 @@ struct ActivitySamplingSettings {
 pub(crate) struct ActivitySampleBuffer {
     pub(crate) messages: Vec<SampledClientMessage>,
     pub(crate) triggers: Vec<WatchTriggerSample>,
-    pub(crate) slowest: Option<SlowSample>,
+    pub(crate) slowest: Option<SlowRequestSample>,
     /// For each class, the number of samples, and an estimate of their number if every message were sampled.
     taken: [(usize, u64); CLASSES],
 }
@@ -78,7 +78,7 @@ pub(crate) struct ActivitySampleBuffer {
 pub(crate) struct SampledClientMessage {
     pub(crate) client: SampledClientIdentity,
     pub(crate) op: OpCodeMetricGroup,
-    pub(crate) path: Option<TrackedPath>,
+    pub(crate) path: Option<BoundedZnodePath>,
     pub(crate) bytes: u64,
     /// The number of messages that the sample stands for.
     pub(crate) weight: u64,
@@ -89,14 +89,14 @@ pub(crate) struct SampledClientMessage {
 pub(crate) struct WatchTriggerSample {
     /// The session that made the change. It may be connected to another member.
     pub(crate) session: i64,
-    pub(crate) path: TrackedPath,
+    pub(crate) path: BoundedZnodePath,
     /// The number of watch events that the sample stands for.
     pub(crate) weight: u64,
 }
 
 /// A slow request, with monotonic times in milliseconds.
 #[derive(Debug)]
-pub(crate) struct SlowSample {
+pub(crate) struct SlowRequestSample {
     pub(crate) request: SampledClientMessage,
     /// The zxid in the reply.
     pub(crate) zxid: Zxid,
@@ -156,7 +156,7 @@ impl ActivityTracker {
             return;
         }
         if let Some(weight) = self.draw(ActivitySamplingClass::Trigger, watchers / 2, fastrand::u32(..)) {
-            let path = TrackedPath::new(path.as_bytes());
+            let path = BoundedZnodePath::new(path.as_bytes());
             if let Some(mut buffer) = self.admit(ActivitySamplingClass::Trigger) {
                 buffer.triggers.push(WatchTriggerSample { session, path, weight: weight * watchers as u64 });
             }
@@ -225,7 +225,7 @@ impl ActivityTracker {
     fn record_sample(
         &self,
         class: ActivitySamplingClass,
-        message: &RequestOrWatchEventSample<'_>,
+        message: &ClientTrafficEvent<'_>,
         client: SampledClientIdentity,
         weight: u64,
     ) {
@@ -236,9 +236,9 @@ impl ActivityTracker {
     }
 
     #[cold]
-    fn record_slowest(&self, message: &RequestOrWatchEventSample<'_>, client: SampledClientIdentity, latency_ms: u64) {
-        let RequestOrWatchEventSample { zxid, received_ms, replied_ms, .. } = *message;
-        let sample = SlowSample { request: message.sample(client, 1), zxid, received_ms, replied_ms };
+    fn record_slowest(&self, message: &ClientTrafficEvent<'_>, client: SampledClientIdentity, latency_ms: u64) {
+        let ClientTrafficEvent { zxid, received_ms, replied_ms, .. } = *message;
+        let sample = SlowRequestSample { request: message.sample(client, 1), zxid, received_ms, replied_ms };
         let mut buffer = self.buffer();
         if self.settings.slowest_ms.fetch_max(latency_ms, Ordering::Relaxed) < latency_ms {
             buffer.slowest = Some(sample);
@@ -252,7 +252,7 @@ impl ActivityTracker {
 
 /// An answered request or a watch event. Times are monotonic, in milliseconds.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct RequestOrWatchEventSample<'a> {
+pub(crate) struct ClientTrafficEvent<'a> {
     pub(crate) op: OpCodeMetricGroup,
     /// The request without its header, or the frame of the event.
     pub(crate) record: &'a [u8],
@@ -264,7 +264,7 @@ pub(crate) struct RequestOrWatchEventSample<'a> {
     pub(crate) replied_ms: u64,
 }
 
-impl RequestOrWatchEventSample<'_> {
+impl ClientTrafficEvent<'_> {
     fn sample(&self, client: SampledClientIdentity, weight: u64) -> SampledClientMessage {
         SampledClientMessage {
             client,
@@ -298,7 +298,7 @@ impl ConnectionActivityCounts {
     pub(crate) fn record(
         &mut self,
         tracker: &ActivityTracker,
-        message: &RequestOrWatchEventSample<'_>,
+        message: &ClientTrafficEvent<'_>,
         client: impl Fn() -> SampledClientIdentity,
     ) {
         let latency_ms = message.replied_ms.saturating_sub(message.received_ms);
@@ -343,8 +343,8 @@ mod tests {
         SampledClientIdentity { session: 7, remote: SocketAddr::from(([10, 0, 0, 1], 9)), ids: Arc::new([]) }
     }
 
-    fn message(op: OpCodeMetricGroup, bytes: usize, latency_ms: u64) -> RequestOrWatchEventSample<'static> {
-        RequestOrWatchEventSample { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
+    fn message(op: OpCodeMetricGroup, bytes: usize, latency_ms: u64) -> ClientTrafficEvent<'static> {
+        ClientTrafficEvent { op, record: &[], bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: latency_ms }
     }
 
     fn seeded() -> ConnectionActivityCounts {

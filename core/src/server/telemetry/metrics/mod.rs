@@ -13,16 +13,16 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ActivitySampleBuffer, ActivityTracker, ConnectionActivityCounts, RequestOrWatchEventSample, SampledClientIdentity,
-    SampledClientMessage, SlowSample,
+    ActivitySampleBuffer, ActivityTracker, ClientTrafficEvent, ConnectionActivityCounts, SampledClientIdentity,
+    SampledClientMessage, SlowRequestSample,
 };
 pub(crate) use batch::MetricsBatch;
 pub(crate) use ensemble::{EnsembleMetrics, EnsembleMetricsRecorder, ZabProgress};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
-pub(crate) use operation::{ActivitySamplingClass, OpCodeMetricGroup, TrackedPath};
+pub(crate) use operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
-pub(crate) use values::{AtomicSummary, BusyTimer, CounterMetric, Histogram, SummaryValues, nth_sample};
+pub(crate) use values::{AtomicSummary, BusyTimer, CounterMetric, Histogram, MetricSummaryValues, nth_sample};
 
 /// The server's counters, measurements and gauges. `srst` resets them, with the exceptions listed at `reset`.
 ///
@@ -322,8 +322,10 @@ mod tests {
         metrics.replica_queue.store(3, Ordering::Relaxed);
         metrics.reset();
         assert!(metrics.counters().iter().all(|counter| counter.get() == 0));
-        assert!(metrics.summaries().iter().all(|summary| summary.read() == SummaryValues::default()));
-        assert!(metrics.distributions().iter().all(|distribution| distribution.read() == SummaryValues::default()));
+        assert!(metrics.summaries().iter().all(|summary| summary.read() == MetricSummaryValues::default()));
+        assert!(
+            metrics.distributions().iter().all(|distribution| distribution.read() == MetricSummaryValues::default())
+        );
         let sizes = &metrics.response_sizes;
         assert_eq!((sizes.last(), sizes.min(), sizes.max()), (-1, -1, -1));
         assert_eq!(metrics.replica_queue.load(Ordering::Relaxed), 3);

@@ -116,22 +116,22 @@ impl OpCodeMetricGroup {
     /// Returns the path in `record`, which is a request without its header, or a watch event frame. For a multi, that
     /// is its first path. Returns `None` if the operation has no tracked path, the record is malformed, or the path
     /// starts with `EXTENSIONS_PATH`.
-    pub(super) fn path_in(self, record: &[u8]) -> Option<TrackedPath> {
+    pub(super) fn path_in(self, record: &[u8]) -> Option<BoundedZnodePath> {
         let (length, rest) = record.get(self.path_offset()?..)?.split_first_chunk::<4>()?;
         let path = rest.get(..usize::try_from(i32::from_be_bytes(*length)).ok()?)?;
-        (!path.starts_with(EXTENSIONS_PATH.as_bytes())).then(|| TrackedPath::new(path))
+        (!path.starts_with(EXTENSIONS_PATH.as_bytes())).then(|| BoundedZnodePath::new(path))
     }
 }
 
 /// A valid path of bounded length.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(crate) struct TrackedPath {
+pub(crate) struct BoundedZnodePath {
     pub(crate) path: Box<str>,
     /// Whether `path` stands for a descendant that is too long or too deep, or for an invalid path.
     pub(crate) is_shortened: bool,
 }
 
-impl TrackedPath {
+impl BoundedZnodePath {
     pub(crate) fn new(full: &[u8]) -> Self {
         let head = full.get(..=MAX_PATH_BYTES).unwrap_or(full);
         let slashes = || head.iter().enumerate().filter(|(_, byte)| **byte == b'/').map(|(at, _)| at);
@@ -140,7 +140,7 @@ impl TrackedPath {
         let end = slashes().nth(MAX_PATH_DEPTH).or_else(|| slashes().next_back().filter(|_| drops_name));
         let kept = std::str::from_utf8(&head[..end.unwrap_or(head.len())]).ok();
         let path = kept.filter(|kept| path::validate(kept).is_ok()).unwrap_or("/");
-        TrackedPath { path: path.into(), is_shortened: path.as_bytes() != full }
+        BoundedZnodePath { path: path.into(), is_shortened: path.as_bytes() != full }
     }
 }
 
@@ -148,7 +148,7 @@ impl TrackedPath {
 mod tests {
     use super::*;
     use crate::wire::jute::Encode;
-    use crate::wire::proto::{MultiOp, MultiRequest, PathRequest, PathVersionRequest};
+    use crate::wire::proto::{MultiOp, MultiRequest, PathVersionRequest, PathWatchRequest};
 
     #[test]
     fn long_deep_and_invalid_paths_count_for_an_ancestor() {
@@ -165,8 +165,8 @@ mod tests {
             ("", "/"),
         ] {
             assert_eq!(
-                TrackedPath::new(full.as_bytes()),
-                TrackedPath { path: kept.into(), is_shortened: kept != full }
+                BoundedZnodePath::new(full.as_bytes()),
+                BoundedZnodePath { path: kept.into(), is_shortened: kept != full }
             );
         }
     }
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn path_is_found_in_a_request_and_in_a_multi() {
         let path = |op: OpCodeMetricGroup, record: &[u8]| op.path_in(record).map(|found| found.path);
-        let read = PathRequest { path: "/a".into(), watch: false }.to_bytes();
+        let read = PathWatchRequest { path: "/a".into(), watch: false }.to_bytes();
         let multi = MultiRequest { ops: vec![MultiOp::Delete(PathVersionRequest { path: "/b".into(), version: -1 })] };
         assert_eq!(path(OpCodeMetricGroup::GetData, &read), Some("/a".into()));
         assert_eq!(path(OpCodeMetricGroup::Multi, &multi.to_bytes()), Some("/b".into()));

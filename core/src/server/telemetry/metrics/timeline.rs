@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::ensemble::txns_between;
 use super::values::Histogram;
-use crate::inspect::activity::{LatencySplit, LearnerLag};
+use crate::inspect::activity::{LatencyBreakdown, LearnerLag};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::wire::Zxid;
 use crate::wire::jute::{Decode, JuteReader};
@@ -146,19 +146,19 @@ impl WriteTimeline {
         received_ms: u64,
         replied_ms: u64,
         is_standalone: bool,
-    ) -> Option<LatencySplit> {
+    ) -> Option<LatencyBreakdown> {
         let state = self.lock();
         let (proposed, durable) = (state.proposed.time_of(zxid)?, state.durable.time_of(zxid));
         let committed = if is_standalone { durable? } else { state.committed.time_of(zxid)? };
         if committed < received_ms {
             // The write was rejected without a transaction, so all of its latency is queue time.
-            return Some(LatencySplit { queue_ms: replied_ms - received_ms, ..LatencySplit::default() });
+            return Some(LatencyBreakdown { queue_ms: replied_ms - received_ms, ..LatencyBreakdown::default() });
         }
         let proposed = proposed.clamp(received_ms, replied_ms);
         // If the commit came first, the write did not wait for this member's disk.
         let durable = durable.filter(|durable| *durable <= committed).unwrap_or(proposed).clamp(proposed, replied_ms);
         let committed = committed.clamp(durable, replied_ms);
-        Some(LatencySplit {
+        Some(LatencyBreakdown {
             queue_ms: proposed - received_ms,
             fsync_ms: durable - proposed,
             quorum_ms: committed - durable,

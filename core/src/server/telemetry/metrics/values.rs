@@ -39,7 +39,7 @@ pub(crate) struct AtomicSummary {
 
 /// The values of an `AtomicSummary` at one point in time. All fields are 0 if there are no samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
-pub(crate) struct SummaryValues {
+pub(crate) struct MetricSummaryValues {
     pub(crate) average: f64,
     pub(crate) min: u64,
     pub(crate) max: u64,
@@ -79,12 +79,12 @@ impl AtomicSummary {
         }
     }
 
-    pub(crate) fn read(&self) -> SummaryValues {
+    pub(crate) fn read(&self) -> MetricSummaryValues {
         let (count, sum) = (self.count.load(Ordering::Relaxed), self.sum.load(Ordering::Relaxed));
         if count == 0 {
-            return SummaryValues::default();
+            return MetricSummaryValues::default();
         }
-        SummaryValues {
+        MetricSummaryValues {
             // Round to four decimal places, as ZooKeeper does.
             average: (sum as f64 / count as f64 * 10_000.0).round() / 10_000.0,
             min: self.min.load(Ordering::Relaxed),
@@ -129,7 +129,7 @@ impl Histogram {
         }
     }
 
-    pub(crate) fn read(&self) -> SummaryValues {
+    pub(crate) fn read(&self) -> MetricSummaryValues {
         self.summary.read()
     }
 
@@ -221,7 +221,7 @@ mod tests {
     #[test]
     fn empty_distribution_reads_as_zero() {
         let distribution = Histogram::default();
-        assert_eq!(distribution.read(), SummaryValues::default());
+        assert_eq!(distribution.read(), MetricSummaryValues::default());
         assert_eq!(distribution.percentiles([0.5, 0.999]), [0, 0]);
     }
 
@@ -231,11 +231,11 @@ mod tests {
         for value in [5, 7, 13] {
             summary.add(value);
         }
-        assert_eq!(summary.read(), SummaryValues { average: 8.3333, min: 5, max: 13, count: 3, sum: 25 });
+        assert_eq!(summary.read(), MetricSummaryValues { average: 8.3333, min: 5, max: 13, count: 3, sum: 25 });
         summary.reset();
-        assert_eq!(summary.read(), SummaryValues::default());
+        assert_eq!(summary.read(), MetricSummaryValues::default());
         summary.add_many(2, 4);
-        assert_eq!(summary.read(), SummaryValues { average: 2.0, min: 2, max: 2, count: 4, sum: 8 });
+        assert_eq!(summary.read(), MetricSummaryValues { average: 2.0, min: 2, max: 2, count: 4, sum: 8 });
     }
 
     /// The expected values were recorded from a ZooKeeper server with the same samples.

@@ -297,7 +297,7 @@ struct PendingTreeWriter<'a> {
 
 /// A reference to a znode in the overlay or in the underlying tree.
 #[derive(Debug, Clone, Copy)]
-enum PendingTreeNodeHandle {
+enum OverlayOrTreeNodeRef {
     /// The key of an overlay entry.
     Changed(usize),
     /// A slot in the tree. The znode may have been copied into the overlay since the lookup.
@@ -307,16 +307,16 @@ enum PendingTreeNodeHandle {
 impl PendingTreeWriter<'_> {
     /// Returns the key of the overlay entry for a znode that is about to change, copying the znode from the tree if
     /// needed.
-    fn entry_for_update(&mut self, at: NodeHandleWithPath<'_, PendingTreeNodeHandle>) -> Option<usize> {
+    fn entry_for_update(&mut self, at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>) -> Option<usize> {
         let found = match at.handle {
-            PendingTreeNodeHandle::Changed(key) => Some(key),
-            PendingTreeNodeHandle::Applied(_) => self.pending.find(at.path),
+            OverlayOrTreeNodeRef::Changed(key) => Some(key),
+            OverlayOrTreeNodeRef::Applied(_) => self.pending.find(at.path),
         };
         if let Some(key) = found {
             self.pending.touch(key, self.zxid);
             return found;
         }
-        let PendingTreeNodeHandle::Applied(slot) = at.handle else { return None };
+        let OverlayOrTreeNodeRef::Applied(slot) = at.handle else { return None };
         let arena = &self.tree.arena;
         let node = arena.get(slot)?;
         let key = self.pending.add(at.path, self.zxid);
@@ -330,7 +330,7 @@ impl PendingTreeWriter<'_> {
 
     fn change(
         &mut self,
-        at: NodeHandleWithPath<'_, PendingTreeNodeHandle>,
+        at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>,
         change: impl FnOnce(&mut PendingNodeWithDigest),
     ) {
         let Some(entry) = self.entry_for_update(at).and_then(|key| self.pending.entries.get_mut(key)) else { return };
@@ -341,7 +341,7 @@ impl PendingTreeWriter<'_> {
         self.pending.digest = self.pending.digest.wrapping_sub(before).wrapping_add(node.digest);
     }
 
-    fn remove(&mut self, at: NodeHandleWithPath<'_, PendingTreeNodeHandle>) {
+    fn remove(&mut self, at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>) {
         let Some(key) = self.entry_for_update(at) else { return };
         if let Some(node) = self.pending.put(key, None) {
             self.pending.digest = self.pending.digest.wrapping_sub(node.digest);
@@ -366,11 +366,7 @@ impl PendingTreeWriter<'_> {
     }
 
     /// Updates a parent's child count. The count is not part of the digest.
-    fn count_children(
-        &mut self,
-        parent: NodeHandleWithPath<'_, PendingTreeNodeHandle>,
-        count: impl FnOnce(u32) -> u32,
-    ) {
+    fn count_children(&mut self, parent: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>, count: impl FnOnce(u32) -> u32) {
         if let Some(parent) = self.entry_for_update(parent)
             && let Some(PendingTreeEntry { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
@@ -380,16 +376,16 @@ impl PendingTreeWriter<'_> {
 }
 
 impl TxnApplyTarget for PendingTreeWriter<'_> {
-    type NodeHandle = PendingTreeNodeHandle;
+    type NodeHandle = OverlayOrTreeNodeRef;
 
-    fn find(&self, path: &str) -> Option<PendingTreeNodeHandle> {
+    fn find(&self, path: &str) -> Option<OverlayOrTreeNodeRef> {
         match self.pending.find(path) {
-            Some(key) => self.pending.entries.get(key)?.node.as_ref().map(|_| PendingTreeNodeHandle::Changed(key)),
-            None => self.tree.arena.find(path).map(PendingTreeNodeHandle::Applied),
+            Some(key) => self.pending.entries.get(key)?.node.as_ref().map(|_| OverlayOrTreeNodeRef::Changed(key)),
+            None => self.tree.arena.find(path).map(OverlayOrTreeNodeRef::Applied),
         }
     }
 
-    fn insert(&mut self, new: NewNode<'_, PendingTreeNodeHandle>) -> PendingTreeNodeHandle {
+    fn insert(&mut self, new: NewNode<'_, OverlayOrTreeNodeRef>) -> OverlayOrTreeNodeRef {
         let NewNode { path, parent, data, acl, stat } = new;
         let parent_path = path::split(path).map_or("", |(parent, _)| parent);
         self.count_children(NodeHandleWithPath { handle: parent, path: parent_path }, |children| children + 1);
@@ -409,12 +405,12 @@ impl TxnApplyTarget for PendingTreeWriter<'_> {
         self.pending.put(key, Some(PendingNodeWithDigest { state, body_crc, digest }));
         self.pending.digest = self.pending.digest.wrapping_add(digest);
         self.count_created(path, data);
-        PendingTreeNodeHandle::Changed(key)
+        OverlayOrTreeNodeRef::Changed(key)
     }
 
     fn update_stat(
         &mut self,
-        at: NodeHandleWithPath<'_, PendingTreeNodeHandle>,
+        at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
         self.change(at, |node| change(&mut node.state.stat));
@@ -422,7 +418,7 @@ impl TxnApplyTarget for PendingTreeWriter<'_> {
 
     fn set_data(
         &mut self,
-        at: NodeHandleWithPath<'_, PendingTreeNodeHandle>,
+        at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>,
         data: Option<&[u8]>,
         change: impl FnOnce(&mut StatPersisted),
     ) {
@@ -437,7 +433,7 @@ impl TxnApplyTarget for PendingTreeWriter<'_> {
         self.count_data_change(at.path, before, data);
     }
 
-    fn set_acl(&mut self, at: NodeHandleWithPath<'_, PendingTreeNodeHandle>, acl: &[Acl]) {
+    fn set_acl(&mut self, at: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>, acl: &[Acl]) {
         self.change(at, |node| node.state.acl = acl.into());
     }
 }

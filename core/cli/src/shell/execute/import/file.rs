@@ -26,7 +26,7 @@ impl ValidatedExportFile {
     /// # Errors
     /// Fails if the file is unreadable, has an invalid line, or has no end marker. The message names the line.
     pub(super) fn check(name: &str) -> Result<Self, ShellError> {
-        let mut reader = ExportReader::open(name, "nothing was imported")?;
+        let mut reader = ExportFileReader::open(name, "nothing was imported")?;
         let Some(ExportLine::ExportHeader(head)) = reader.next_line()? else {
             return Err(reader.error_at_line("an export begins with a line such as {\"export\":1,\"root\":\"/app\"}"));
         };
@@ -59,11 +59,11 @@ impl ValidatedExportFile {
     }
 
     /// Reopens the file for another pass.
-    pub(super) fn open(&self) -> Result<ExportReader, ShellError> {
-        ExportReader::open(&self.name, "the file has changed since it was checked")
+    pub(super) fn open(&self) -> Result<ExportFileReader, ShellError> {
+        ExportFileReader::open(&self.name, "the file has changed since it was checked")
     }
 
-    fn add(&mut self, record: &ExportedZnode, reader: &ExportReader) -> Result<(), ShellError> {
+    fn add(&mut self, record: &ExportedZnode, reader: &ExportFileReader) -> Result<(), ShellError> {
         let rest = record.path.strip_prefix(self.root.as_str());
         let is_below = self.root == "/" || rest.is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
         if !is_below {
@@ -77,7 +77,7 @@ impl ValidatedExportFile {
 
 /// Reads the lines of an export file and tracks the line number.
 #[derive(Debug)]
-pub(super) struct ExportReader {
+pub(super) struct ExportFileReader {
     name: String,
     input: BufReader<std::fs::File>,
     line_number: u64,
@@ -85,7 +85,7 @@ pub(super) struct ExportReader {
     error_suffix: &'static str,
 }
 
-impl ExportReader {
+impl ExportFileReader {
     #[expect(clippy::disallowed_methods, reason = "reads a user's file, not server storage")]
     fn open(name: &str, error_suffix: &'static str) -> Result<Self, ShellError> {
         let failed = |reason: &dyn std::fmt::Display| ShellError::usage(format_args!("cannot read {name}: {reason}"));

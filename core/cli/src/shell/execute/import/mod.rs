@@ -17,7 +17,7 @@ use super::super::progress::amount;
 use super::super::record::{ExportedZnode, ExportedZnodeKind};
 use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
-use file::{ExportReader, ValidatedExportFile};
+use file::{ExportFileReader, ValidatedExportFile};
 
 /// Maximum number of failures that are printed individually. Conflicts have a separate limit of the same size.
 const MAX_REPORTED: u64 = 20;
@@ -157,7 +157,10 @@ impl ImportJob<'_> {
     }
 
     /// Returns the next record to import and its destination path. Skips ephemeral znodes unless `-e` is set.
-    fn next_record(&self, reader: &mut ExportReader) -> Result<Option<(ExportedZnode, String)>, ShellExecutionError> {
+    fn next_record(
+        &self,
+        reader: &mut ExportFileReader,
+    ) -> Result<Option<(ExportedZnode, String)>, ShellExecutionError> {
         while let Some(record) = reader.next_znode()? {
             if record.kind != ExportedZnodeKind::Ephemeral || self.options.ephemerals {
                 let path = self.target(&record.path);

@@ -8,12 +8,12 @@ use maud::{Markup, html};
 
 use crate::replica::ConnId;
 use crate::server::admin::console::context::ConsoleRequest;
-use crate::server::admin::console::members::{SessionPacketRateSample, SessionSamples};
+use crate::server::admin::console::members::{SessionPacketRateSample, SessionPacketRates};
 use crate::server::context::registry::ConnectionHandle;
 
 pub(super) struct SessionOriginLookup {
     pub(super) local: BTreeMap<i64, (ConnId, Arc<ConnectionHandle>)>,
-    samples: Arc<SessionSamples>,
+    samples: Arc<SessionPacketRates>,
     is_standalone: bool,
 }
 

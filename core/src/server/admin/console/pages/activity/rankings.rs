@@ -6,7 +6,7 @@ use maud::{Markup, Render, html};
 
 use super::{bytes, milliseconds};
 use crate::inspect::activity::{
-    ClientDetails, IdentityActivity, LatencySplit, SlowRequest, TrafficRankings, TrafficRates,
+    ClientDetails, IdentityTrafficReport, LatencyBreakdown, SlowRequest, TrafficRankings, TrafficRates,
 };
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
@@ -96,7 +96,7 @@ fn clients(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficR
 }
 
 fn identities(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
-    let merged = IdentityActivity::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
+    let merged = IdentityTrafficReport::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
     let rows = merged.into_iter().map(|entry| TrafficRow {
         client: ClientDetails { identity: entry.identity, ..ClientDetails::default() },
         rates: entry.rates,
@@ -199,7 +199,7 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> M
         }));
     }
     rows.retain(|row| row.age_ms <= MAX_SLOW_AGE_MS);
-    let stage = |name, of: fn(LatencySplit) -> u64| {
+    let stage = |name, of: fn(LatencyBreakdown) -> u64| {
         SortableColumn::number(
             name,
             move |row: &SlowRequestTableRow<'_>| row.request.split.map(|split| of(split) as f64),
