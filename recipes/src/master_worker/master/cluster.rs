@@ -13,7 +13,9 @@ use menagerie_core::client::EventKind;
 use menagerie_core::wire::Stat;
 use tokio::time::Instant;
 
-use super::ready::{ReadyTaskQueues, ReadyTaskSortKey, TaskCrashRisk, TaskWorkerOrKindName};
+use super::ready::{
+    ReadyTaskQueues, ReadyTaskSortKey, SharedKindName, SharedTaskName, SharedWorkerName, TaskCrashRisk,
+};
 use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
@@ -24,30 +26,30 @@ use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is
 pub(super) struct MasterSchedulingState {
     paths: Arc<MasterWorkerPaths>,
     default_result_ttl: Duration,
-    pub(super) tasks: BTreeMap<TaskWorkerOrKindName, MasterTaskState>,
-    pub(super) workers: BTreeMap<TaskWorkerOrKindName, WorkerEntry>,
+    pub(super) tasks: BTreeMap<SharedTaskName, MasterTaskState>,
+    pub(super) workers: BTreeMap<SharedWorkerName, WorkerEntry>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
-    holders: BTreeMap<TaskWorkerOrKindName, Vec<TaskWorkerOrKindName>>,
+    holders: BTreeMap<SharedTaskName, Vec<SharedWorkerName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
-    pub(super) risks: BTreeMap<TaskWorkerOrKindName, TaskCrashRisk>,
+    pub(super) risks: BTreeMap<SharedTaskName, TaskCrashRisk>,
     pub(super) ready: ReadyTaskQueues,
     /// The times at which a task's delay ends or its result expires, each with the task's name.
-    timers: BTreeSet<(Instant, TaskWorkerOrKindName)>,
-    pub(super) stale_tasks: BTreeSet<TaskWorkerOrKindName>,
+    timers: BTreeSet<(Instant, SharedTaskName)>,
+    pub(super) stale_tasks: BTreeSet<SharedTaskName>,
     /// The known tasks that have not been read since the last listing, and may have changed without an event. Unlike
     /// stale tasks, they can be assigned.
-    pub(super) unverified_tasks: BTreeSet<TaskWorkerOrKindName>,
-    pub(super) stale_workers: BTreeSet<TaskWorkerOrKindName>,
+    pub(super) unverified_tasks: BTreeSet<SharedTaskName>,
+    pub(super) stale_workers: BTreeSet<SharedWorkerName>,
     /// The pending writes that end an assignment or delete an expired task, by task name. Any change to a task discards
     /// its entry.
-    pub(super) repairs: BTreeMap<TaskWorkerOrKindName, TaskCleanupWrite>,
+    pub(super) repairs: BTreeMap<SharedTaskName, TaskCleanupWrite>,
     /// The tasks that events have changed since the last call of [`MasterSchedulingState::settle`].
-    touched: BTreeSet<TaskWorkerOrKindName>,
+    touched: BTreeSet<SharedTaskName>,
 }
 
 #[derive(Debug)]
 pub(super) struct MasterTaskState {
-    kind: TaskWorkerOrKindName,
+    kind: SharedKindName,
     rank: ReadyTaskSortKey,
     risk: TaskCrashRisk,
     pub(super) version: i32,
@@ -62,7 +64,7 @@ pub(super) struct MasterTaskState {
 pub(super) struct WorkerEntry {
     pub(super) registration: Option<(WorkerRecord, Stat)>,
     pub(super) has_inbox: bool,
-    pub(super) assigned: BTreeMap<TaskWorkerOrKindName, TaskAssignmentState>,
+    pub(super) assigned: BTreeMap<SharedTaskName, TaskAssignmentState>,
     /// The time until which the master does not write to the inbox, after an ACL or a quota has rejected a write.
     pub(super) backoff_until: Option<Instant>,
     /// The time since which the worker has been reserved for isolated tasks.
@@ -149,7 +151,7 @@ impl MasterSchedulingState {
                 if let Some(entry) = self.tasks.get_mut(task) {
                     entry.is_finished = true;
                 }
-                let task = TaskWorkerOrKindName::from(task);
+                let task = SharedTaskName::from(task);
                 self.unschedule(&task);
                 self.touched.insert(task);
             }
@@ -157,7 +159,7 @@ impl MasterSchedulingState {
         }
     }
 
-    fn on_assignment_event(&mut self, kind: EventKind, worker: &TaskWorkerOrKindName, task: TaskWorkerOrKindName) {
+    fn on_assignment_event(&mut self, kind: EventKind, worker: &SharedWorkerName, task: SharedTaskName) {
         if kind == EventKind::NodeDeleted {
             self.remove_assignment(worker, &task);
         } else if !self.add_assignment(worker, &task) {
@@ -189,12 +191,12 @@ impl MasterSchedulingState {
         }
     }
 
-    pub(super) fn mark_stale(&mut self, task: TaskWorkerOrKindName) {
+    pub(super) fn mark_stale(&mut self, task: SharedTaskName) {
         self.unschedule(&task);
         self.stale_tasks.insert(task);
     }
 
-    fn remove_task(&mut self, task: &TaskWorkerOrKindName) {
+    fn remove_task(&mut self, task: &SharedTaskName) {
         self.unschedule(task);
         self.tasks.remove(task);
         self.risks.remove(task);
@@ -208,7 +210,7 @@ impl MasterSchedulingState {
     /// Applies a listing of `/tasks`. A task that is already known becomes unverified: it may have been cancelled, or
     /// replaced by a new task with the same key.
     pub(super) fn on_task_listing(&mut self, names: Vec<String>) {
-        let names: BTreeSet<TaskWorkerOrKindName> = names.into_iter().map(TaskWorkerOrKindName::from).collect();
+        let names: BTreeSet<SharedTaskName> = names.into_iter().map(SharedTaskName::from).collect();
         let deleted: Vec<_> = self.tasks.keys().filter(|task| !names.contains(*task)).cloned().collect();
         for task in &deleted {
             self.remove_task(task);
@@ -231,7 +233,7 @@ impl MasterSchedulingState {
     /// Applies a read of a task. `server_ms` is the server's time, which only delayed and finished tasks depend on.
     pub(super) fn on_task_read(
         &mut self,
-        task: &TaskWorkerOrKindName,
+        task: &SharedTaskName,
         read: Option<FetchedTask>,
         now: Instant,
         server_ms: Option<u64>,
@@ -288,14 +290,14 @@ impl MasterSchedulingState {
         }
     }
 
-    fn unassign(&mut self, task: &TaskWorkerOrKindName, holders: &[TaskWorkerOrKindName]) {
+    fn unassign(&mut self, task: &SharedTaskName, holders: &[SharedWorkerName]) {
         if let Some(worker) = holders.first() {
             let transition = PreparedAssignmentEnd::unassign(&self.paths, worker, task);
             self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
         }
     }
 
-    fn expire_after(&mut self, task: &TaskWorkerOrKindName, remaining: Duration, has_status: bool, now: Instant) {
+    fn expire_after(&mut self, task: &SharedTaskName, remaining: Duration, has_status: bool, now: Instant) {
         if !remaining.is_zero() {
             return self.set_timer(task, now + remaining);
         }
@@ -305,13 +307,7 @@ impl MasterSchedulingState {
     }
 
     /// Queues the write that takes an unfinished task back, if one of its `holders` has died.
-    fn recover(
-        &mut self,
-        task: &TaskWorkerOrKindName,
-        holders: &[TaskWorkerOrKindName],
-        version: i32,
-        record: TaskRecord,
-    ) {
+    fn recover(&mut self, task: &SharedTaskName, holders: &[SharedWorkerName], version: i32, record: TaskRecord) {
         let orphaned = holders.iter().find_map(|worker| match self.workers.get(worker)?.assigned.get(task)? {
             TaskAssignmentState::Orphaned { was_alone } => Some((worker, *was_alone)),
             TaskAssignmentState::Live => None,
@@ -326,9 +322,9 @@ impl MasterSchedulingState {
     /// Applies a read of a worker. `inbox` is `None` if the worker has no inbox.
     pub(super) fn on_worker_read(
         &mut self,
-        worker: &TaskWorkerOrKindName,
+        worker: &SharedWorkerName,
         registration: Option<(WorkerRecord, Stat)>,
-        inbox: Option<BTreeMap<TaskWorkerOrKindName, TaskAssignmentState>>,
+        inbox: Option<BTreeMap<SharedTaskName, TaskAssignmentState>>,
     ) {
         let entry = self.workers.entry(Arc::clone(worker)).or_default();
         let before: Vec<_> = entry.assigned.keys().cloned().collect();
@@ -350,7 +346,7 @@ impl MasterSchedulingState {
     }
 
     /// Records an assignment. Returns `false` if it was already known.
-    pub(super) fn add_assignment(&mut self, worker: &TaskWorkerOrKindName, task: &TaskWorkerOrKindName) -> bool {
+    pub(super) fn add_assignment(&mut self, worker: &SharedWorkerName, task: &SharedTaskName) -> bool {
         let assigned = &mut self.workers.entry(Arc::clone(worker)).or_default().assigned;
         if assigned.contains_key(task) {
             return false;
@@ -361,7 +357,7 @@ impl MasterSchedulingState {
         true
     }
 
-    pub(super) fn remove_assignment(&mut self, worker: &TaskWorkerOrKindName, task: &TaskWorkerOrKindName) {
+    pub(super) fn remove_assignment(&mut self, worker: &SharedWorkerName, task: &SharedTaskName) {
         if let Some(entry) = self.workers.get_mut(worker) {
             entry.assigned.remove(task);
         }
@@ -373,14 +369,14 @@ impl MasterSchedulingState {
         }
     }
 
-    pub(super) fn make_ready(&mut self, task: &TaskWorkerOrKindName) {
+    pub(super) fn make_ready(&mut self, task: &SharedTaskName) {
         if let Some(entry) = self.tasks.get_mut(task) {
             entry.is_ready = true;
             self.ready.insert(&entry.kind, entry.risk, entry.rank.clone(), entry.ready_since);
         }
     }
 
-    fn set_timer(&mut self, task: &TaskWorkerOrKindName, at: Instant) {
+    fn set_timer(&mut self, task: &SharedTaskName, at: Instant) {
         if let Some(entry) = self.tasks.get_mut(task) {
             entry.timer = Some(at);
             self.timers.insert((at, Arc::clone(task)));
@@ -388,7 +384,7 @@ impl MasterSchedulingState {
     }
 
     /// Removes a task from the ready queues, the timers and the repairs.
-    fn unschedule(&mut self, task: &TaskWorkerOrKindName) {
+    fn unschedule(&mut self, task: &SharedTaskName) {
         self.repairs.remove(task);
         let Some(entry) = self.tasks.get_mut(task) else { return };
         if std::mem::take(&mut entry.is_ready) {
@@ -426,7 +422,7 @@ mod tests {
     #[test]
     fn rereading_a_task_resets_its_age_only_if_it_has_changed() {
         let mut cluster = MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO);
-        let task = TaskWorkerOrKindName::from("task");
+        let task = SharedTaskName::from("task");
         let mut read = |version, now| {
             let read = FetchedTask { data: "kind".into(), stat: Stat { version, ..Stat::default() }, status: None };
             cluster.on_task_read(&task, Some(read), now, None);

@@ -11,8 +11,14 @@ use tokio::time::Instant;
 use crate::common::metrics;
 use crate::master_worker::record::{TaskHistory, WorkerRecord};
 
-/// The name of a task, a worker or a kind.
-pub(super) type TaskWorkerOrKindName = Arc<str>;
+/// The name of a task's znode under `/tasks`. It is reference-counted because several indexes contain it.
+pub(super) type SharedTaskName = Arc<str>;
+
+/// The reference-counted name of a worker, which is also the name of its registration znode and of its inbox.
+pub(super) type SharedWorkerName = Arc<str>;
+
+/// The reference-counted name of a task kind. The kind determines which workers can execute a task.
+pub(super) type SharedKindName = Arc<str>;
 
 /// How likely a task is to kill its worker, which restricts the tasks that it runs beside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -39,7 +45,7 @@ impl TaskCrashRisk {
 pub(super) struct ReadyTaskSortKey {
     pub(super) priority: Reverse<i32>,
     pub(super) czxid: Zxid,
-    pub(super) task: TaskWorkerOrKindName,
+    pub(super) task: SharedTaskName,
 }
 
 /// Maps each task to the time since which it has been ready.
@@ -47,12 +53,12 @@ type ReadyTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
 /// One queue for each kind and each [`TaskCrashRisk`].
 #[derive(Debug, Default)]
-pub(super) struct ReadyTaskQueues(BTreeMap<TaskWorkerOrKindName, [ReadyTaskQueue; 3]>);
+pub(super) struct ReadyTaskQueues(BTreeMap<SharedKindName, [ReadyTaskQueue; 3]>);
 
 impl ReadyTaskQueues {
     pub(super) fn insert(
         &mut self,
-        kind: &TaskWorkerOrKindName,
+        kind: &SharedKindName,
         risk: TaskCrashRisk,
         rank: ReadyTaskSortKey,
         since: Instant,
@@ -67,14 +73,14 @@ impl ReadyTaskQueues {
     }
 
     /// Returns the first task that `worker` can execute and that has one of the `risks`.
-    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[TaskCrashRisk]) -> Option<TaskWorkerOrKindName> {
+    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[TaskCrashRisk]) -> Option<SharedTaskName> {
         let supported = self.0.iter().filter(|(kind, _)| worker.supports(kind));
         let queues = supported.flat_map(|(_, queues)| risks.iter().map(move |risk| &queues[*risk as usize]));
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
     }
 
     /// Returns the kinds that had a ready task at the last [report](ReadyTaskQueues::report) or have had one since.
-    pub(super) fn kinds(&self) -> impl Iterator<Item = &TaskWorkerOrKindName> {
+    pub(super) fn kinds(&self) -> impl Iterator<Item = &SharedKindName> {
         self.0.keys()
     }
 
@@ -102,9 +108,7 @@ impl ReadyTaskQueues {
 fn oldest_head(queue: &ReadyTaskQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
         let priority = Reverse(rank.priority.0.checked_sub(1)?);
-        queue
-            .range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: TaskWorkerOrKindName::default() }..)
-            .next()
+        queue.range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: SharedTaskName::default() }..).next()
     });
     heads.map(|(_, since)| *since).min()
 }

@@ -16,7 +16,7 @@ use tracing::{debug, info, warn};
 use super::cluster::{FetchedTask, MasterSchedulingState, TaskAssignmentState, TaskCleanupWrite, WorkerEntry};
 use super::dispatch::AssignmentPlan;
 use super::feed::MasterWatchFeed;
-use super::ready::TaskWorkerOrKindName;
+use super::ready::{SharedTaskName, SharedWorkerName};
 use super::term::MasterTerm;
 use super::unhandled::TaskKindsWithoutWorker;
 use crate::common::error::is_session_over;
@@ -50,9 +50,9 @@ pub(super) struct MasterTaskScheduler<'a> {
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
     /// The tasks to read again at the next tick, because a request for them was denied.
-    deferred: BTreeSet<TaskWorkerOrKindName>,
+    deferred: BTreeSet<SharedTaskName>,
     /// The tasks that were deferred until the last tick. Their errors have already been logged.
-    retried: BTreeSet<TaskWorkerOrKindName>,
+    retried: BTreeSet<SharedTaskName>,
     unhandled: TaskKindsWithoutWorker,
     next_tick: Instant,
     turn: u64,
@@ -60,9 +60,9 @@ pub(super) struct MasterTaskScheduler<'a> {
 
 /// One item of the master's multi.
 enum PlannedMasterWrite {
-    Repair(TaskWorkerOrKindName),
-    Assign { worker: TaskWorkerOrKindName, task: TaskWorkerOrKindName, ops: [MasterWorkerMultiOp; 3] },
-    RemoveInbox { worker: TaskWorkerOrKindName, ops: [MasterWorkerMultiOp; 1] },
+    Repair(SharedTaskName),
+    Assign { worker: SharedWorkerName, task: SharedTaskName, ops: [MasterWorkerMultiOp; 3] },
+    RemoveInbox { worker: SharedWorkerName, ops: [MasterWorkerMultiOp; 1] },
 }
 
 impl<'a> MasterTaskScheduler<'a> {
@@ -183,12 +183,12 @@ impl<'a> MasterTaskScheduler<'a> {
         self.cluster.stale_workers.extend(self.cluster.workers.keys().cloned());
         for directory in [&paths.workers, &paths.assign] {
             let names = until_answered(|| client.get_children(directory)).await?;
-            self.cluster.stale_workers.extend(names.into_iter().map(TaskWorkerOrKindName::from));
+            self.cluster.stale_workers.extend(names.into_iter().map(SharedWorkerName::from));
         }
         Ok(())
     }
 
-    async fn read_worker(&mut self, worker: &TaskWorkerOrKindName) -> Result<(), Error> {
+    async fn read_worker(&mut self, worker: &SharedWorkerName) -> Result<(), Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let registration = match optional(until_answered(|| client.get_data(&paths.worker(worker))).await) {
             Ok(read) => read.map(|(data, stat)| (WorkerRecord::decode(&data), stat)),
@@ -222,14 +222,14 @@ impl<'a> MasterTaskScheduler<'a> {
         &mut self,
         worker: &str,
         registered: Option<Zxid>,
-    ) -> Result<Option<BTreeMap<TaskWorkerOrKindName, TaskAssignmentState>>, Error> {
+    ) -> Result<Option<BTreeMap<SharedTaskName, TaskAssignmentState>>, Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
         let Some((tasks, inbox)) = listing else { return Ok(None) };
         let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(worker, task)).collect();
         let mut created = Vec::new();
         for (task, read) in tasks.into_iter().zip(self.reader.read_all(client, &assignments).await?) {
-            created.extend(read?.map(|(_, stat)| (TaskWorkerOrKindName::from(task), stat.czxid)));
+            created.extend(read?.map(|(_, stat)| (SharedTaskName::from(task), stat.czxid)));
         }
         // An assignment that is older than the registration was made for an earlier worker of the same name.
         let is_orphaned = |czxid: Zxid| registered.is_none_or(|registered| czxid < registered);
@@ -272,7 +272,7 @@ impl<'a> MasterTaskScheduler<'a> {
         Ok(())
     }
 
-    fn defer(&mut self, task: &TaskWorkerOrKindName, error: &Error) {
+    fn defer(&mut self, task: &SharedTaskName, error: &Error) {
         if !self.retried.contains(task) {
             warn!(%task, %error, "server rejected a request for a task; skipping the task and retrying every second");
         }
