@@ -1,7 +1,7 @@
 //! Checks a history against ZooKeeper's consistency guarantees.
 //!
-//! A history consists of the clients' logs ([`ClientHistory`]) and the committed transactions from any member's log. It can
-//! come from a simulation or from real processes.
+//! A history consists of the clients' logs ([`ClientHistory`]) and the committed transactions from any member's log.
+//! It can come from a simulation or from real processes.
 //!
 //! ```text
 //!   clients' logs ──┐                         ┌─ writes: each is committed once and returns the model's result;

@@ -16,9 +16,9 @@
 //! A local read is first attempted with a small cost limit. If it exceeds the limit, it stays at the head of the queue
 //! until the host admits it.
 //!
-//! The server's connection task and the simulator both drive this code, each through its own [`RequestPipelineHost`]. One
-//! *iteration* creates a [`LazyTreeGuard`], calls [`RequestPipeline::advance`], calls [`RequestPipeline::submit`] for
-//! each received frame, drops that guard, and then sends the output and the dispatched requests.
+//! The server's connection task and the simulator both drive this code, each through its own [`RequestPipelineHost`].
+//! One *iteration* creates a [`LazyTreeGuard`], calls [`RequestPipeline::advance`], calls [`RequestPipeline::submit`]
+//! for each received frame, drops that guard, and then sends the output and the dispatched requests.
 
 mod eager_acl;
 mod host;
@@ -95,7 +95,9 @@ pub enum PipelineSubmitOutcome {
     MissingHeader,
 }
 
-/// Orders the requests, replies and watch events of one client connection. `T` is the host's [`RequestPipelineHost::Tag`].
+/// Orders the requests, replies and watch events of one client connection.
+///
+/// `T` is the host's [`RequestPipelineHost::Tag`].
 #[derive(Debug)]
 pub struct RequestPipeline<T> {
     pending: UnansweredRequestQueue<T>,

@@ -42,8 +42,8 @@ pub(crate) enum GeneratedClientOp {
     CloseSession { session: u8 },
 }
 
-/// A minimal stand-in for a leader. It turns each `GeneratedClientOp` into a transaction that is valid for the tree, or into
-/// an error transaction.
+/// A minimal stand-in for a leader. It turns each `GeneratedClientOp` into a transaction that is valid for the tree,
+/// or into an error transaction.
 pub(crate) struct TxnGenerator {
     pub(crate) tree: DataTree,
     pub(crate) sessions: BTreeMap<i64, i32>,
