@@ -319,6 +319,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// This includes the items from every put, by any producer, that completed before this call.
     ///
+    /// [`QueueLayout::CuratorId`] stores `/` and `|` as `_`. In that layout, removing `us_1` also removes the items
+    /// that were put with the ID `us/1` or `us|1`, and the reverse.
+    ///
     /// # Errors
     /// - [`Error::Invalid`] if the layout does not support IDs.
     /// - [`Error::Indeterminate`] if the session ended before a reply arrived.

@@ -40,7 +40,8 @@ pub enum QueueLayout {
     CuratorDelay,
     /// Apache Curator's `DistributedIdQueue`: `queue-|<id>|<sequence>`.
     ///
-    /// Supports IDs. Any `/` or `|` in an ID is replaced by `_`.
+    /// Supports IDs. Any `/` or `|` in an ID is replaced by `_`, as in Curator. The original ID is not stored, so
+    /// [`Queue::remove`](super::Queue::remove) treats `us/1`, `us|1` and `us_1` as the same ID.
     CuratorId,
     /// Kazoo's `LockingQueue`: `<queue>/entries/entry-<3 digits of priority>-<sequence>`.
     ///

@@ -78,7 +78,7 @@ impl QueuePutBuilder {
     /// Sets an ID for use with [`Queue::remove`](super::Queue::remove).
     ///
     /// The ID does not have to be unique. The layout must support IDs. The `Native` layout rejects an ID that contains
-    /// `/` or `|`.
+    /// `/` or `|`. The `CuratorId` layout replaces both characters with `_`, so `us/1` and `us_1` are the same ID.
     pub fn id(mut self, id: impl Into<String>) -> Self {
         self.attributes.id = Some(id.into());
         self
