@@ -33,6 +33,10 @@ pub enum QueueLayout {
     /// Apache Curator's `DistributedPriorityQueue`: `queue-<sign><8 hex digits><sequence>`.
     ///
     /// Supports any `i32` priority. The default is 0.
+    ///
+    /// If a Curator 5.4.0 consumer with a lock path throws an exception, its default error mode requeues the item as
+    /// `queue-<sequence>`, without the priority. That name belongs to [`QueueLayout::Curator`], so it causes
+    /// [`Error::ForeignNames`] here. To avoid this, catch exceptions inside the Curator consumer.
     CuratorPriority,
     /// Apache Curator's `DistributedDelayQueue`: `queue-|<hex of Unix time in ms>|<sequence>`.
     ///
