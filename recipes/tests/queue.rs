@@ -100,6 +100,12 @@ async fn layout_mismatch_is_rejected() -> TestResult {
             if (wrong, actual) == (QueueLayout::CuratorId, QueueLayout::CuratorDelay) {
                 continue;
             }
+            // Curator requeues items of these two layouts under plain names.
+            if actual == QueueLayout::Curator
+                && matches!(wrong, QueueLayout::CuratorPriority | QueueLayout::CuratorDelay)
+            {
+                continue;
+            }
             let refused = soon("`take` fails", queue(&client, &path, wrong).take()).await?;
             assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "{wrong:?} at {actual:?}: {refused:?}");
             if [QueueLayout::Kazoo, QueueLayout::Native].contains(&wrong) {
@@ -108,6 +114,22 @@ async fn layout_mismatch_is_rejected() -> TestResult {
             }
         }
         assert_eq!(drain(&queue(&client, &path, actual)).await?, ["work"]);
+    }
+    Ok(())
+}
+
+/// Regression test: after a consumer throws an exception, Curator's priority and delay queues requeue the item under a
+/// plain name. Every `take` then failed with `ForeignNames`.
+#[tokio::test]
+async fn item_that_curator_requeued_is_delivered() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for layout in [QueueLayout::CuratorPriority, QueueLayout::CuratorDelay] {
+        let path = service.path(&format!("{layout:?}"));
+        put(&queue(&client, &path, QueueLayout::Curator), &["requeued"]).await?;
+        let queue = queue(&client, &path, layout);
+        put(&queue, &["later"]).await?;
+        take(&queue).await?.nack().await?;
+        assert_eq!(drain(&queue).await?, ["requeued", "later"], "{layout:?}");
     }
     Ok(())
 }

@@ -35,12 +35,12 @@ pub enum QueueLayout {
     /// Supports any `i32` priority. The default is 0.
     ///
     /// If a Curator 5.4.0 consumer with a lock path throws an exception, its default error mode requeues the item as
-    /// `queue-<sequence>`, without the priority. That name belongs to [`QueueLayout::Curator`], so it causes
-    /// [`Error::ForeignNames`] here. To avoid this, catch exceptions inside the Curator consumer.
+    /// `queue-<sequence>`, without the priority. Such an item gets the default priority here.
     CuratorPriority,
     /// Apache Curator's `DistributedDelayQueue`: `queue-|<hex of Unix time in ms>|<sequence>`.
     ///
-    /// Supports delays. Items are delivered in order of their due times.
+    /// Supports delays. Items are delivered in order of their due times. An item that a Curator consumer has requeued
+    /// as `queue-<sequence>` is due immediately.
     CuratorDelay,
     /// Apache Curator's `DistributedIdQueue`: `queue-|<id>|<sequence>`.
     ///
@@ -145,6 +145,10 @@ impl QueueLayout {
 
     /// Parses an item name. Returns `None` if `name` is not an item of this layout.
     pub(super) fn parse(self, name: &str) -> Option<QueueItemName> {
+        let requeues_under_plain_name = matches!(self, QueueLayout::CuratorPriority | QueueLayout::CuratorDelay);
+        if requeues_under_plain_name && let Some(item) = QueueLayout::Curator.parse(name) {
+            return Some(item);
+        }
         let rest = name.strip_prefix(match self {
             QueueLayout::Kazoo | QueueLayout::KazooPlain => "entry-",
             QueueLayout::ZooKeeper => "qn-",
