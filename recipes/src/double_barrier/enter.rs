@@ -9,7 +9,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tracing::{Instrument, debug, debug_span};
 
 use super::DoubleBarrierGuard;
-use super::state::{DoubleBarrierState, created_before, ready_path};
+use super::state::{DoubleBarrierState, created_before, ready_path, stats_created_before};
 use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{await_or_retry, until_answered};
@@ -240,19 +240,26 @@ impl WaitingBarrierMember {
         openings.into_iter().flatten().find(|opened| *opened > self.node.czxid)
     }
 
-    /// Tries to open the barrier, or waits for a member of an earlier generation to leave. `state` must list at least
-    /// `size` members.
+    /// Tries to open the barrier, or waits for a member of an earlier generation to leave. Such members do not count
+    /// towards `size`.
     ///
     /// A missing `ready` does not prove that the earlier generation has left. The version of the barrier znode restarts
     /// when that znode is recreated, so a delayed delete of `ready` can pass its version check in a later generation.
     async fn open_if_vacant(&mut self, state: &DoubleBarrierState, watches: Vec<OneshotWatch>) -> Result<(), Error> {
+        let mut waiting = state.members.clone();
         if let Some(opened) = state.opened {
-            let inside = created_before(&self.client, &self.directory, &state.members, opened).await?;
-            if let Some(one) = inside.first() {
+            let inside = stats_created_before(&self.client, &self.directory, &state.members, opened).await?;
+            // A znode with data belongs to Curator or Kazoo. They can delete `ready` while one of their members is
+            // still leaving, and that member waits for all other children. Waiting for it here could deadlock.
+            if let Some((one, _)) = inside.iter().find(|(_, stat)| stat.data_length == 0) {
                 return self.wait_for_member(one, watches).await;
             }
+            waiting.retain(|name| inside.iter().all(|(earlier, _)| earlier != name));
         }
-        state.open(&self.client, &self.directory, &state.members[..self.size]).await
+        match waiting.get(..self.size) {
+            Some(required) => state.open(&self.client, &self.directory, required).await,
+            None => self.wait_for(watches).await,
+        }
     }
 
     /// Handles an earlier generation that still occupies the barrier: waits for one of its members to leave, or deletes
@@ -340,6 +347,26 @@ mod tests {
         assert!(timeout(Duration::from_secs(1), &mut third).await.is_err(), "the second generation is still inside");
         second.leave().await?;
         timeout(Duration::from_mins(1), third).await??.leave().await?;
+        Ok(())
+    }
+
+    /// Kazoo's `leave` deletes `ready` first. The member with the lowest name then keeps its znode until all other
+    /// children are gone, so the next generation would deadlock if it waited for that member.
+    #[tokio::test]
+    async fn next_generation_does_not_wait_for_a_leaving_kazoo_member() -> Result<(), Box<dyn std::error::Error>> {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        client.create("/b", "", CreateMode::Persistent).await?;
+        client.create("/b/0", "host-1", CreateMode::Ephemeral).await?;
+        let barrier = DoubleBarrier::at("/b").on(&client);
+        let enter = || timeout(Duration::from_mins(1), barrier.enter(2).into_future());
+        let first = enter().await??;
+        client.delete("/b/ready", Version::Any).await?;
+        drop(first);
+        let (second, third) = tokio::join!(enter(), enter());
+        let (second, third) = (second??, third??);
+        client.delete("/b/0", Version::Any).await?;
+        tokio::try_join!(second.leave(), third.leave())?;
         Ok(())
     }
 }

@@ -92,13 +92,24 @@ pub(super) async fn created_before(
     members: &[String],
     zxid: Zxid,
 ) -> Result<Vec<String>, Error> {
+    let found = stats_created_before(client, directory, members, zxid).await?;
+    Ok(found.into_iter().map(|(name, _)| name).collect())
+}
+
+/// Like [`created_before`], but also returns the `Stat` of each znode.
+pub(super) async fn stats_created_before(
+    client: &Client,
+    directory: &str,
+    members: &[String],
+    zxid: Zxid,
+) -> Result<Vec<(String, Stat)>, Error> {
     let reads: Vec<_> =
         members.iter().map(|name| path::join(directory, name)).map(|member| (client.exists(&member), member)).collect();
     let mut found = Vec::new();
     for ((reads, member), name) in reads.into_iter().zip(members) {
         let stat: Option<Stat> = await_or_retry(reads, || client.exists(&member)).await?;
-        if stat.is_some_and(|stat| stat.czxid < zxid) {
-            found.push(name.clone());
+        if let Some(stat) = stat.filter(|stat| stat.czxid < zxid) {
+            found.push((name.clone(), stat));
         }
     }
     Ok(found)
