@@ -128,7 +128,7 @@ impl IntoFuture for MultiLockBuilder {
     /// Acquires the locks one at a time, in path order. The timeout covers all of them.
     ///
     /// If a lock is lost before all are held, releases the others and starts over. On the first error, releases the
-    /// locks acquired so far in reverse order.
+    /// locks acquired so far in reverse order. If the server rejects a release, fails instead of starting over.
     ///
     /// # Cancel safety
     /// Dropping the future releases the locks acquired so far, in reverse order.

@@ -22,8 +22,8 @@ use crate::guard::monitor::LossSignal;
 /// once its item is held. Items are acquired even if the stream is not polled, and a share that has not been yielded
 /// yet is released immediately when it is recalled.
 ///
-/// The stream ends with an error if the client is closed, or if the server rejects the member's znode or an item's
-/// lock. Session expiry is not an error.
+/// The stream ends with an error if the client is closed, or if the server rejects the member's znode, an item's lock
+/// or the release of that lock. Session expiry is not an error.
 ///
 /// Dropping this value leaves the partition in the background and ends its shares with [`LossReason::Released`]. Use
 /// [`PartitionShareStream::leave`] to let the work on them finish first.

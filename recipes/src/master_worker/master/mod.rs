@@ -119,7 +119,8 @@ impl Master {
     ///
     /// # Errors
     /// Fails if the name or the root is invalid, if the client has ended, or if the master cannot determine the current
-    /// assignments, for example because an ACL prevents it from reading a worker's inbox.
+    /// assignments, for example because an ACL prevents it from reading a worker's inbox. Also fails if the server
+    /// rejects the deletion of a deposed master's znode.
     ///
     /// # Cancel safety
     /// Dropping the future resigns, and removes the master's znode and watches.
