@@ -126,7 +126,7 @@ pub(super) fn keep_damaged_files(disk: &dyn Disk, snap_dir: &Path, log_dir: &Pat
         let logs: Vec<_> = log_files(disk, log_dir)?.into_iter().map(|(_, path)| path).collect();
         let mut directories = Vec::from_iter(move_aside(disk, snap_dir, &name, &snapshots)?);
         directories.extend(move_aside(disk, log_dir, &name, &logs)?);
-        directories.dedup();
+        directories.dedup_by(|left, right| disk.is_same_dir(left, right));
         for directory in directories {
             tracing::warn!(
                 directory = %directory.display(),

@@ -82,7 +82,7 @@ impl<'a> DiscardedHistoryDir<'a> {
 
     /// Logs a warning for each of `dirs` in which data was set aside.
     pub(super) fn warn(&self, dirs: [&Path; 2]) -> Result<(), Error> {
-        for dir in &dirs[..if dirs[0] == dirs[1] { 1 } else { 2 }] {
+        for dir in &dirs[..if self.disk.is_same_dir(dirs[0], dirs[1]) { 1 } else { 2 }] {
             let aside = dir.join(&self.name);
             let (files, directory) = (list_file_names(self.disk, &aside)?.len(), aside.display());
             match self.retention {

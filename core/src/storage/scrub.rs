@@ -189,7 +189,7 @@ impl ScrubTarget {
         let moved =
             [move_aside(disk, &self.snap_dir, name, &snapshots)?, move_aside(disk, &self.log_dir, name, &logs)?];
         let mut directories: Vec<PathBuf> = moved.into_iter().flatten().collect();
-        directories.dedup();
+        directories.dedup_by(|left, right| disk.is_same_dir(left, right));
         Ok(directories)
     }
 }

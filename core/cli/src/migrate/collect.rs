@@ -10,6 +10,7 @@ use std::{fs, io};
 use menagerie_core::properties;
 use menagerie_core::server::config::DEFAULT_CLIENT_PORT;
 use menagerie_core::server::{FourLetterClient, ServerConfig};
+use menagerie_core::storage::{Disk, RealDisk};
 use menagerie_core::wire::HostPort;
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 
@@ -159,7 +160,7 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
 fn disk_usage(config: &ServerConfig) -> DataDirCheckResult {
     let mut found = DataDirCheckResult::default();
     let (data, logs) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
-    for directory in if data == logs { vec![&data] } else { vec![&data, &logs] } {
+    for directory in if RealDisk.is_same_dir(&data, &logs) { vec![&data] } else { vec![&data, &logs] } {
         if let Err(error) = scan_directory(directory, &mut found) {
             found.unreadable.push((directory.clone(), error.to_string()));
         }
@@ -217,6 +218,20 @@ mod tests {
         assert_eq!(known(one_host), ["1 127.0.0.1:2191"]);
         let three_hosts = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2;7\nversion=0";
         assert_eq!(known(three_hosts), ["1 127.0.0.1:2191", "2 b:2191", "3 c:7"]);
+    }
+
+    /// Regression test: if `dataLogDir` was another path to `dataDir`, each unreadable file was reported twice.
+    #[test]
+    fn directory_with_two_paths_is_scanned_once() {
+        let home = tempfile::tempdir().unwrap();
+        let (data_dir, data_log_dir) = (home.path().join("data"), home.path().join("link"));
+        fs::create_dir_all(data_dir.join("version-2")).unwrap();
+        std::os::unix::fs::symlink(&data_dir, &data_log_dir).unwrap();
+        // Not even root can open a link to itself.
+        let file = data_dir.join("version-2/log.1");
+        std::os::unix::fs::symlink(&file, &file).unwrap();
+        let found = disk_usage(&ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() });
+        assert_eq!(found.unreadable.into_iter().map(|(path, _)| path).collect::<Vec<_>>(), [file]);
     }
 
     #[test]
