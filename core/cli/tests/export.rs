@@ -142,3 +142,29 @@ async fn import_counts_each_existing_znode_once() {
         assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{flags:?}: {output:?}");
     }
 }
+
+/// Regression test: `import -n` counted znodes as created although their parent has a masked digest and is not created.
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_fails_the_descendants_of_a_missing_masked_znode() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    std::fs::write(home.path().join("bob"), "bob:secret\n").unwrap();
+    for args in [
+        "create /a",
+        "--auth-file bob create /a/masked old auth::cdrwa,world:anyone:r",
+        "--auth-file bob create /a/masked/child",
+        "create /a/masked/child/grandchild",
+        "create /a/sibling",
+        "export /a a.jsonl",
+    ] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    for (flags, expected) in [
+        (&["-n"][..], "would have created 2 znodes, 0 bytes\n3 failed\n"),
+        (&[][..], "created 2 znodes, 0 bytes\n3 failed\n"),
+    ] {
+        let mut command = menagerie();
+        command.current_dir(home.path()).args(["cli", "--server", &server.connect_string(), "import"]);
+        let output = command.args(flags).args(["a.jsonl", "/b"]).output().unwrap();
+        assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{flags:?}: {output:?}");
+    }
+}

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Call, CreateOptions, CreatedNode, Error, Version};
+use menagerie_core::wire::path::parent;
 use menagerie_core::wire::{ErrorCode, Stat};
 
 use super::super::super::contents::has_masked_digest;
@@ -99,13 +100,20 @@ impl ImportJob<'_> {
             },
             InFlightZnodeImport::Compare(call, create_error) => match (call.await, create_error) {
                 (Ok((existing, stat)), _) => self.compare(index, &path, data, &existing, &stat).await?,
+                // A dry run completes its requests in file order, so the parent's outcome is already known.
+                (Err(error), None) if error.is_no_node() && self.uncreatable.contains(parent(&path)) => {
+                    self.record_missing_parent(index, path);
+                }
                 (Err(error), None) if error.is_no_node() => self.count_created(index, length),
                 (Err(error), Some(create_error)) if error.is_no_node() => self.record_failure(index, create_error)?,
                 (Err(error), _) => self.record_failure(index, error)?,
             },
             InFlightZnodeImport::CompareMasked(call) => match call.await {
                 Ok((existing, stat)) => self.compare(index, &path, data, &existing, &stat).await?,
-                Err(error) if error.is_no_node() => self.record_masked_digest(index, &path),
+                Err(error) if error.is_no_node() => {
+                    self.record_masked_digest(index, &path);
+                    self.uncreatable.insert(path);
+                }
                 Err(error) => self.record_failure(index, error)?,
             },
         }

@@ -8,6 +8,8 @@ mod create;
 mod file;
 mod finish;
 
+use std::collections::BTreeSet;
+
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::{Acl, Perms, path};
 use serde_json::json;
@@ -32,6 +34,8 @@ struct ImportJob<'a> {
     totals: ImportTotals,
     /// The outcome of each znode so far, indexed by its position among the imported records.
     outcomes: Vec<Option<ImportOutcome>>,
+    /// Paths of the missing znodes that have a masked digest and, in a dry run, of their descendants.
+    uncreatable: BTreeSet<String>,
 }
 
 /// The result of importing one znode. If the data and the ACL have different results, the greater one applies.
@@ -78,6 +82,7 @@ impl ShellCommandRunner<'_> {
             interim_acl: None,
             totals: ImportTotals::default(),
             outcomes: Vec::new(),
+            uncreatable: BTreeSet::new(),
         };
         match job.run().await {
             Ok(()) => self.print_imported(&job, out)?,
@@ -217,6 +222,15 @@ impl ImportJob<'_> {
         if self.totals.failed <= MAX_REPORTED {
             note!("failed: the exported ACL of {path} has a masked digest; edit it, or export with admin credentials");
         }
+    }
+
+    /// Counts and reports a znode that a real run would fail to create, because its parent would be missing.
+    fn record_missing_parent(&mut self, index: usize, path: String) {
+        self.count(index, ImportOutcome::Failed);
+        if self.totals.failed <= MAX_REPORTED {
+            note!("failed: the parent of {path} would not be created");
+        }
+        self.uncreatable.insert(path);
     }
 
     /// Records that an existing znode differs from the export in `attribute` (its data or its ACL).
