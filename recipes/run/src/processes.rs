@@ -31,7 +31,9 @@ impl ProcfsProcessList {
     fn read(min_pid: i32) -> Self {
         let parse = |entry: std::fs::DirEntry| {
             let pid = entry.file_name().to_str()?.parse::<i32>().ok().filter(|pid| *pid >= min_pid)?;
-            let stat = std::fs::read_to_string(entry.path().join("stat")).ok()?;
+            let stat = std::fs::read(entry.path().join("stat")).ok()?;
+            // The kernel truncates the program's name to 15 bytes, which can split a UTF-8 character.
+            let stat = String::from_utf8_lossy(&stat);
             // The fields follow the program's name, which may contain spaces and parentheses.
             let mut fields = stat.rsplit_once(')')?.1.split_whitespace();
             let state = fields.next()?;
@@ -75,5 +77,31 @@ impl ProcfsProcessList {
 impl ProcfsProcess {
     fn is_in(&self, groups: &[Pid]) -> bool {
         groups.iter().any(|group| group.as_raw_pid() == self.group)
+    }
+}
+
+#[cfg(test)]
+#[cfg(target_os = "linux")]
+mod tests {
+    use std::io::{self, Read};
+    use std::os::unix::process::CommandExt;
+    use std::process::{Command, Stdio};
+
+    use super::*;
+
+    /// Regression test: Linux truncates a program's name to 15 bytes, even within a character. Such a process was not
+    /// listed, so the process groups that it had created outlived the lock.
+    #[test]
+    fn process_whose_name_is_not_utf8_is_listed() -> io::Result<()> {
+        let mut command = Command::new("/bin/sh");
+        command.args(["-c", r"printf 'a\320' > /proc/$$/comm && echo && read line"]).process_group(0);
+        let mut child = command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn()?;
+        let renamed = child.stdout.take().map(|mut stdout| stdout.read_exact(&mut [0]));
+        let is_listed = ProcfsProcessList::all().has_members(&[Pid::from_child(&child)], rustix::process::getpid());
+        // `wait` closes the standard input, which ends the shell.
+        child.wait()?;
+        assert!(matches!(renamed, Some(Ok(()))), "{renamed:?}");
+        assert!(is_listed);
+        Ok(())
     }
 }
