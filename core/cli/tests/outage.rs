@@ -103,7 +103,8 @@ async fn missing_chroot_is_named_in_the_error() {
 async fn diff_exits_when_the_second_ensemble_is_down() {
     let first = Server::start().await.unwrap();
     let second = Server::builder().tick_time(Duration::from_millis(500)).max_session_timeout(Duration::from_secs(2));
-    let second = second.start().await.unwrap();
+    // No other test can take this port, which is bound again below.
+    let second = second.port(menagerie_core::embedded::port::free().unwrap()).start().await.unwrap();
     let (hosts, address) = (second.connect_string(), second.address());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut command = tokio::process::Command::from(menagerie());
