@@ -138,7 +138,7 @@ impl SimWorld<ConsensusSimState> {
         match onset {
             NetworkPartitionOnset::Silent => {}
             NetworkPartitionOnset::Reset => {
-                (0..graph.members).try_for_each(|at| self.inject(SimFault::BreakLinks(at)))?
+                (0..graph.members).try_for_each(|at| self.inject(SimFault::BreakLinks(at)))?;
             }
             NetworkPartitionOnset::Restart => {
                 self.inject(SimFault::CrashAll).and_then(|()| self.inject(SimFault::StartAll))?;
