@@ -49,7 +49,7 @@ pub(crate) async fn run_and_drain(
         consumer.cancel_running();
     }
     timeout(FLUSH_TIMEOUT, consumer.run()).await.unwrap_or_else(|_| {
-        warn!("shutdown timed out before all job outcomes were stored; those jobs may run again");
+        warn!("shutdown timed out before all job outcomes were stored; jobs without a stored outcome may run again");
         Ok(())
     })
 }

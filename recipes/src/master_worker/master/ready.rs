@@ -14,10 +14,10 @@ use crate::master_worker::record::{TaskHistory, WorkerRecord};
 /// The name of a task's znode under `/tasks`. It is reference-counted because several indexes contain it.
 pub(super) type SharedTaskName = Arc<str>;
 
-/// The reference-counted name of a worker, which is also the name of its registration znode and of its inbox.
+/// The name of a worker, which is also the name of its registration znode and of its inbox.
 pub(super) type SharedWorkerName = Arc<str>;
 
-/// The reference-counted name of a task kind. The kind determines which workers can execute a task.
+/// The name of a task kind. The kind determines which workers can execute a task.
 pub(super) type SharedKindName = Arc<str>;
 
 /// How likely a task is to kill its worker, which restricts the tasks that it runs beside.
