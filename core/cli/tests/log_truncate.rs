@@ -3,7 +3,7 @@
 
 use std::fs;
 use std::os::unix::fs::MetadataExt;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use menagerie_core::storage::{DAMAGED_FILE, WATERMARKS_FILE};
 
@@ -21,9 +21,7 @@ fn truncate_moves_snapshots_from_another_file_system() {
         return;
     };
     let logs = home.path().join("whole");
-    for name in ["snapshot.26", "snapshot.4b"] {
-        fs::copy(logs.join(name), snapshots.path().join(name)).unwrap();
-    }
+    move_snapshots(&logs, snapshots.path());
     let mut command = menagerie();
     command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(snapshots.path()).arg(&logs);
     let output = command.output().unwrap();
@@ -64,5 +62,69 @@ fn failed_backup_keeps_the_watermarks_and_the_damage_marker() {
     assert!(!output.status.success() && stderr(&output).contains("log.1/backup"), "{output:?}");
     for marker in &markers {
         assert!(marker.exists(), "{}", marker.display());
+    }
+}
+
+/// Regression test: `--snapshots` could name the data directory of another server, which then lost its newer snapshots
+/// and its watermarks.
+#[test]
+fn truncate_refuses_a_snapshot_directory_that_contains_logs() {
+    let home = offline_files::prepare();
+    let (logs, _) = separate_directories(home.path());
+    let other = home.path().join("torn");
+    fs::write(other.join(WATERMARKS_FILE), "").unwrap();
+    let mut command = menagerie();
+    command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&other).arg(&logs);
+    let output = command.output().unwrap();
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert!(stderr(&output).contains("transaction logs belong in dataLogDir"), "{output:?}");
+    for path in [other.join(WATERMARKS_FILE), other.join("snapshot.4b"), logs.join("log.4d")] {
+        assert!(path.exists(), "{}", path.display());
+    }
+}
+
+/// Regression test: if `--snapshots` was forgotten, the error said that every snapshot in the log directory is newer.
+#[test]
+fn truncate_without_snapshots_suggests_the_option() {
+    let home = offline_files::prepare();
+    let (logs, _) = separate_directories(home.path());
+    let output = menagerie().args(["log", "truncate", "--to", "0x30", "--dry-run"]).arg(&logs).output().unwrap();
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert!(stderr(&output).contains("contains no snapshot") && stderr(&output).contains("--snapshots"), "{output:?}");
+}
+
+/// Regression test: the watermark files were deleted, but appeared neither in the plan nor in the backup.
+#[test]
+fn truncate_moves_the_watermark_files_to_the_backup() {
+    let home = offline_files::prepare();
+    let (logs, snapshots) = separate_directories(home.path());
+    let names = [WATERMARKS_FILE, "committedZxid"];
+    for name in names {
+        fs::write(snapshots.join(name), name).unwrap();
+    }
+    let mut command = menagerie();
+    command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&snapshots).arg(&logs);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let plan = String::from_utf8(output.stdout).unwrap();
+    for name in names {
+        assert!(plan.contains(name) && !snapshots.join(name).exists(), "{name}: {plan}");
+        assert_eq!(fs::read_to_string(home.path().join("whole.after-0x30").join(name)).unwrap(), name);
+    }
+}
+
+/// Splits the fixture `whole` into a `dataLogDir` and a `dataDir`, and returns them in that order.
+fn separate_directories(home: &Path) -> (PathBuf, PathBuf) {
+    let (logs, snapshots) = (home.join("whole"), home.join("data"));
+    fs::create_dir(&snapshots).unwrap();
+    move_snapshots(&logs, &snapshots);
+    (logs, snapshots)
+}
+
+/// Moves the snapshots of a fixture to a directory that may be on another file system.
+fn move_snapshots(from: &Path, to: &Path) {
+    for name in ["snapshot.0", "snapshot.26", "snapshot.4b"] {
+        fs::copy(from.join(name), to.join(name)).unwrap();
+        fs::remove_file(from.join(name)).unwrap();
     }
 }

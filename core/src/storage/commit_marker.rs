@@ -11,7 +11,8 @@ use super::disk::{self, TEMPORARY_PREFIX};
 use super::{Disk, Error, checksum};
 use crate::wire::Zxid;
 
-const FILE_NAME: &str = "committedZxid";
+/// Name of the file in the snapshot directory.
+pub const FILE_NAME: &str = "committedZxid";
 /// Maximum number of bytes read from the file; enough for a zxid and a checksum.
 const MAX_FILE_BYTES: u64 = 64;
 

@@ -76,7 +76,7 @@ pub use install::{ReceivedSnapshot, receive_snapshot};
 pub use log_iterator::{LogGap, LogIterator};
 pub use log_reader::{LogFileEndState, LogFileTxn, LogReader};
 pub use recent::{LogRangeIterator, RecentLogEntries, log_range, recent_entries};
-pub use recovery::{RecoveredData, readable_prefix, recover, recover_from_snapshot, state_at};
+pub use recovery::{RecoveredData, check_file_locations, readable_prefix, recover, recover_from_snapshot, state_at};
 pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
 pub use scrub::{FileDamage, ScrubPacer, ScrubTarget};

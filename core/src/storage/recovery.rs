@@ -271,7 +271,11 @@ fn snapshot_report(file: &SnapshotFile, image: &SnapshotImage) -> RecoveredSnaps
     }
 }
 
-fn check_file_locations(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
+/// Checks that `log_dir` contains no snapshots and `snap_dir` no transaction logs, unless they are the same directory.
+///
+/// # Errors
+/// Returns [`Error::Misplaced`] for a file in the wrong directory, or [`Error::Io`].
+pub fn check_file_locations(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
     if disk.is_same_dir(snap_dir, log_dir) {
         return Ok(());
     }

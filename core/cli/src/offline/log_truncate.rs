@@ -8,7 +8,8 @@ use std::path::{Path, PathBuf};
 
 use menagerie_core::storage::disk::WritableFile;
 use menagerie_core::storage::{
-    Disk, Error, LogIterator, LogReader, RealDisk, base_snapshot, forget_history, lock, log_files,
+    Disk, Error, LogIterator, LogReader, RealDisk, WATERMARKS_FILE, base_snapshot, check_file_locations, commit_marker,
+    forget_history, lock, log_files, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
@@ -21,6 +22,8 @@ const ZEROS: [u8; 4096] = [0; 4096];
 
 /// The file changes that a truncation requires.
 struct TruncatePlan {
+    /// The files `watermarks` and `committedZxid`, if they exist. They are removed only if there is another change.
+    watermarks: Vec<PathBuf>,
     /// Snapshots to remove because they reflect later transactions, newest first.
     snapshots: Vec<PathBuf>,
     /// Logs to remove because they contain only later transactions, newest first.
@@ -36,6 +39,12 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
         Some(dir) => source::data_directory(tool.disk.as_ref(), dir)?,
         None => log_dir.clone(),
     };
+    check_file_locations(&RealDisk, &snap_dir, &log_dir).map_err(|error| match error {
+        Error::Misplaced { .. } => OfflineToolError::Refused(format!(
+            "{error}\n  hint: DIR and --snapshots must be the dataLogDir and the dataDir of the same server"
+        )),
+        _ => OfflineToolError::from(error),
+    })?;
     // The locks are held until the end, so that no Menagerie server can start meanwhile.
     let _locks = lock_directories(&log_dir, &snap_dir)?;
     let plan = plan(tool, options, &log_dir, &snap_dir)?;
@@ -96,6 +105,12 @@ fn plan(
     snap_dir: &Path,
 ) -> Result<TruncatePlan, OfflineToolError> {
     let (to, max_buffer) = (options.to, options.limits.max_buffer);
+    if snapshot_files(tool.disk.as_ref(), snap_dir)?.is_empty() {
+        return Err(OfflineToolError::Refused(format!(
+            "{} contains no snapshot; if dataDir differs from dataLogDir, pass the dataDir as --snapshots",
+            snap_dir.display()
+        )));
+    }
     let base = base_snapshot(tool.disk.as_ref(), snap_dir, to, max_buffer, |path| tool.start_progress(path))?;
     let (base, snapshots) = (base.zxid, base.later);
     let logs = log_files(tool.disk.as_ref(), log_dir)?;
@@ -114,7 +129,9 @@ fn plan(
             log_dir.display()
         )));
     }
+    let watermarks = [WATERMARKS_FILE, commit_marker::FILE_NAME].map(|name| snap_dir.join(name));
     Ok(TruncatePlan {
+        watermarks: watermarks.into_iter().filter(|path| tool.disk.len(path).is_ok()).collect(),
         snapshots,
         logs: logs.into_iter().rev().filter(|(first, _)| *first > to).map(|(_, path)| path).collect(),
         cut,
@@ -200,7 +217,7 @@ fn print_plan(
         Some(dir) => format!("move to {}", dir.display()),
         None => "delete".to_owned(),
     };
-    for path in plan.snapshots.iter().chain(&plan.logs) {
+    for path in plan.watermarks.iter().chain(&plan.snapshots).chain(&plan.logs) {
         writeln!(out, "{will} {action}: {}", source::name(path))?;
     }
     if let Some((path, end, length)) = &plan.cut {
@@ -215,6 +232,9 @@ fn print_plan(
 fn execute(plan: &TruncatePlan, snap_dir: &Path, backup: Option<&Path>) -> Result<(), Error> {
     if let Some(backup) = backup {
         RealDisk.create_dir_all(backup).map_err(io("create", backup))?;
+        for path in &plan.watermarks {
+            copy(path, &backup.join(source::name(path)))?;
+        }
         if let Some((path, ..)) = &plan.cut {
             copy(path, &backup.join(source::name(path)))?;
         }

@@ -132,6 +132,15 @@ fn verify_directory(
         tool.progress.finish_and_clear();
         print(tool.out, &source::name(path), length, &findings, options.json)?;
     }
+    if is_whole && history.snapshot.is_none() && history.durable.is_empty() {
+        // Flush first, so that the note appears after the results.
+        tool.out.flush()?;
+        note!(
+            "note: the end of the log in {} was not checked, because no snapshot or watermarks were found; pass the \
+             server's dataDir as --snapshots",
+            source::parent_dir(&files[0]).display()
+        );
+    }
     Ok(is_intact)
 }
 
