@@ -2,6 +2,7 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::path::Path;
+use std::process::Output;
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
@@ -9,7 +10,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::program::menagerie;
+use crate::program::{menagerie, stderr};
 
 /// More znodes than `export` prefetches before it opens the file.
 const ZNODES: usize = 40;
@@ -38,10 +39,25 @@ async fn proxy(listener: TcpListener, server: String) {
 
 /// Runs `menagerie cli` with `args` in `directory`, and checks its exit code.
 fn assert_exit_code(server: &Server, directory: &Path, args: &str, code: i32) {
+    checked_output(server, directory, args, code);
+}
+
+/// Like `assert_exit_code`, but also returns the output.
+fn checked_output(server: &Server, directory: &Path, args: &str, code: i32) -> Output {
     let mut command = menagerie();
     command.current_dir(directory).args(["cli", "--server", &server.connect_string()]).args(args.split(' '));
     let output = command.output().unwrap();
     assert_eq!(output.status.code(), Some(code), "{args}: {output:?}");
+    output
+}
+
+/// Starts a server with a znode `/a` that anyone may read and only `bob` may change. The returned directory holds his
+/// credentials in the file `bob`.
+async fn start_with_protected_znode() -> (Server, tempfile::TempDir) {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    std::fs::write(home.path().join("bob"), "bob:secret\n").unwrap();
+    assert_exit_code(&server, home.path(), "--auth-file bob create /a old auth::cdrwa,world:anyone:r", 0);
+    (server, home)
 }
 
 /// Regression test: `export -f` emptied the file before the walk, so a connection loss destroyed the previous export.
@@ -167,4 +183,85 @@ async fn dry_run_fails_the_descendants_of_a_missing_masked_znode() {
         let output = command.args(flags).args(["a.jsonl", "/b"]).output().unwrap();
         assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{flags:?}: {output:?}");
     }
+}
+
+/// Regression test: without admin permission, `export -f` replaced a restorable export with one with masked digests.
+#[tokio::test(flavor = "multi_thread")]
+async fn masked_export_keeps_the_previous_file() {
+    let (server, home) = start_with_protected_znode().await;
+    assert_exit_code(&server, home.path(), "--auth-file bob export /a a.jsonl", 0);
+    let file = home.path().join("a.jsonl");
+    let previous = std::fs::read_to_string(&file).unwrap();
+    let message = stderr(&checked_output(&server, home.path(), "export -f /a a.jsonl", 1));
+    assert!(message.contains("a.jsonl was not replaced: the server masked the digests in 1 ACL(s)"), "{message}");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), previous);
+    assert_exit_code(&server, home.path(), "export -f /a new.jsonl", 0);
+}
+
+/// Regression test: `import -o` overwrote the data of a znode with a masked digest, but reported it only as failed.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_reports_overwritten_data_when_the_acl_fails() {
+    let (server, home) = start_with_protected_znode().await;
+    for args in ["export /a a.jsonl", "--auth-file bob set /a new"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let output = checked_output(&server, home.path(), "--auth-file bob import -o a.jsonl", 1);
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "created 0 znodes, 0 bytes\n1 overwritten\n1 failed\n");
+    assert!(stderr(&output).contains("its data was overwritten"), "{output:?}");
+    let output = checked_output(&server, home.path(), "--auth-file bob import -o a.jsonl", 1);
+    assert_eq!(String::from_utf8_lossy(&output.stdout), "created 0 znodes, 0 bytes\n1 failed\n");
+    assert!(!stderr(&output).contains("overwritten"), "{output:?}");
+}
+
+/// Regression test: an export that had skipped unreadable znodes looked complete, and `import` gave no warning.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_warns_about_a_partial_export() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for (args, code) in [("create /a", 0), ("create /a/closed data world:anyone:a", 0), ("export /a a.jsonl", 1)] {
+        assert_exit_code(&server, home.path(), args, code);
+    }
+    let text = std::fs::read_to_string(home.path().join("a.jsonl")).unwrap();
+    assert_eq!(text.lines().last(), Some(r#"{"end":true,"znodes":1,"skipped":1}"#));
+    let message = stderr(&checked_output(&server, home.path(), "import a.jsonl /b", 0));
+    assert!(message.contains("warning: a.jsonl is a partial export: it lacks 1 unreadable znode(s)"), "{message}");
+}
+
+/// Regression test: a repeated import reported a conflict, because the server masked the digest of the existing ACL.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_resumes_without_admin_permission() {
+    let (server, home) = start_with_protected_znode().await;
+    for args in ["--auth-file bob export /a a.jsonl", "import a.jsonl /b"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    for args in ["import a.jsonl /b", "import -o a.jsonl /b"] {
+        let output = checked_output(&server, home.path(), args, 0);
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "created 0 znodes, 0 bytes\n1 unchanged\n", "{args}");
+        assert!(stderr(&output).contains("cannot compare the digests in 1 ACL(s)"), "{args}: {output:?}");
+    }
+    // A visible difference is still a conflict.
+    assert_exit_code(&server, home.path(), "--auth-file bob setAcl /b auth::cdrwa,world:anyone:rw", 0);
+    let message = stderr(&checked_output(&server, home.path(), "import a.jsonl /b", 1));
+    assert!(message.contains("its ACL differs"), "{message}");
+}
+
+/// Regression test: `diff -to` reported equal ACLs as different if the server masked the digests on only one side.
+#[tokio::test(flavor = "multi_thread")]
+async fn diff_cannot_compare_a_digest_that_is_masked_on_one_side() {
+    let (server, home) = start_with_protected_znode().await;
+    assert_exit_code(&server, home.path(), "--auth-file bob create /b old auth::cdrwa,world:anyone:rw", 0);
+    let (hosts, script) = (server.connect_string(), home.path().join("script"));
+    let commands = format!("addauth digest bob:secret\ndiff -to {hosts} /a\ndiff -to {hosts} /a /b\n");
+    std::fs::write(&script, commands).unwrap();
+    let input = std::fs::File::open(&script).unwrap();
+    let output = menagerie().args(["cli", "--server", &hosts]).stdin(input).output().unwrap();
+    let expected = "~ /  (acl: cannot compare digests without admin permission)\n~ /  (acl)\n";
+    assert_eq!(String::from_utf8_lossy(&output.stdout), expected, "{output:?}");
+}
+
+/// Regression test: if the second ensemble refused the connection, the hint named `--server` instead of `-to`.
+#[tokio::test(flavor = "multi_thread")]
+async fn diff_hint_names_the_option_of_the_second_address() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    let message = stderr(&checked_output(&server, home.path(), "diff -to 127.0.0.1:1 /", 3));
+    assert!(message.contains("use -to for another address") && !message.contains("--server"), "{message}");
 }

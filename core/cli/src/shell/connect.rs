@@ -14,31 +14,45 @@ const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// Time that an interactive command waits for a server before the first notice is printed.
 const FIRST_NOTICE_DELAY: Duration = Duration::from_secs(2);
 
-/// Opens a second session to `hosts`, with the shell's other options.
-pub(super) async fn connect_to(options: &ShellOptions, hosts: &str) -> Result<Client, ShellError> {
+/// The option that sets the address of the shell's own session.
+pub(super) const SERVER_OPTION: &str = "--server";
+
+/// Opens a second session to `hosts`, with the shell's other options. Hints name `address_option`.
+pub(super) async fn connect_to(
+    options: &ShellOptions,
+    hosts: &str,
+    address_option: &str,
+) -> Result<Client, ShellError> {
     let options = ShellOptions { server: hosts.to_owned(), ..options.clone() };
     let client = options.connect_lazily()?;
-    wait_for_session(&client, &options).await?;
+    wait_for_session(&client, &options, address_option).await?;
     Ok(client)
 }
 
 /// Waits until the session is established, and fails if it ends first. Without `--waitforconnection`, also fails if
 /// every host refuses the connection or cannot be resolved, or after `CONNECT_TIMEOUT` or a shorter session timeout.
-pub(super) async fn wait_for_session(client: &Client, options: &ShellOptions) -> Result<(), ShellError> {
+///
+/// `address_option` is the option that a hint suggests for another address.
+pub(super) async fn wait_for_session(
+    client: &Client,
+    options: &ShellOptions,
+    address_option: &str,
+) -> Result<(), ShellError> {
     let mut states = client.states();
     let session = states.wait_for(State::is_connected);
     let state = if options.waitforconnection {
         tokio::select! {
             state = session => state,
-            failure = wait_for_outage(client, options) => return Err(failure),
+            failure = wait_for_outage(client, options, address_option) => return Err(failure),
         }
     } else {
         let wait = CONNECT_TIMEOUT.min(Duration::from_millis(options.timeout));
+        let failure = |waited| connect_error(options, address_option, waited, client.status().connect_failure);
         tokio::select! {
             biased;
             state = session => state,
-            _ = client.all_hosts_refused() => return Err(connect_error(options, None, client.status().connect_failure)),
-            () = sleep(wait) => return Err(connect_error(options, Some(wait), client.status().connect_failure)),
+            _ = client.all_hosts_refused() => return Err(failure(None)),
+            () = sleep(wait) => return Err(failure(Some(wait))),
         }
     };
     if state.is_connected() {
@@ -51,7 +65,7 @@ pub(super) async fn wait_for_session(client: &Client, options: &ShellOptions) ->
 /// where no user can cancel a waiting command.
 ///
 /// With `--waitforconnection` it never resolves, and prints the reason at doubling intervals instead.
-pub(super) async fn wait_for_outage(client: &Client, options: &ShellOptions) -> ShellError {
+pub(super) async fn wait_for_outage(client: &Client, options: &ShellOptions, address_option: &str) -> ShellError {
     let mut states = client.states();
     let mut reminders = 0;
     loop {
@@ -68,7 +82,7 @@ pub(super) async fn wait_for_outage(client: &Client, options: &ShellOptions) -> 
             reminders = 0;
             continue;
         }
-        let failure = outage_error(client, options, due.duration_since(Instant::from_std(since)));
+        let failure = outage_error(client, options, address_option, due.duration_since(Instant::from_std(since)));
         if !options.waitforconnection {
             return failure;
         }
@@ -98,24 +112,30 @@ pub(super) async fn report_outages(client: &Client, report: impl Fn(&str)) -> Sh
     }
 }
 
-fn outage_error(client: &Client, options: &ShellOptions, waited: Duration) -> ShellError {
+fn outage_error(client: &Client, options: &ShellOptions, address_option: &str, waited: Duration) -> ShellError {
     let reason = client.unavailable_reason().map(|reason| reason.to_string()).unwrap_or_default();
-    let hint = hint(client.status().connect_failure, options.readonly);
+    let hint = hint(client.status().connect_failure, options.readonly, address_option);
     ShellError::no_connection(format_args!("no connection for {:.1} s: {reason}\n  hint: {hint}", waited.as_secs_f64()))
 }
 
 /// Builds the error for a session that could not be established. `waited` is `None` if the shell gave up before the
 /// timeout, because every host refused the connection or could not be resolved.
-fn connect_error(options: &ShellOptions, waited: Option<Duration>, failure: Option<ConnectFailure>) -> ShellError {
+fn connect_error(
+    options: &ShellOptions,
+    address_option: &str,
+    waited: Option<Duration>,
+    failure: Option<ConnectFailure>,
+) -> ShellError {
     let within = waited.map(|waited| format!(" within {:.1} s", waited.as_secs_f64())).unwrap_or_default();
     let summary = format!("cannot connect to {}{within}", options.server);
     let reason = failure.map_or_else(|| "no server has answered yet".to_owned(), |failure| failure.to_string());
-    ShellError::no_connection(format_args!("{summary}: {reason}\n  hint: {}", hint(failure, options.readonly)))
+    let hint = hint(failure, options.readonly, address_option);
+    ShellError::no_connection(format_args!("{summary}: {reason}\n  hint: {hint}"))
 }
 
 /// Returns advice for the user about a connection failure.
-fn hint(failure: Option<ConnectFailure>, is_readonly: bool) -> &'static str {
-    match failure {
+fn hint(failure: Option<ConnectFailure>, is_readonly: bool, address_option: &str) -> String {
+    let template = match failure {
         Some(ConnectFailure::Closed) if is_readonly => {
             "the server may have no quorum and no read-only mode (readonlymode.enabled), or too many connections from \
              this host (maxClientCnxns); check with `srvr`"
@@ -129,7 +149,7 @@ fn hint(failure: Option<ConnectFailure>, is_readonly: bool) -> &'static str {
             "a server rejects a session that has seen newer data than it has: open a new session, and check that the \
              data is as expected"
         }
-        Some(ConnectFailure::UnknownHost) => "check the host name, or give another one with --server",
+        Some(ConnectFailure::UnknownHost) => "check the host name, or give another one with <option>",
         Some(ConnectFailure::HandshakeTimedOut) => {
             "the server is hung or overloaded: check its log, or wait longer with --waitforconnection"
         }
@@ -139,14 +159,15 @@ fn hint(failure: Option<ConnectFailure>, is_readonly: bool) -> &'static str {
         Some(ConnectFailure::NoTicket) => "set KRB5_TRACE=/dev/stderr to trace the requests to the KDC",
         Some(ConnectFailure::InvalidResponse) => "check that this is the client port (`clientPort` in zoo.cfg)",
         Some(ConnectFailure::Refused) => {
-            "is a server running there? `menagerie server` starts one on 127.0.0.1:2181; use --server for another \
+            "is a server running there? `menagerie server` starts one on 127.0.0.1:2181; use <option> for another \
              address, or --waitforconnection to wait"
         }
         _ => {
-            "check the address and any firewall; use --server for another address, or --waitforconnection to wait \
+            "check the address and any firewall; use <option> for another address, or --waitforconnection to wait \
              longer"
         }
-    }
+    };
+    template.replace("<option>", address_option)
 }
 
 #[cfg(test)]
@@ -168,7 +189,7 @@ mod tests {
     async fn failure(server: &str) -> String {
         let line = TestCli::parse_from(["cli", "--server", server, "--timeout", "2000"]);
         let client = line.options.connect_lazily().unwrap();
-        wait_for_session(&client, &line.options).await.unwrap_err().to_string()
+        wait_for_session(&client, &line.options, SERVER_OPTION).await.unwrap_err().to_string()
     }
 
     /// Regression test: a server without a quorum closes the connection, and the hint used to ask whether a server was

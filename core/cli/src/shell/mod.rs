@@ -39,7 +39,7 @@ use tokio::io::{BufReader, Stdin};
 use tokio::runtime::Handle;
 
 use command::ShellCommand;
-use connect::{wait_for_outage, wait_for_session};
+use connect::{SERVER_OPTION, wait_for_outage, wait_for_session};
 use lines::{LineReader, ReadLineError};
 use parser::parse_command;
 use style::TerminalStyle;
@@ -107,11 +107,11 @@ async fn run_one(options: ShellOptions) -> Result<u8, ShellError> {
 async fn run_one_on_server(options: ShellOptions, out: OutputWriter<'_>) -> Result<(), ShellError> {
     let words = options.command.clone();
     let mut shell = open_non_interactive(options.clone())?;
-    wait_for_session(shell.client(), &options).await?;
+    wait_for_session(shell.client(), &options, SERVER_OPTION).await?;
     let client = shell.client().clone();
     let outcome = tokio::select! {
         outcome = shell.run_words(&words, out) => outcome.map(|_| ()),
-        failure = wait_for_outage(&client, &options) => Err(failure),
+        failure = wait_for_outage(&client, &options, SERVER_OPTION) => Err(failure),
     };
     shell.close().await;
     outcome
@@ -128,7 +128,7 @@ async fn run_terminal(options: ShellOptions, style: TerminalStyle) -> Result<u8,
 
 async fn run_pipe(options: ShellOptions, style: TerminalStyle) -> Result<u8, ShellError> {
     let mut shell = open_non_interactive(options.clone())?;
-    wait_for_session(shell.client(), &options).await?;
+    wait_for_session(shell.client(), &options, SERVER_OPTION).await?;
     let code = run_lines(&mut shell, &options, style).await;
     shell.close().await;
     Ok(code)
@@ -158,7 +158,7 @@ async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalSty
         };
         let done = tokio::select! {
             done = run_next => done,
-            failure = wait_for_outage(&client, options) => {
+            failure = wait_for_outage(&client, options, SERVER_OPTION) => {
                 note!("{}", style.failure(&failure));
                 return failure.exit_code();
             }

@@ -36,6 +36,9 @@ pub(super) struct ExportEndMarker {
     end: bool,
     /// Number of znode records in the file.
     pub(super) znodes: u64,
+    /// Number of znodes that the exporting session could not read. Their descendants are missing too, and not counted.
+    #[serde(default, skip_serializing_if = "is_zero")]
+    pub(super) skipped: u64,
 }
 
 /// One znode in an export file.
@@ -89,9 +92,8 @@ fn non_null<'de, D: Deserializer<'de>, T: Deserialize<'de>>(from: D) -> Result<O
     T::deserialize(from).map(Some)
 }
 
-#[allow(clippy::trivially_copy_pass_by_ref, reason = "serde passes the field by reference")]
-fn is_zero(number: &u32) -> bool {
-    *number == 0
+fn is_zero<T: Default + PartialEq>(number: &T) -> bool {
+    *number == T::default()
 }
 
 impl ExportHeader {
@@ -101,8 +103,8 @@ impl ExportHeader {
 }
 
 impl ExportEndMarker {
-    pub(super) fn new(znodes: u64) -> Self {
-        Self { end: true, znodes }
+    pub(super) fn new(znodes: u64, skipped: u64) -> Self {
+        Self { end: true, znodes, skipped }
     }
 }
 

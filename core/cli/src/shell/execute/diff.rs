@@ -11,11 +11,14 @@ use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
+/// The option that sets the address of the second session.
+const TO_OPTION: &str = "-to";
+
 impl ShellCommandRunner<'_> {
     pub(super) async fn diff(&self, diff: &DiffArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let other = match &diff.to {
             None => None,
-            Some(hosts) => Some(connect_to(self.options, hosts).await?),
+            Some(hosts) => Some(connect_to(self.options, hosts, TO_OPTION).await?),
         };
         let found = match &other {
             None => self.compare(diff, self.client, out).await,
@@ -40,7 +43,7 @@ impl ShellCommandRunner<'_> {
         if self.is_interactive {
             report_outages(client, |message| note!("{message}")).await
         } else {
-            wait_for_outage(client, self.options).await
+            wait_for_outage(client, self.options, TO_OPTION).await
         }
     }
 
@@ -162,10 +165,10 @@ fn changes(left: &ZnodeContents, right: &ZnodeContents) -> Vec<String> {
     if left.data != right.data {
         details.push(format!("data: {} and {} bytes", left.data.len(), right.data.len()));
     }
-    if !is_same_acl(&left.acl, &right.acl) {
-        details.push("acl".to_owned());
-    } else if has_masked_digest(&left.acl) {
+    if may_differ_only_in_masked_digests(&left.acl, &right.acl) {
         details.push("acl: cannot compare digests without admin permission".to_owned());
+    } else if !is_same_acl(&left.acl, &right.acl) {
+        details.push("acl".to_owned());
     }
     if (left.stat.ephemeral_owner == 0) != (right.stat.ephemeral_owner == 0) {
         details.push("kind: ephemeral and persistent".to_owned());
@@ -181,6 +184,20 @@ pub(super) fn is_same_acl(left: &[Acl], right: &[Acl]) -> bool {
         entries
     };
     left == right || sorted(left) == sorted(right)
+}
+
+/// Returns whether at least one of two ACLs has a masked digest, and they are the same apart from their digests.
+pub(super) fn may_differ_only_in_masked_digests(left: &[Acl], right: &[Acl]) -> bool {
+    (has_masked_digest(left) || has_masked_digest(right)) && is_same_acl(&mask_digests(left), &mask_digests(right))
+}
+
+/// Returns `acl` as the server shows it to a session without admin permission.
+fn mask_digests(acl: &[Acl]) -> Vec<Acl> {
+    let mask = |entry: &Acl| match entry.id.id.split_once(':') {
+        Some((user, _)) if entry.id.scheme == "digest" => Acl::new(entry.perms, "digest", format!("{user}:x")),
+        _ => entry.clone(),
+    };
+    acl.iter().map(mask).collect()
 }
 
 #[cfg(test)]

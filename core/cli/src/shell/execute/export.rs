@@ -51,11 +51,12 @@ impl ShellCommandRunner<'_> {
                 let totals = write_all(&export.path, first, contents, &mut file.writer)
                     .await
                     .map_err(|failure| with_file_name(name, failure))?;
-                if totals.denied > 0 && file.replacement.is_some() {
+                if file.replacement.is_some()
+                    && let Some(reason) = totals.incomplete_reason()
+                {
                     return Err(ShellExecutionError::Refused(format!(
-                        "{name} was not replaced: permission denied for {} znode(s)\n  hint: `addauth` adds \
-                         credentials; to keep a partial export, write it to a new file",
-                        totals.denied
+                        "{name} was not replaced: {reason}\n  hint: `addauth` adds credentials; to keep a partial \
+                         export, write it to a new file"
                     )));
                 }
                 file.finish().map_err(|error| with_file_name(name, error.into()))?;
@@ -100,6 +101,15 @@ impl ExportTotals {
         self.bytes += znode.data.len() as u64;
         self.ephemerals += u64::from(znode.stat.ephemeral_owner != 0);
         self.hidden += u64::from(has_masked_digest(&znode.acl));
+    }
+
+    /// Returns why the export cannot restore the whole subtree, or `None` if it can.
+    fn incomplete_reason(&self) -> Option<String> {
+        match (self.denied, self.hidden) {
+            (0, 0) => None,
+            (0, hidden) => Some(format!("the server masked the digests in {hidden} ACL(s): no admin permission")),
+            (denied, _) => Some(format!("permission denied for {denied} znode(s)")),
+        }
     }
 
     fn summary(&self) -> String {
@@ -154,7 +164,7 @@ async fn write_all(
         show_totals(&progress, "exporting", totals.znodes, totals.bytes);
         next = contents.next().await?;
     }
-    ShellOutputSettings::json(out, &ExportEndMarker::new(totals.znodes))?;
+    ShellOutputSettings::json(out, &ExportEndMarker::new(totals.znodes, totals.denied))?;
     Ok(totals)
 }
 

@@ -18,6 +18,8 @@ pub(super) struct ValidatedExportFile {
     pub(super) has_acls: bool,
     /// Number of ephemeral znodes in the file.
     pub(super) ephemerals: u64,
+    /// Number of znodes that the export skipped because it could not read them.
+    pub(super) unreadable: u64,
 }
 
 impl ValidatedExportFile {
@@ -30,7 +32,7 @@ impl ValidatedExportFile {
         let Some(ExportLine::ExportHeader(head)) = reader.next_line()? else {
             return Err(reader.error_at_line("an export begins with a line such as {\"export\":1,\"root\":\"/app\"}"));
         };
-        let mut file = Self { name: name.to_owned(), root: head.root, has_acls: false, ephemerals: 0 };
+        let mut file = Self { name: name.to_owned(), root: head.root, has_acls: false, ephemerals: 0, unreadable: 0 };
         let mut znodes = 0;
         loop {
             match reader.next_line()? {
@@ -45,7 +47,7 @@ impl ValidatedExportFile {
                 Some(ExportLine::ExportEndMarker(_)) if reader.next_line()?.is_some() => {
                     return Err(reader.error_at_line("unexpected content after the end marker"));
                 }
-                Some(ExportLine::ExportEndMarker(_)) => return Ok(file),
+                Some(ExportLine::ExportEndMarker(end)) => return Ok(Self { unreadable: end.skipped, ..file }),
                 Some(ExportLine::ExportHeader(_)) => {
                     return Err(reader.error_at_line("a second export begins here (import each one separately)"));
                 }

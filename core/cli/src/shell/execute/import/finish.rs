@@ -5,9 +5,9 @@ use std::collections::VecDeque;
 use menagerie_core::client::{Call, CreateOptions, Error, Version};
 use menagerie_core::wire::{Acl, Stat};
 
-use super::super::super::contents::has_masked_digest;
+use super::super::super::contents::{has_masked_digest, is_denied};
 use super::super::super::record::{ExportedZnode, counter};
-use super::super::diff::is_same_acl;
+use super::super::diff::{is_same_acl, may_differ_only_in_masked_digests};
 use super::{ImportJob, ImportOutcome, ShellExecutionError, scratch_child};
 use crate::shell::error::ShellError;
 
@@ -65,6 +65,11 @@ impl ImportJob<'_> {
             self.record_masked_digest(index, &path);
             return Ok(());
         }
+        let may_match = may_differ_only_in_masked_digests(&existing, &wanted);
+        if may_match && !self.options.overwrite {
+            self.unverified_acls += 1;
+            return Ok(());
+        }
         let is_interim = self.interim_acl.as_deref().is_some_and(|interim| is_same_acl(interim, &existing));
         if !is_interim && !self.options.overwrite {
             self.record_conflict(index, &path, "ACL");
@@ -73,6 +78,11 @@ impl ImportJob<'_> {
         if !self.options.dry_run
             && let Err(error) = self.client.set_acl(&path, wanted, stat.aversion).await
         {
+            // The write is attempted even if the ACL may match, so that an admin can replace a stored digest of `x`.
+            if may_match && is_denied(&error) {
+                self.unverified_acls += 1;
+                return Ok(());
+            }
             return self.record_failure(index, error);
         }
         self.count(index, ImportOutcome::Updated);

@@ -36,6 +36,8 @@ struct ImportJob<'a> {
     outcomes: Vec<Option<ImportOutcome>>,
     /// Paths of the missing znodes that have a masked digest and, in a dry run, of their descendants.
     uncreatable: BTreeSet<String>,
+    /// Number of existing ACLs that match the export except for digests that the server masked.
+    unverified_acls: u64,
 }
 
 /// The result of importing one znode. If the data and the ACL have different results, the greater one applies.
@@ -75,6 +77,13 @@ impl ImportTotals {
 impl ShellCommandRunner<'_> {
     pub(super) async fn import(&self, import: &ImportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let file = ValidatedExportFile::check(&import.file)?;
+        if file.unreadable > 0 {
+            note!(
+                "warning: {} is a partial export: it lacks {} unreadable znode(s) and their descendants",
+                import.file,
+                file.unreadable
+            );
+        }
         let mut job = ImportJob {
             client: self.client,
             options: import,
@@ -83,6 +92,7 @@ impl ShellCommandRunner<'_> {
             totals: ImportTotals::default(),
             outcomes: Vec::new(),
             uncreatable: BTreeSet::new(),
+            unverified_acls: 0,
         };
         match job.run().await {
             Ok(()) => self.print_imported(&job, out)?,
@@ -92,6 +102,13 @@ impl ShellCommandRunner<'_> {
                 return Err(error.into());
             }
             Err(other) => return Err(other),
+        }
+        if job.unverified_acls > 0 {
+            note!(
+                "warning: cannot compare the digests in {} ACL(s) without admin permission; these ACLs otherwise \
+                 match the export, and were not changed",
+                job.unverified_acls
+            );
         }
         match job.totals.conflicts + job.totals.failed {
             0 => Ok(()),
@@ -187,7 +204,7 @@ impl ImportJob<'_> {
     }
 
     /// Counts the znode at `index` under `outcome` instead of its previous outcome, unless that one is greater. A
-    /// created znode also stays in the number of created znodes, because it exists even if its ACL cannot be set.
+    /// created or overwritten znode also stays in that total, because the write remains even if its ACL cannot be set.
     fn count(&mut self, index: usize, outcome: ImportOutcome) {
         if self.outcomes.len() <= index {
             self.outcomes.resize(index + 1, None);
@@ -196,7 +213,9 @@ impl ImportJob<'_> {
         if previous >= Some(outcome) {
             return;
         }
-        if let Some(previous) = previous.filter(|previous| *previous != ImportOutcome::Created) {
+        if let Some(previous) = previous
+            && !matches!(previous, ImportOutcome::Created | ImportOutcome::Updated)
+        {
             *self.totals.counter_mut(previous) -= 1;
         }
         *self.totals.counter_mut(outcome) += 1;
@@ -218,9 +237,17 @@ impl ImportJob<'_> {
 
     /// Counts and reports a znode whose exported ACL cannot be set, because no password matches a masked digest.
     fn record_masked_digest(&mut self, index: usize, path: &str) {
+        let data = match self.outcomes.get(index) {
+            Some(Some(ImportOutcome::Updated)) if self.options.dry_run => " (its data would be overwritten)",
+            Some(Some(ImportOutcome::Updated)) => " (its data was overwritten)",
+            _ => "",
+        };
         self.count(index, ImportOutcome::Failed);
         if self.totals.failed <= MAX_REPORTED {
-            note!("failed: the exported ACL of {path} has a masked digest; edit it, or export with admin credentials");
+            note!(
+                "failed: the exported ACL of {path} has a masked digest{data}; edit the ACL, or export with admin \
+                 credentials"
+            );
         }
     }
 
