@@ -12,7 +12,7 @@ use rustls::{ClientConfig, ServerConfig};
 use super::certificate::ParsedCertificate;
 use super::error::TlsError;
 use super::provider::{provider, versions};
-use super::settings::{CertificateStore, ClientAuth, TlsConfig};
+use super::settings::{CertificateStoreConfig, ClientAuth, TlsConfig};
 use super::store;
 use super::trust::TrustStore;
 use super::verifier::TlsCertificateVerifier;
@@ -65,7 +65,7 @@ pub(super) fn files(config: &TlsConfig) -> Vec<PathBuf> {
     stores.chain(&config.revoked).cloned().collect()
 }
 
-fn located(store: Option<&CertificateStore>) -> Option<&CertificateStore> {
+fn located(store: Option<&CertificateStoreConfig>) -> Option<&CertificateStoreConfig> {
     store.filter(|store| store.has_location())
 }
 
@@ -74,7 +74,7 @@ fn setting_error(error: impl std::fmt::Display) -> TlsError {
 }
 
 /// Loads the local private key and its certificate chain from the key store.
-fn identity(store: &CertificateStore, provider: &CryptoProvider) -> Result<Arc<SingleCertAndKey>, TlsError> {
+fn identity(store: &CertificateStoreConfig, provider: &CryptoProvider) -> Result<Arc<SingleCertAndKey>, TlsError> {
     let content_error = |reason: &str| TlsError::Content { origin: store.to_string(), reason: reason.to_owned() };
     let mut keys = store::read(store)?.keys;
     // With several keys, Java picks one that the peer would accept, which is unpredictable. Require exactly one.

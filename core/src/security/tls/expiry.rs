@@ -3,7 +3,7 @@
 use super::build;
 use super::certificate::ParsedCertificate;
 use super::reload::{self, FileStamp};
-use super::settings::{CertificateStore, TlsConfig};
+use super::settings::{CertificateStoreConfig, TlsConfig};
 use super::store;
 
 /// The end of a certificate's validity.
@@ -65,7 +65,7 @@ impl CertificateExpiryTracker {
     }
 }
 
-fn read_earliest<'a>(stores: impl Iterator<Item = &'a CertificateStore>) -> Option<CertificateExpiry> {
+fn read_earliest<'a>(stores: impl Iterator<Item = &'a CertificateStoreConfig>) -> Option<CertificateExpiry> {
     let mut expiries = Vec::new();
     for location in stores {
         let Ok(contents) = store::read(location) else { continue };
@@ -103,7 +103,7 @@ mod tests {
         let (server, client) = (folder.path().join("server.pem"), folder.path().join("client.pem"));
         fs::write(&server, identity(2040)).unwrap();
         fs::write(&client, identity(2030)).unwrap();
-        let client_key_store = Some(CertificateStore::file(&client));
+        let client_key_store = Some(CertificateStoreConfig::file(&client));
         let config = TlsConfig { client_key_store, ..TlsConfig::trusting(&server).identity(&server) };
         let mut tracker = CertificateExpiryTracker::new(&config);
         let mut earliest_s = || tracker.earliest().unwrap().not_after_s;

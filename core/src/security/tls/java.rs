@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use super::error::TlsError;
-use super::settings::{CertificateStore, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
+use super::settings::{CertificateStoreConfig, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
 use crate::properties;
 
 /// The outcome of applying a property that has a valid value.
@@ -72,7 +72,11 @@ pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<Tls
     Ok(TlsPropertyOutcome::Applied)
 }
 
-fn set_store(store: &mut Option<CertificateStore>, name: &str, value: &str) -> Result<TlsPropertyOutcome, String> {
+fn set_store(
+    store: &mut Option<CertificateStoreConfig>,
+    name: &str,
+    value: &str,
+) -> Result<TlsPropertyOutcome, String> {
     let store = store.get_or_insert_default();
     match name {
         "location" if value.to_ascii_lowercase().ends_with(".bcfks") => {
@@ -185,7 +189,7 @@ mod tests {
 
     #[test]
     fn each_property_sets_its_own_field() {
-        let key_store = CertificateStore {
+        let key_store = CertificateStoreConfig {
             location: CertificateStoreSource::File("/k.p12".into()),
             key_file: Some("/k.key".into()),
             password: "pw".into(),
@@ -193,9 +197,9 @@ mod tests {
         };
         let expected = TlsConfig {
             key_store: Some(key_store),
-            trust_store: Some(CertificateStore::file("/t.jks")),
-            client_key_store: Some(CertificateStore::file("/c.p12")),
-            server_trust_store: Some(CertificateStore::file("/s.jks")),
+            trust_store: Some(CertificateStoreConfig::file("/t.jks")),
+            client_key_store: Some(CertificateStoreConfig::file("/c.p12")),
+            server_trust_store: Some(CertificateStoreConfig::file("/s.jks")),
             revoked: Some("/crl.pem".into()),
             versions: vec![TlsVersion::V1_2],
             cipher_suites: vec!["A".into(), "B".into()],

@@ -46,7 +46,7 @@ mod trust;
 mod verifier;
 
 pub use error::TlsError;
-pub use settings::{CertificateStore, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
+pub use settings::{CertificateStoreConfig, CertificateStoreSource, ClientAuth, TlsConfig, TlsVersion};
 
 #[cfg(feature = "tls")]
 pub(crate) use expiry::{CertificateExpiry, CertificateExpiryTracker};

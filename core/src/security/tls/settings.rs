@@ -20,14 +20,14 @@ use crate::wire::Secret;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct TlsConfig {
     /// `keyStore.*`: the local private key and its certificate chain.
-    pub key_store: Option<CertificateStore>,
+    pub key_store: Option<CertificateStoreConfig>,
     /// `trustStore.*`: the certificates of trusted CAs, or of individual trusted peers.
-    pub trust_store: Option<CertificateStore>,
+    pub trust_store: Option<CertificateStoreConfig>,
     /// `client.keyStore.*`: replaces `key_store` on outgoing connections, for a CA that issues separate server and
     /// client certificates.
-    pub client_key_store: Option<CertificateStore>,
+    pub client_key_store: Option<CertificateStoreConfig>,
     /// `server.trustStore.*`: replaces `trust_store` on accepted connections.
-    pub server_trust_store: Option<CertificateStore>,
+    pub server_trust_store: Option<CertificateStoreConfig>,
     /// `crlFile`: a PEM file of certificate revocation lists. Lists are never fetched from the network.
     pub revoked: Option<PathBuf>,
     /// `enabledProtocols` or `protocol`: the enabled TLS versions. Empty means TLS 1.3 and 1.2.
@@ -63,24 +63,24 @@ impl Default for TlsConfig {
 impl TlsConfig {
     /// Creates settings that trust the certificates in `file`.
     pub fn trusting(file: impl Into<PathBuf>) -> Self {
-        TlsConfig { trust_store: Some(CertificateStore::file(file)), ..TlsConfig::default() }
+        TlsConfig { trust_store: Some(CertificateStoreConfig::file(file)), ..TlsConfig::default() }
     }
 
     /// Creates settings that trust the given PEM certificates.
     pub fn trusting_pem(certificates: impl Into<Secret>) -> Self {
-        TlsConfig { trust_store: Some(CertificateStore::pem(certificates)), ..TlsConfig::default() }
+        TlsConfig { trust_store: Some(CertificateStoreConfig::pem(certificates)), ..TlsConfig::default() }
     }
 
     /// Presents the certificate in `file`, which must also contain the private key. For a password-protected store or a
     /// separate key file, set [`key_store`](Self::key_store).
     pub fn identity(mut self, file: impl Into<PathBuf>) -> Self {
-        self.key_store = Some(CertificateStore::file(file));
+        self.key_store = Some(CertificateStoreConfig::file(file));
         self
     }
 
     /// Presents the given PEM certificate. The text must also contain the private key.
     pub fn identity_pem(mut self, certificate_and_key: impl Into<Secret>) -> Self {
-        self.key_store = Some(CertificateStore::pem(certificate_and_key));
+        self.key_store = Some(CertificateStoreConfig::pem(certificate_and_key));
         self
     }
 
@@ -101,7 +101,7 @@ impl TlsConfig {
 
 /// A key store or trust store: certificates, and optionally a private key.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct CertificateStore {
+pub struct CertificateStoreConfig {
     /// `location`: the source of the store's contents.
     pub location: CertificateStoreSource,
     /// `keyLocation`: a separate PEM file with the private key.
@@ -112,7 +112,7 @@ pub struct CertificateStore {
     pub password_file: Option<PathBuf>,
 }
 
-/// The source of a [`CertificateStore`]'s contents.
+/// The source of a [`CertificateStoreConfig`]'s contents.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum CertificateStoreSource {
     /// A PEM, PKCS#12 or JKS file. The format is detected from the contents.
@@ -127,15 +127,21 @@ impl Default for CertificateStoreSource {
     }
 }
 
-impl CertificateStore {
+impl CertificateStoreConfig {
     /// Creates a store that is read from a file, without a password.
     pub fn file(location: impl Into<PathBuf>) -> Self {
-        CertificateStore { location: CertificateStoreSource::File(location.into()), ..CertificateStore::default() }
+        CertificateStoreConfig {
+            location: CertificateStoreSource::File(location.into()),
+            ..CertificateStoreConfig::default()
+        }
     }
 
     /// Creates a store from PEM text in memory.
     pub fn pem(text: impl Into<Secret>) -> Self {
-        CertificateStore { location: CertificateStoreSource::Pem(text.into()), ..CertificateStore::default() }
+        CertificateStoreConfig {
+            location: CertificateStoreSource::Pem(text.into()),
+            ..CertificateStoreConfig::default()
+        }
     }
 
     /// Sets the store's password.
@@ -151,7 +157,7 @@ impl CertificateStore {
     }
 }
 
-impl fmt::Display for CertificateStore {
+impl fmt::Display for CertificateStoreConfig {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.location {
             CertificateStoreSource::File(file) => file.display().fmt(f),

@@ -75,7 +75,7 @@ pub struct QuorumConfig {
     /// `snapshotSizeFactor`: the maximum amount of on-disk log that a leader sends to a lagging learner, as a fraction
     /// of the snapshot size. A value of 0 or less disables syncing from the on-disk log.
     pub snapshot_size_factor: f64,
-    /// `forceSnapshotSync`: always sync learners by snapshot, even if they are only slightly behind.
+    /// `forceSnapshotSync`: sync learners by snapshot where possible, even if they are only slightly behind.
     pub force_snapshot_sync: bool,
     /// `leader.maxConcurrentSnapSyncs`: maximum number of concurrent SNAP syncs. Observers over the limit are
     /// disconnected; voters are exempt.

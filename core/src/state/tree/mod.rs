@@ -43,7 +43,7 @@ use arena::NodeArena;
 use digest_log::DigestLog;
 use effect::{NewNode, internal_path};
 use owners::EphemeralOwnerIndex;
-use quota::QuotaPaths;
+use quota::PathsWithQuota;
 use wait_queues::EphemeralSequentialIndex;
 
 /// The path of the znode that holds the ensemble's configuration.
@@ -57,7 +57,7 @@ pub struct DataTree {
     acls: AclTable,
     owners: EphemeralOwnerIndex,
     wait_queues: EphemeralSequentialIndex,
-    quotas: QuotaPaths,
+    quotas: PathsWithQuota,
     /// Sum of all nodes' digests, modulo 2^64.
     digest: u64,
     /// Total size of all nodes' paths and data, in bytes.
@@ -96,7 +96,7 @@ impl DataTree {
             acls: AclTable::new(),
             owners: EphemeralOwnerIndex::default(),
             wait_queues: EphemeralSequentialIndex::default(),
-            quotas: QuotaPaths::default(),
+            quotas: PathsWithQuota::default(),
             digest: 0,
             data_size: 0,
             last_zxid: Zxid::ZERO,

@@ -12,7 +12,7 @@ use std::path::{Path, PathBuf};
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, PrivateKeyDer};
 
 use super::error::TlsError;
-use super::settings::{CertificateStore, CertificateStoreSource};
+use super::settings::{CertificateStoreConfig, CertificateStoreSource};
 use crate::wire::Secret;
 
 /// Maximum size of a store file. Far above any real store; it catches a path that points to the wrong file.
@@ -40,7 +40,7 @@ pub(super) enum KeyStoreDecodeError {
 }
 
 /// Reads and decodes a store. Blocks on file I/O.
-pub(super) fn read(store: &CertificateStore) -> Result<KeyStoreContents, TlsError> {
+pub(super) fn read(store: &CertificateStoreConfig) -> Result<KeyStoreContents, TlsError> {
     let password = password(store)?;
     let bytes = match &store.location {
         CertificateStoreSource::File(file) => read_file(file)?,
@@ -77,7 +77,7 @@ pub(super) fn revocations(file: &Path) -> Result<Vec<CertificateRevocationListDe
 }
 
 /// Returns the paths of all files that a store is read from.
-pub(super) fn files(store: &CertificateStore) -> impl Iterator<Item = &PathBuf> {
+pub(super) fn files(store: &CertificateStoreConfig) -> impl Iterator<Item = &PathBuf> {
     let location = match &store.location {
         CertificateStoreSource::File(file) => Some(file),
         CertificateStoreSource::Pem(_) => None,
@@ -98,7 +98,7 @@ fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDe
 }
 
 /// Returns the store's password: the first line of `password_file` if that is set, otherwise `password`.
-fn password(store: &CertificateStore) -> Result<Secret, TlsError> {
+fn password(store: &CertificateStoreConfig) -> Result<Secret, TlsError> {
     let Some(file) = &store.password_file else { return Ok(store.password.clone()) };
     let bytes = read_file(file)?;
     let line = bytes.split(|byte| matches!(byte, b'\n' | b'\r')).next().unwrap_or_default();

@@ -40,7 +40,7 @@ fn a_key_is_read_from_every_kind_of_store() {
     for (file, key) in
         [("pkcs8.pem", PKCS8), ("sec1.pem", SEC1), ("locked.pem", ENCRYPTED), ("locked-3des.pem", ENCRYPTED_3DES)]
     {
-        let store = CertificateStore::pem(format!("{key}\n{CERTIFICATE}")).password("secret1");
+        let store = CertificateStoreConfig::pem(format!("{key}\n{CERTIFICATE}")).password("secret1");
         assert_has_expected_key(&read(&store).unwrap(), file);
     }
     assert_eq!(parse(ENCRYPTED_3DES.as_bytes(), &"secret2".into()).unwrap_err(), KeyStoreDecodeError::Password);
@@ -69,10 +69,10 @@ fn key_and_password_can_be_in_separate_files() {
         fs::write(&path, text).unwrap();
         path
     };
-    let store = CertificateStore {
+    let store = CertificateStoreConfig {
         key_file: Some(write("tls.key", ENCRYPTED)),
         password_file: Some(write("password", "secret1\n")),
-        ..CertificateStore::file(write("tls.crt", CERTIFICATE)).password("not this one")
+        ..CertificateStoreConfig::file(write("tls.crt", CERTIFICATE)).password("not this one")
     };
     assert_has_expected_key(&read(&store).unwrap(), "tls.crt and tls.key");
     assert_eq!(files(&store).count(), 3);
@@ -92,12 +92,12 @@ fn corrupt_store_error_names_the_source() {
         ("\u{ce}", "neither PEM"),
         ("-----BEGIN CERTIFICATE-----\nMII", "malformed PEM"),
     ] {
-        let error = read(&CertificateStore::pem(text)).unwrap_err().to_string();
+        let error = read(&CertificateStoreConfig::pem(text)).unwrap_err().to_string();
         assert!(error.contains(words) && error.starts_with("the in-memory PEM: "), "{text}: {error}");
     }
     let jceks = parse(&[0xce; 40], &Secret::default()).unwrap_err().to_string();
     assert!(jceks.contains("keytool -importkeystore"), "{jceks}");
-    let missing = read(&CertificateStore::file("/no/such/store.p12")).unwrap_err().to_string();
+    let missing = read(&CertificateStoreConfig::file("/no/such/store.p12")).unwrap_err().to_string();
     assert!(missing.starts_with("cannot read /no/such/store.p12"), "{missing}");
 }
 
@@ -109,6 +109,6 @@ fn size_limit_applies_to_a_pipe() {
     let (reader, mut writer) = std::io::pipe().unwrap();
     let mut content = std::io::repeat(b' ').take(MAX_FILE_BYTES + 1);
     std::thread::spawn(move || std::io::copy(&mut content, &mut writer));
-    let error = read(&CertificateStore::file(format!("/dev/fd/{}", reader.as_raw_fd()))).unwrap_err().to_string();
+    let error = read(&CertificateStoreConfig::file(format!("/dev/fd/{}", reader.as_raw_fd()))).unwrap_err().to_string();
     assert!(error.contains("too large for a key or trust store"), "{error}");
 }

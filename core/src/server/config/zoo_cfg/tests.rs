@@ -7,7 +7,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::security::sasl::SaslUsers;
-use crate::security::tls::{CertificateStore, ClientAuth};
+use crate::security::tls::{CertificateStoreConfig, ClientAuth};
 use crate::server::config::sasl::SaslConfig;
 use crate::server::config::{CertificateIdField, FourLetterWhitelist, PurgeInterval};
 use crate::state::auth::DigestAlgorithm;
@@ -82,7 +82,7 @@ fn every_tls_key_sets_its_own_field() {
         ("ssl.quorum.clientAuth=want", |c| c.tls.members.client_auth = ClientAuth::Want),
         ("ssl.keyStore.password=open #1", |c| {
             c.tls.clients.key_store =
-                Some(CertificateStore { password: "open #1".into(), ..CertificateStore::default() });
+                Some(CertificateStoreConfig { password: "open #1".into(), ..CertificateStoreConfig::default() });
         }),
     ]);
 }

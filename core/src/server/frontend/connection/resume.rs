@@ -38,7 +38,7 @@ pub(crate) enum ResumeIdentityDecision {
 
 /// How a connection's identities relate to the identity of a session.
 #[derive(PartialEq, Eq)]
-enum SessionIdentityMatch {
+enum SessionIdentityVerdict {
     Proved,
     /// A later login may still prove the identity.
     Undecided,
@@ -104,8 +104,8 @@ pub(crate) fn check_resume(
         return ResumeIdentityDecision::Proceed;
     }
     match match_identity(context, session, ids) {
-        SessionIdentityMatch::Proved => ResumeIdentityDecision::Proceed,
-        SessionIdentityMatch::Different => {
+        SessionIdentityVerdict::Proved => ResumeIdentityDecision::Proceed,
+        SessionIdentityVerdict::Different => {
             tracing::warn!(
                 remote = ids.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str()),
                 session = format_args!("0x{session:x}"),
@@ -113,7 +113,7 @@ pub(crate) fn check_resume(
             );
             ResumeIdentityDecision::Refuse
         }
-        SessionIdentityMatch::Undecided => {
+        SessionIdentityVerdict::Undecided => {
             let is_serving = match context.mode() {
                 None | Some("read-only") => false,
                 Some("leader") => config.quorum.leader_serves,
@@ -136,22 +136,22 @@ pub(crate) fn check_resume(
 
 /// Compares `ids` with the recorded identity of `session`. If there is no record, or sessions are not bound to
 /// identities, any required authentication suffices.
-fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionIdentityMatch {
+fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionIdentityVerdict {
     let recorded = HashedSessionIdentity::recorded(&context.shared, session);
     let Some(recorded) = recorded.filter(|_| context.config.bind_session_identity) else {
         return if context.auth.has_required_auth(ids) {
-            SessionIdentityMatch::Proved
+            SessionIdentityVerdict::Proved
         } else {
-            SessionIdentityMatch::Undecided
+            SessionIdentityVerdict::Undecided
         };
     };
     // A certificate cannot be added later. Clients log in once with SASL, but may send several digest credentials.
     if recorded.is_among(ids) {
-        SessionIdentityMatch::Proved
+        SessionIdentityVerdict::Proved
     } else if recorded.has_scheme("x509") || (recorded.has_scheme("sasl") && ids.iter().any(|id| id.scheme == "sasl")) {
-        SessionIdentityMatch::Different
+        SessionIdentityVerdict::Different
     } else {
-        SessionIdentityMatch::Undecided
+        SessionIdentityVerdict::Undecided
     }
 }
 
@@ -210,8 +210,8 @@ impl ClientConnection {
                 self.finish_login_step().await;
             }
             match match_identity(&self.host.context, self.host.session, &self.host.ids) {
-                SessionIdentityMatch::Proved if !self.pipeline.is_closing() => return Ok(()),
-                SessionIdentityMatch::Different => {
+                SessionIdentityVerdict::Proved if !self.pipeline.is_closing() => return Ok(()),
+                SessionIdentityVerdict::Different => {
                     self.log_refused_resume();
                     return Err(ClosedBy::Server);
                 }

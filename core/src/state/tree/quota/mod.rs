@@ -12,9 +12,9 @@ use crate::wire::quota::{self, Quota, QuotaError, QuotaNode};
 
 /// The set of paths that have a quota. The root is stored as the empty path.
 #[derive(Debug, Default)]
-pub(super) struct QuotaPaths(BTreeSet<Box<str>>);
+pub(super) struct PathsWithQuota(BTreeSet<Box<str>>);
 
-impl QuotaPaths {
+impl PathsWithQuota {
     /// Returns `path` or its nearest ancestor that has a quota. As in ZooKeeper, a quota on the root has no effect.
     pub(super) fn nearest<'a>(&self, path: &'a str) -> Option<&'a str> {
         if self.0.is_empty() { None } else { nearest_subject(path, |at| self.contains(at)) }
