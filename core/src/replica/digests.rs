@@ -118,6 +118,10 @@ impl Replica {
             // The digests recorded so far match no real state.
             self.shared.tree_mut().clear_digest_log();
         }
+        let znodes = self.shared.tree().missing_acl_count();
+        if znodes > 0 {
+            tracing::warn!(znodes, "ACLs are missing, so their znodes deny all access; set them as the super user");
+        }
         self.digests.awaits_verdict = false;
         if let Some(run) = &mut self.digests.mismatches {
             *run = DigestMismatchStreak { since_ms: self.now.monotonic_ms, ..DigestMismatchStreak::default() };

@@ -48,6 +48,9 @@ pub enum BackupError {
         "the snapshot has no digest that matches its znodes, so it may be fuzzy and contain partially applied writes"
     )]
     Fuzzy,
+    /// The file is intact, but lacks the ACLs of this many znodes. The digest does not cover ACLs.
+    #[error("the snapshot lacks the ACLs of {0} znodes, which would deny all access after a restore")]
+    MissingAcls(usize),
     /// `epochs_ahead` is 0, or so large that too few epochs would remain.
     #[error(
         "cannot restore {0} epochs ahead: use at least 1, and keep the resulting epoch below {RESTORE_EPOCH_LIMIT}"
@@ -60,13 +63,13 @@ pub enum BackupError {
 const RESTORE_EPOCH_LIMIT: u32 = 1 << 30;
 
 impl Backup {
-    /// Reads a snapshot file and verifies its checksums and, unless `allow_fuzzy` is set, its digest.
+    /// Reads a snapshot file and verifies its checksums and, unless `allow_fuzzy` is set, its digest and ACLs.
     ///
     /// The file may have any name and may be compressed. `max_length` is the maximum size of a string or buffer in
     /// bytes. For `seed`, see [`DataTree::with_seed`].
     ///
     /// # Errors
-    /// Returns [`BackupError::Storage`] or [`BackupError::Fuzzy`].
+    /// Returns [`BackupError::Storage`], [`BackupError::Fuzzy`] or [`BackupError::MissingAcls`].
     pub fn read(
         disk: &dyn Disk,
         path: &Path,
@@ -84,6 +87,9 @@ impl Backup {
         let expected = digest.map_or_else(|| DataTree::new().digest(), |recorded| recorded.digest);
         if expected != tree.digest() && !allow_fuzzy {
             return Err(BackupError::Fuzzy);
+        }
+        if tree.missing_acl_count() > 0 && !allow_fuzzy {
+            return Err(BackupError::MissingAcls(tree.missing_acl_count()));
         }
         let mut backup = Backup { tree, sessions };
         let exact = digest.filter(|recorded| recorded.digest == backup.tree.digest());

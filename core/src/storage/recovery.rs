@@ -439,6 +439,7 @@ impl LogReplay {
         }
         report.znodes = self.tree.len();
         report.ephemerals = self.tree.ephemeral_count();
+        report.missing_acls = self.tree.missing_acl_count();
         report.sessions = self.sessions.len();
         report.last_zxid = self.tree.last_zxid();
         report.digests = self.digests();

@@ -35,6 +35,8 @@ pub struct RecoveryReport {
     pub znodes: usize,
     /// Number of recovered ephemeral znodes.
     pub ephemerals: usize,
+    /// Number of znodes whose ACL is in neither the snapshot nor the log after it.
+    pub missing_acls: usize,
     /// Number of recovered sessions.
     pub sessions: usize,
 }
@@ -69,10 +71,13 @@ impl RecoveryReport {
         self.snapshot.is_none() && self.txns_replayed == 0
     }
 
-    /// Returns whether recovery found unreadable snapshots, missing transactions or digest mismatches. A torn tail is
-    /// not a warning, because any crash can leave one.
+    /// Returns whether recovery found unreadable snapshots, missing transactions or ACLs, or digest mismatches. A torn
+    /// tail is not a warning, because any crash can leave one.
     pub fn has_warnings(&self) -> bool {
-        !self.skipped_snapshots.is_empty() || !self.gaps.is_empty() || self.digests.mismatched > 0
+        !self.skipped_snapshots.is_empty()
+            || !self.gaps.is_empty()
+            || self.missing_acls > 0
+            || self.digests.mismatched > 0
     }
 }
 
@@ -99,6 +104,13 @@ impl fmt::Display for RecoveryReport {
         }
         for gap in &self.gaps {
             write!(f, "; warning: the log is missing the transactions between {} and {}", gap.after, gap.before)?;
+        }
+        if self.missing_acls > 0 {
+            write!(
+                f,
+                "; warning: the ACLs of {} znodes are missing, so they deny all access; set them as the super user",
+                self.missing_acls
+            )?;
         }
         if let Some(first) = self.digests.first_mismatch {
             write!(

@@ -43,7 +43,11 @@ pub(super) enum BackupCommandError {
     File { path: PathBuf, source: io::Error },
     #[error(
         "{0}{hint}",
-        hint = if matches!(.0, BackupError::Fuzzy) { ". Pass --allow-fuzzy to accept it" } else { "" }
+        hint = if matches!(.0, BackupError::Fuzzy | BackupError::MissingAcls(_)) {
+            ". Pass --allow-fuzzy to accept it"
+        } else {
+            ""
+        }
     )]
     Backup(#[from] BackupError),
     #[error(transparent)]

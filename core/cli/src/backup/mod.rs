@@ -75,5 +75,7 @@ fn report(outcome: Result<String, BackupCommandError>) -> u8 {
 
 fn describe(Backup { tree, sessions }: &Backup) -> String {
     let (zxid, digest, znodes, ephemerals) = (tree.last_zxid(), tree.digest(), tree.len(), tree.ephemeral_count());
-    format!("zxid {zxid}, digest {digest:#x}, znodes {znodes}, ephemerals {ephemerals}, sessions {}", sessions.len())
+    let (sessions, missing) = (sessions.len(), tree.missing_acl_count());
+    let warning = if missing > 0 { format!(", znodes with a missing ACL {missing}") } else { String::new() };
+    format!("zxid {zxid}, digest {digest:#x}, znodes {znodes}, ephemerals {ephemerals}, sessions {sessions}{warning}")
 }

@@ -22,7 +22,7 @@ struct AclSchemeUsage {
     path: String,
 }
 
-/// Returns a blocker for each ACL scheme that is in use but would be unavailable.
+/// Returns a blocker for each ACL scheme that is in use but would be unavailable, and a warning if ACLs are missing.
 ///
 /// All members have the same tree, so the first local member with readable files is enough. If no local member's files
 /// are readable, returns a blocker for each of them instead, because such a member could not be restarted.
@@ -30,7 +30,11 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
     let mut unreadable = Vec::new();
     for (id, local) in &survey.local {
         match files::recover(&local.config) {
-            Ok(recovered) => return schemes(&local.config, &recovered.tree),
+            Ok(recovered) => {
+                let mut findings = schemes(&local.config, &recovered.tree);
+                findings.extend(missing_acls_finding(*id, recovered.report.missing_acls));
+                return findings;
+            }
             Err(reason) => unreadable.push(unrecoverable_finding(*id, &reason)),
         }
     }
@@ -54,6 +58,15 @@ fn schemes(config: &ServerConfig, tree: &DataTree) -> Vec<MigrationFinding> {
         return Vec::new();
     }
     unsupported_schemes(tree, config).into_iter().map(|(scheme, usage)| scheme_finding(&scheme, &usage)).collect()
+}
+
+fn missing_acls_finding(id: i64, znodes: usize) -> Option<MigrationFinding> {
+    (znodes > 0).then(|| MigrationFinding {
+        severity: FindingSeverity::Warning,
+        member: Some(id),
+        description: format!("this member's files lack the ACLs of {znodes} znodes, which would deny all access"),
+        remedy: "find them with `menagerie snapshot to-json`, and set their ACLs as the super user".to_owned(),
+    })
 }
 
 pub(super) fn unrecoverable_finding(id: i64, reason: &str) -> MigrationFinding {

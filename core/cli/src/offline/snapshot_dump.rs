@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io::{self, IsTerminal, Write};
 use std::sync::Arc;
 
-use menagerie_core::state::tree::NodeKind;
+use menagerie_core::state::tree::{NodeKind, placeholder_acl};
 use menagerie_core::storage::snapshot::{SnapshotItem, SnapshotReader};
 use menagerie_core::storage::{Disk, Error};
 use menagerie_core::wire::{Acl, StatPersisted, Zxid};
@@ -99,10 +99,10 @@ fn print_nodes(
         && let Some(item) = reader.next_item()?
     {
         match item {
-            SnapshotItem::Session { .. } => {}
-            SnapshotItem::Acl { key, acl } => {
+            SnapshotItem::Acl { key, acl } if acl != placeholder_acl() => {
                 acls.insert(key, acl);
             }
+            SnapshotItem::Session { .. } | SnapshotItem::Acl { .. } => {}
             SnapshotItem::Node { path, acl_key, stat } => {
                 left -= 1;
                 let path = if path.is_empty() { "/" } else { &path };

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
 
-use menagerie_core::state::tree::NodeKind;
+use menagerie_core::state::tree::{NodeKind, placeholder_acl};
 use menagerie_core::storage::snapshot::{SnapshotItem, SnapshotReader};
 use menagerie_core::wire::{Acl, StatPersisted};
 use serde_json::{Value, json};
@@ -23,10 +23,10 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotToJsonOpt
     let mut acls = BTreeMap::from([(-1, txn_json::acl(&Acl::open()))]);
     while let Some(item) = reader.next_item()? {
         match item {
-            SnapshotItem::Session { .. } => {}
-            SnapshotItem::Acl { key, acl } => {
+            SnapshotItem::Acl { key, acl } if acl != placeholder_acl() => {
                 acls.insert(key, txn_json::acl(&acl));
             }
+            SnapshotItem::Session { .. } | SnapshotItem::Acl { .. } => {}
             SnapshotItem::Node { path, acl_key, stat } => {
                 let acl = acls.get(&acl_key).unwrap_or(&Value::Null);
                 let mut object = json!({

@@ -3,8 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+use menagerie_core::state::tree::placeholder_acl;
+use menagerie_core::storage::SnapshotFile;
 use menagerie_core::storage::snapshot::{SnapshotItem, SnapshotReader};
-use menagerie_core::storage::{Error, SnapshotFile};
 use menagerie_core::wire::{Acl, StatPersisted, path};
 
 use super::{OfflineToolContext, OfflineToolError};
@@ -54,11 +55,7 @@ impl InMemorySnapshot {
                     acls.insert(key, acl.into());
                 }
                 SnapshotItem::Node { path, acl_key, stat } => {
-                    let Some(acl) = acls.get(&acl_key).cloned() else {
-                        let reason =
-                            format!("znode {path:?} refers to ACL {acl_key}, which is not in the ACL table").into();
-                        return Err(Error::Corrupt { path: file.path.clone(), offset: reader.offset(), reason }.into());
-                    };
+                    let acl = acls.get(&acl_key).cloned().unwrap_or_else(|| placeholder_acl().into());
                     let path = if path.is_empty() { "/".to_owned() } else { path };
                     map.nodes.insert(path, LoadedSnapshotZnode { data: reader.data().map(Box::from), acl, stat });
                 }

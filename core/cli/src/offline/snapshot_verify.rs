@@ -52,7 +52,10 @@ fn verify(
         Err(error) => return Err(error.into()),
     };
     tool.progress.finish_and_clear();
-    let is_intact = recovered.report.digests.mismatched == 0 && recovered.report.gaps.is_empty();
+    let report = &recovered.report;
+    // A fuzzy snapshot may lack ACLs that only the log has.
+    let has_lost_acls = options.replay && report.missing_acls > 0;
+    let is_intact = report.digests.mismatched == 0 && report.gaps.is_empty() && !has_lost_acls;
     if options.json {
         print_json(tool.out, snapshot, &recovered, is_intact)?;
     } else {
@@ -129,6 +132,10 @@ fn print_text(
             writeln!(out, "  a delete or ACL change during the snapshot could explain this; confirm with --replay")?;
         }
     }
+    if report.missing_acls > 0 {
+        let znodes = render::count(report.missing_acls as u64, "znode");
+        writeln!(out, "  the ACL of {znodes} is missing; only the log after the snapshot can restore it")?;
+    }
     for gap in &report.gaps {
         writeln!(out, "  the log has a gap between {} and {}", gap.after, gap.before)?;
     }
@@ -166,6 +173,7 @@ fn print_json(
         "digestsDifferent": report.digests.mismatched,
         "firstDifferent": report.digests.first_mismatch.map(|zxid| zxid.to_string()),
         "gaps": report.gaps.len(),
+        "missingAcls": report.missing_acls,
     });
     writeln!(out, "{object}")
 }

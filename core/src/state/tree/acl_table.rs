@@ -33,9 +33,11 @@ impl AclSerialNumber {
     }
 }
 
-/// Returns an ACL entry that grants no permissions. (An empty ACL would grant all of them.)
-pub(super) fn deny_all() -> Acl {
-    Acl::new(Perms::default(), "world", "anyone")
+/// Returns the ACL of a znode whose real ACL is missing from a fuzzy snapshot, until replay sets the real one.
+///
+/// It grants nothing, whereas an empty ACL would grant everything. No client can set it, because the id is invalid.
+pub fn placeholder_acl() -> [Acl; 1] {
+    [Acl::new(Perms::default(), "world", "nobody")]
 }
 
 /// The ACLs that a tree's znodes use.
@@ -61,7 +63,7 @@ impl AclTable {
     pub(super) fn new() -> Self {
         AclTable {
             open: Acl::open().into(),
-            deny_all: Arc::new([deny_all()]),
+            deny_all: Arc::new(placeholder_acl()),
             lists: Slab::new(),
             by_encoding: BTreeMap::new(),
             next: AclSerialNumber(1),
@@ -114,6 +116,14 @@ impl AclTable {
             self.by_encoding.remove(self.scratch.as_ref());
             self.lists.remove(key.0 as usize);
         }
+    }
+
+    /// Returns the number of znodes that have [`placeholder_acl`].
+    pub(super) fn placeholder_count(&self) -> usize {
+        let mut encoding = BytesMut::new();
+        encoding.put_vector(&placeholder_acl());
+        let entry = self.by_encoding.get(&encoding[..]).and_then(|key| self.lists.get(key.0 as usize));
+        entry.map_or(0, |entry| entry.ref_count as usize)
     }
 
     /// Returns all ACLs in use except the open ACL, sorted by number.

@@ -11,7 +11,7 @@
 
 use std::sync::Arc;
 
-use super::acl_table::{AclSerialNumber, deny_all};
+use super::acl_table::{AclSerialNumber, placeholder_acl};
 use super::arena::ROOT;
 use super::{DataTree, NodeRef};
 use crate::state::session::SessionPasswords;
@@ -96,7 +96,7 @@ impl SnapshotCursor {
     /// Returns the key and the deny-all ACL that are written for nodes whose real ACL is newer than the ACL table.
     /// Replaying the `setACL` transaction restores the real ACL.
     pub fn placeholder_acl(&self) -> (i64, [Acl; 1]) {
-        (self.first_new_acl.on_disk(), [deny_all()])
+        (self.first_new_acl.on_disk(), placeholder_acl())
     }
 
     /// Returns whether any visited node used the key from [`SnapshotCursor::placeholder_acl`].

@@ -3,9 +3,9 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::DataTree;
 use super::arena::ROOT;
 use super::effect::{NewNode, NodeHandleWithPath};
+use super::{DataTree, placeholder_acl};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
 
 /// The reason why a snapshot's nodes do not form a valid tree.
@@ -23,14 +23,6 @@ pub enum TreeLoadError {
     NoParent {
         /// The node's path.
         path: String,
-    },
-    /// A node refers to an ACL that is not in the ACL table.
-    #[error("node {path:?} refers to ACL {key}, which is not in the ACL table")]
-    NoAcl {
-        /// The node's path.
-        path: String,
-        /// The missing key.
-        key: i64,
     },
 }
 
@@ -60,8 +52,11 @@ impl TreeLoader {
 
     /// Adds a node, replacing any existing node at `path`. The root must come first, with an empty path.
     ///
+    /// If the ACL table lacks `acl_key`, the node gets [`placeholder_acl`]. ZooKeeper writes the table first, so it
+    /// lacks any ACL that was first used during the snapshot. Replaying the create or `setACL` sets the real ACL.
+    ///
     /// # Errors
-    /// [`TreeLoadError`] if the root, the parent or the ACL is missing.
+    /// [`TreeLoadError`] if the root or the parent is missing.
     pub fn node(
         &mut self,
         path: &str,
@@ -69,9 +64,7 @@ impl TreeLoader {
         acl_key: i64,
         stat: StatPersisted,
     ) -> Result<(), TreeLoadError> {
-        let Some(acl) = self.acls.get(&acl_key).cloned() else {
-            return Err(TreeLoadError::NoAcl { path: path.to_owned(), key: acl_key });
-        };
+        let acl: Arc<[Acl]> = self.acls.get(&acl_key).cloned().unwrap_or_else(|| placeholder_acl().into());
         if !self.has_root && !path.is_empty() {
             return Err(TreeLoadError::NoRoot { path: path.to_owned() });
         }

@@ -24,6 +24,7 @@ mod pending;
 mod quota;
 mod wait_queues;
 
+pub use acl_table::placeholder_acl;
 pub use change::{TreeChange, TxnOutcome};
 pub use cursor::{SnapshotCursor, SnapshotNode, SnapshotTraversalStatus};
 pub use digest::node_digest;
@@ -171,6 +172,11 @@ impl DataTree {
     /// Returns the number of ephemeral znodes.
     pub fn ephemeral_count(&self) -> usize {
         self.owners.ephemeral_count()
+    }
+
+    /// Returns the number of znodes that have [`placeholder_acl`] instead of their real ACL.
+    pub fn missing_acl_count(&self) -> usize {
+        self.acls.placeholder_count()
     }
 
     /// Returns the digest of the whole tree (ZooKeeper's digest version 2).

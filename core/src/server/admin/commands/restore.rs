@@ -154,7 +154,7 @@ fn save_upload(request: &mut HttpRequest, path: &Path) -> Result<(), AdminError>
 fn backup_error(error: &BackupError) -> AdminError {
     match error {
         BackupError::Storage(error) if !error.is_corruption() => AdminError::failed(error),
-        BackupError::Fuzzy => {
+        BackupError::Fuzzy | BackupError::MissingAcls(_) => {
             AdminError::new(StatusCode::BAD_REQUEST, format!("{error}. Use ?allow_fuzzy=true to restore it anyway"))
         }
         _ => AdminError::new(StatusCode::BAD_REQUEST, error.to_string()),
