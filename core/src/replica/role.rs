@@ -18,7 +18,7 @@ use super::{
     ConnId, MonotonicAndWallTime, PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, RequestRoute,
     SessionOwner, TxnOrigin, route,
 };
-use crate::state::session::{IdMap, SessionPasswords, SessionTracker};
+use crate::state::session::{IdMap, SessionPasswords, SessionTracker, derive_password};
 use crate::state::tree::PendingTree;
 use crate::wire::jute::BytesPacker;
 use crate::wire::proto::ConnectRequest;
@@ -276,20 +276,34 @@ impl Replica {
     fn end_read_only(&mut self) {
         let clients = std::mem::replace(&mut self.clients, ReplicaSessionTable::new(&self.config));
         self.outputs.extend(clients.connections.sorted().map(|(conn, _)| ReplicaOutput::Close { conn }));
+        *self.shared.local_passwords() = SessionPasswords::default();
         self.outputs.push_back(ReplicaOutput::ReadOnly(false));
     }
 
-    /// Handles a connect request while there is no leader. Only new read-only sessions are accepted; existing sessions
-    /// cannot be resumed.
+    /// Handles a connect request while there is no leader, as ZooKeeper's `ReadOnlyZooKeeperServer` does. Opens or
+    /// resumes a read-only session. A global session is refused without a response, because it may still be alive.
+    ///
+    /// Any other session counts as expired. If it is a global session that is newer than this member's tree, its client
+    /// has seen the result of none of its writes: otherwise the client's last zxid would have been refused.
     pub(super) fn connect_read_only(&mut self, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
-        if !self.read_only.serving || request.read_only != Some(true) || request.session_id != 0 {
+        let mut session = request.session_id;
+        if !self.read_only.serving || request.read_only != Some(true) || self.shared.has_session(session) {
             self.outputs.push_back(ReplicaOutput::Close { conn });
             return;
         }
-        let session = self.session_ids.next_id();
+        if session == 0 {
+            session = self.session_ids.next_id();
+            // The session never moves to a ZooKeeper server, so its password can be unguessable in any ensemble.
+            if let Some(secret) = &self.config.session_secret {
+                self.shared.local_passwords().protect(session, derive_password(secret, session));
+            }
+        } else if self.clients.sessions.check(session).is_ok() && self.shared.accepts_password(request) {
+            self.close_previous_connection(session, conn);
+        } else {
+            return self.reject_resume(conn, session, request.read_only);
+        }
         self.attach_session(conn, session, timeout_ms);
         self.clients.sessions.open(session, u64::try_from(timeout_ms).unwrap_or(0), self.now.monotonic_ms);
-        // No password can resume this session.
         let password = self.shared.local_passwords().issue(session);
         let mut response = accept_response(password, session, timeout_ms, request.read_only);
         response.read_only = Some(true);
@@ -307,8 +321,7 @@ impl Replica {
             return self.shared.sink().reply(conn, frame, false);
         }
         self.clients.sessions.remove(session);
-        self.clients.owners.remove(session);
-        self.clients.connections.remove(conn);
+        self.end_local_session(session);
         self.shared.sink().reply(conn, close_reply(xid, self.applied), true);
     }
 
@@ -316,11 +329,10 @@ impl Replica {
     pub(super) fn expire_read_only_sessions(&mut self) {
         for session in self.clients.sessions.take_expired(self.now.monotonic_ms) {
             self.clients.sessions.remove(session);
-            if let Some(conn) = self.local_owner(session) {
+            self.shared.counters().count_expired();
+            if let Some(conn) = self.end_local_session(session) {
                 self.outputs.push_back(ReplicaOutput::Close { conn });
-                self.clients.connections.remove(conn);
             }
-            self.clients.owners.remove(session);
         }
     }
 }

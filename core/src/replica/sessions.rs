@@ -106,11 +106,7 @@ impl Replica {
 
     fn resume(&mut self, now: MonotonicAndWallTime, conn: ConnId, request: &ConnectRequest, timeout_ms: i32) {
         let (session, read_only) = (request.session_id, request.read_only);
-        if let Some(old) = self.local_owner(session).filter(|old| *old != conn) {
-            self.clients.owners.remove(session);
-            self.clients.connections.remove(old);
-            self.outputs.push_back(ReplicaOutput::Close { conn: old });
-        }
+        self.close_previous_connection(session, conn);
         if self.clients.local.check(session).is_ok() {
             self.resume_local_session(conn, session, timeout_ms, read_only);
         } else if !self.is_leader() {
@@ -127,6 +123,15 @@ impl Replica {
         }
     }
 
+    /// Closes the connection that owns `session` on this member, unless it is `conn`.
+    pub(super) fn close_previous_connection(&mut self, session: i64, conn: ConnId) {
+        if let Some(old) = self.local_owner(session).filter(|old| *old != conn) {
+            self.clients.owners.remove(session);
+            self.clients.connections.remove(old);
+            self.outputs.push_back(ReplicaOutput::Close { conn: old });
+        }
+    }
+
     pub(super) fn accept_resume(&mut self, conn: ConnId, response: ConnectResponse) {
         self.attach_session(conn, response.session_id, response.timeout_ms);
         self.outputs.push_back(ReplicaOutput::Connected { conn, response });
@@ -139,7 +144,7 @@ impl Replica {
             "refusing to resume session: expired or wrong password"
         );
         let password = Some(Bytes::from_static(&[0; PASSWORD_LENGTH]));
-        let read_only = read_only.map(|_| false);
+        let read_only = read_only.map(|_| self.read_only.serving);
         let response = ConnectResponse { password, read_only, ..ConnectResponse::default() };
         self.outputs.push_back(ReplicaOutput::Connected { conn, response });
     }

@@ -100,7 +100,7 @@ impl ReplicaCounters {
     }
 
     /// Returns the number of sessions that this member has expired: global sessions while it was the leader, and its
-    /// own local sessions.
+    /// own local and read-only sessions.
     pub fn expired_sessions(&self) -> u64 {
         self.expired_sessions.load(Ordering::Relaxed)
     }

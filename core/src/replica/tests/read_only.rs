@@ -68,6 +68,40 @@ fn idle_read_only_session_expires() {
     assert!(ensemble.was_closed(last, CONN));
 }
 
+/// Regression test: a read-only member closed every connection that named a session, so a client could neither resume
+/// its read-only session nor learn that it had expired.
+#[test]
+fn read_only_session_can_be_resumed_until_it_expires() {
+    let (mut ensemble, last, _) = last_of_three(true);
+    ensemble.advance(2_000);
+    let opened = ensemble.connect_as(last, 10, 0, Some(true)).unwrap();
+    ensemble.input(last, ReplicaInput::Disconnected { conn: 10 });
+    for conn in [11, 12] {
+        assert_eq!(ensemble.connect_as(last, conn, opened.session_id, Some(true)).as_ref(), Some(&opened));
+    }
+    assert!(ensemble.was_closed(last, 11) && !ensemble.was_closed(last, 12));
+    for _ in 0..10 {
+        ensemble.advance(1_000);
+    }
+    let expired = ensemble.connect_as(last, 13, opened.session_id, Some(true)).unwrap();
+    assert_eq!((expired.session_id, expired.timeout_ms, expired.read_only), (0, 0, Some(true)));
+}
+
+/// Anyone can compute ZooKeeper's password from the session id, so it must not resume a read-only session.
+#[test]
+fn read_only_session_is_resumed_only_with_its_own_password() {
+    let (mut ensemble, last, _) = last_of_three(true);
+    ensemble.advance(2_000);
+    ensemble.member(last).replica.config.session_secret = Some(vec![7_u8; 32].into());
+    let ConnectResponse { session_id, password, .. } = ensemble.connect_as(last, 10, 0, Some(true)).unwrap();
+    assert_eq!(ensemble.connect_as(last, 11, session_id, Some(true)).unwrap().timeout_ms, 0);
+    assert!(!ensemble.was_closed(last, 10));
+    let request = ConnectRequest { session_id, password, read_only: Some(true), ..ConnectRequest::default() };
+    ensemble.input(last, ReplicaInput::Connect { conn: 12, request });
+    ensemble.run_until_idle();
+    assert!(ensemble.was_closed(last, 10) && !ensemble.was_closed(last, 12));
+}
+
 #[test]
 fn read_only_mode_ends_when_an_election_finishes() {
     let (mut ensemble, last, _) = last_of_three(true);
