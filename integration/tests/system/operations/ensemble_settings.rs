@@ -38,6 +38,21 @@ async fn member_serves_read_only_clients_until_there_is_a_leader() -> TestResult
     create_with_retry(&reader, "/written").await
 }
 
+/// Regression test: `stat` lacked the line that ZooKeeper prints after the version in read-only mode.
+#[test]
+fn stat_and_srvr_announce_read_only_mode() -> TestResult {
+    let mut ensemble = menagerie_builder(3)?.set("readonlymode.enabled", "true").start()?;
+    ensemble.wait_until_consistent()?;
+    ensemble.kill_members(&[2, 3])?;
+    let is_read_only = |it: &ProcessEnsemble| it.member(1).health().filter(|health| health.mode == "read-only");
+    ensemble.wait("member 1 did not enter read-only mode", is_read_only)?;
+    for word in ["srvr", "stat"] {
+        let answer = ensemble.member(1).four_letter_word(word)?;
+        assert_eq!(answer.lines().nth(1), Some("READ-ONLY mode; serving only read-only clients"), "{word}: {answer}");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestResult {
     let builder = menagerie_builder(1)?.dynamic().set("standaloneEnabled", "false");

@@ -3,16 +3,16 @@
 use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
-use super::server::summary;
+use super::server::{heading, summary};
+use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionHandle;
-use crate::server::{ServerContext, VERSION};
 
 /// Java NIO `SelectionKey` interest bits, which ZooKeeper prints for each connection.
 const READING: u8 = 1;
 const WRITING: u8 = 4;
 
 pub(super) fn stat(context: &ServerContext) -> String {
-    let mut text = format!("Zookeeper version: {VERSION}\nClients:\n");
+    let mut text = heading(context) + "Clients:\n";
     for handle in context.registry.all() {
         write_connection_summary(&mut text, &handle);
         text += ")\n";

@@ -8,8 +8,13 @@ use crate::server::monitor::node_count;
 use crate::server::{DISK_FULL_NOTICE, ServerContext, VERSION};
 
 pub(crate) fn srvr(context: &ServerContext) -> String {
+    heading(context) + &summary(context)
+}
+
+/// Returns the first lines of `srvr` and `stat`.
+pub(super) fn heading(context: &ServerContext) -> String {
     let notice = if context.is_read_only() { "READ-ONLY mode; serving only read-only clients\n" } else { "" };
-    format!("Zookeeper version: {VERSION}\n{notice}{}", summary(context))
+    format!("Zookeeper version: {VERSION}\n{notice}")
 }
 
 /// Returns the lines shared by `srvr` and `stat`, starting at `Latency`.
