@@ -62,6 +62,21 @@ impl DigestAlgorithm {
     }
 }
 
+/// Decodes credentials as Java decodes UTF-8, so that invalid bytes yield the same id as in ZooKeeper. Java replaces a
+/// whole or truncated surrogate with one U+FFFD, whereas Rust replaces each of its bytes. Otherwise the two agree.
+pub(super) fn decode(mut credentials: &[u8]) -> String {
+    let mut bytes = Vec::with_capacity(credentials.len());
+    loop {
+        let (byte, rest) = match credentials {
+            [0xed, 0xa0..=0xbf, 0x80..=0xbf, rest @ ..] | [0xed, 0xa0..=0xbf, rest @ ..] => (0xff, rest),
+            [byte, rest @ ..] => (*byte, rest),
+            [] => return String::from_utf8_lossy(&bytes).into_owned(),
+        };
+        bytes.push(byte);
+        credentials = rest;
+    }
+}
+
 /// Returns whether the digest id `id` was computed from credentials without a colon.
 pub(super) fn has_no_user(id: &str) -> bool {
     let Some((name, hash)) = id.split_once(':') else { return true };

@@ -159,7 +159,7 @@ impl<'a> AclBuilder<'a> {
 pub fn authenticate(config: &AuthConfig, scheme: &str, credentials: Option<&[u8]>, remote: &str) -> Option<Vec<Id>> {
     match scheme {
         "digest" => {
-            let id = config.digest?.id(&String::from_utf8_lossy(credentials?));
+            let id = config.digest?.id(&digest::decode(credentials?));
             let is_super = config.super_digest.as_deref().is_some_and(|digest| digest.ct_eq(id.as_bytes()).into());
             let mut ids = vec![Id::new("digest", id)];
             if is_super {
@@ -203,7 +203,8 @@ pub(crate) fn is_anyone(id: &Id) -> bool {
 
 fn is_valid(id: &Id) -> bool {
     match id.scheme.as_str() {
-        "digest" => id.id.split_once(':').is_some_and(|(_, secret)| !secret.is_empty() && !secret.contains(':')),
+        // ZooKeeper requires two parts from Java's `split`, which drops trailing empty strings.
+        "digest" => id.id.trim_end_matches(':').matches(':').count() == 1,
         "ip" => ip::is_valid(&id.id),
         "sasl" => is_principal(&id.id),
         "x509" => x509::is_valid(&id.id),
@@ -291,6 +292,25 @@ mod tests {
             assert_eq!(authenticate_with(name), [Id::new("digest", expected)]);
         }
         assert_eq!("MD5".parse::<DigestAlgorithm>(), Err(UnknownDigestAlgorithm));
+    }
+
+    /// Regression test: an encoded surrogate was replaced byte by byte, so the id differed from ZooKeeper's. The
+    /// expected strings are the results of Java 17's UTF-8 decoder.
+    #[test]
+    fn invalid_utf8_in_credentials_is_replaced_as_in_java() {
+        let ids = |credentials: &[u8]| authenticate(&AuthConfig::default(), "digest", Some(credentials), "");
+        assert_eq!(ids(b"u:\xed\xa0\x80"), ids("u:\u{fffd}".as_bytes()));
+        assert_eq!(ids(b"\xed\xbfu:p"), ids("\u{fffd}u:p".as_bytes()));
+        assert_eq!(ids(b"u:\xc0\x80\xed\x9f\xbf"), ids("u:\u{fffd}\u{fffd}\u{d7ff}".as_bytes()));
+    }
+
+    /// Regression test: ZooKeeper splits the id with Java's `split`, which drops trailing empty strings.
+    #[test]
+    fn digest_acl_id_may_end_with_colons() {
+        let is_accepted =
+            |id: &str| normalise(&AuthConfig::default(), &[Acl::new(Perms::ALL, "digest", id)], &[], 99).is_ok();
+        assert!(["a:b", "a:b:", "a:b::", ":b", ":b:"].into_iter().all(is_accepted));
+        assert!(!["", ":", "a:", "a::", "a::b", "a:b:c", "a:b:c:"].into_iter().any(is_accepted));
     }
 
     #[test]
