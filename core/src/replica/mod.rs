@@ -283,7 +283,12 @@ impl Replica {
     ) -> Result<Self, EpochError> {
         let digests = TreeDigestCheckState::after_recovery(&shared.tree(), &recovered.log);
         let protects_sessions = config.session_secret.is_some();
-        let ensemble = zab::ZabConfig { compares_digests: config.digest_enabled, protects_sessions, ..ensemble };
+        let ensemble = zab::ZabConfig {
+            compares_digests: config.digest_enabled,
+            protects_sessions,
+            parse_ignored_reconfig: Some(decode_reconfig),
+            ..ensemble
+        };
         let peer = ZabPeer::new(ensemble, recovered, now.monotonic_ms)?;
         let mut replica = Replica { digests, ..Self::with_peer(peer, ZabRole::Looking, config, shared, now) };
         replica.report_recovered_digest();

@@ -113,6 +113,9 @@ impl Replica {
             ProposeError::ReconfigInProgress => {
                 ReconfigRejection::new(ErrorCode::ReconfigInProgress, reason.to_string())
             }
+            ProposeError::IgnoredByLearner(_) => {
+                ReconfigRejection::new(ErrorCode::ReconfigDisabled, reason.to_string())
+            }
             _ => ReconfigRejection::new(ErrorCode::NewConfigNoQuorum, format!("{reason}: start the new servers first")),
         })?;
         // Require every new voter to be synced, although ZooKeeper requires only a quorum of the new configuration. An

@@ -245,7 +245,7 @@ pub async fn run(
             // The tree may be empty or contain an uncommitted reconfiguration, so use Zab's active configuration.
             let members = server.context.damage.borrow().members.clone().filter(|_| config.reconfig_enabled);
             config.ensemble = members.or(config.ensemble);
-        } else if config.is_distributed() {
+        } else if config.is_distributed() && config.reconfig_enabled {
             // Carry over the current membership: it may differ from the loaded configuration, and a restored tree has
             // none.
             config.ensemble = Some(server.context.members());

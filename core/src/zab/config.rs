@@ -21,6 +21,8 @@ pub struct ZabConfig {
     /// membership never changes, as with `reconfigEnabled=false`. The parsed version is replaced by the transaction's
     /// zxid.
     pub parse_reconfig: Option<fn(&Bytes) -> Option<EnsembleConfig>>,
+    /// Parses a reconfig payload if `parse_reconfig` is unset, so that a learner can refuse a change of voters.
+    pub parse_ignored_reconfig: Option<fn(&Bytes) -> Option<EnsembleConfig>>,
     /// `tickTime`, in milliseconds.
     pub tick_ms: u64,
     /// `initLimit`: the timeout, in ticks, for each step of establishing a leader.
@@ -81,6 +83,7 @@ impl ZabConfig {
             ensemble,
             next_ensemble: None,
             parse_reconfig: None,
+            parse_ignored_reconfig: None,
             tick_ms: 2000,
             init_limit: 10,
             sync_limit: 5,

@@ -1,5 +1,6 @@
 //! Zab's error types: why a role ended, and why a proposal was rejected.
 
+use super::ServerId;
 use crate::wire::Zxid;
 
 /// The reason why a member stopped leading or following. None is fatal: the member starts a new election.
@@ -139,6 +140,12 @@ pub(super) enum RoleExitReason {
     /// The leader's snapshot does not descend from this member's committed state.
     #[error("the leader's snapshot contradicts this member's committed znodes")]
     ConflictingSnapshot,
+    /// This member does not apply reconfigurations, and the leader has one that changes the quorums.
+    #[error("reconfiguration {0} changes the voters, but this member does not have reconfigEnabled=true")]
+    IgnoredReconfig(
+        /// The zxid of the reconfiguration.
+        Zxid,
+    ),
 }
 
 /// The reason why a proposal was rejected.
@@ -154,4 +161,10 @@ pub enum ProposeError {
     /// No quorum of the new configuration is synced with the leader. Start the new members first.
     #[error("no quorum of the new configuration is synced with the leader")]
     NewMembersNotReady,
+    /// A connected learner does not apply reconfigurations.
+    #[error("server.{0} would ignore the change: set reconfigEnabled=true in its zoo.cfg and restart it")]
+    IgnoredByLearner(
+        /// The learner's server id.
+        ServerId,
+    ),
 }

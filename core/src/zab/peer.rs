@@ -411,7 +411,7 @@ impl ZabPeer {
                 learner.snapshot_received(&mut self.core, link)?;
             }
             (RoleState::Learning(learner), ZabInput::SnapshotMembers { link, members }) => {
-                learner.snapshot_members(link, members);
+                learner.snapshot_members(&self.core, link, members)?;
             }
             (RoleState::Learning(learner), ZabInput::SnapshotConflicts { link }) => {
                 learner.snapshot_conflicts(&self.core, link)?;

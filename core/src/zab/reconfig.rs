@@ -5,14 +5,34 @@ use bytes::Bytes;
 
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::zab::ZabOutput;
 use crate::zab::core::ZabPeerCore;
+use crate::zab::quorum::QuorumVerifier;
+use crate::zab::{RoleExitReason, ZabOutput};
 
 impl ZabPeerCore {
     /// Returns the configuration that `payload` proposes, if it is a reconfig transaction.
     pub(in crate::zab) fn members_in(&self, zxid: Zxid, payload: &Bytes) -> Option<EnsembleConfig> {
         let members = self.config.parse_reconfig?(payload)?;
         Some(EnsembleConfig { version: zxid.0, ..members })
+    }
+
+    /// Fails if this member does not apply reconfigurations, and `members` is a newer one with other quorums. Members
+    /// that acknowledged it and kept the old quorums could elect a second leader.
+    ///
+    /// A version with counter 0 belongs to a list from `zoo.cfg`, which may differ during a rolling restart.
+    pub(in crate::zab) fn check_ignored_members(&self, members: &EnsembleConfig) -> Result<(), RoleExitReason> {
+        let (own, version) = (self.members.current(), Zxid(members.version));
+        let is_ignored = self.config.parse_reconfig.is_none() && version.counter() != 0 && version.0 > own.version;
+        if is_ignored && QuorumVerifier::of(members) != QuorumVerifier::of(own) {
+            return Err(RoleExitReason::IgnoredReconfig(version));
+        }
+        Ok(())
+    }
+
+    /// Applies [`Self::check_ignored_members`] to `payload`, if it is a reconfig transaction.
+    pub(in crate::zab) fn check_ignored_reconfig(&self, zxid: Zxid, payload: &Bytes) -> Result<(), RoleExitReason> {
+        let Some(members) = self.config.parse_ignored_reconfig.and_then(|parse| parse(payload)) else { return Ok(()) };
+        self.check_ignored_members(&EnsembleConfig { version: zxid.0, ..members })
     }
 
     /// Records `members` as the pending configuration, found in the local log or announced by the leader.
@@ -71,7 +91,7 @@ impl ZabPeerCore {
     /// Replaces the pending configuration with the one stored in a newly installed snapshot.
     pub(in crate::zab) fn replace_members(&mut self, in_snapshot: Option<EnsembleConfig>) {
         self.members.discard_pending();
-        if let Some(members) = in_snapshot {
+        if let Some(members) = in_snapshot.filter(|_| self.config.parse_reconfig.is_some()) {
             self.propose_members(members);
         }
         self.emit_reachable();

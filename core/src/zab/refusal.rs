@@ -3,6 +3,8 @@
 //! Such a leader was elected by members that lost their data or belong to another ensemble. Only an operator can decide
 //! which history is right. The member keeps taking part in elections, but ignores votes for that leader for a time that
 //! doubles with each refusal. It then tries again, and repeats the error.
+//!
+//! The same backoff applies to a leader with a reconfiguration that this member would ignore.
 
 use super::RoleExitReason;
 use super::peer::{LeaderSyncRefusalCount, RoleState, ZabPeer};
@@ -27,13 +29,22 @@ impl ZabPeer {
             RoleExitReason::WouldLoseCommitted { .. }
             | RoleExitReason::DifferentTransaction(_)
             | RoleExitReason::ConflictingSnapshot => (config.init_ms(), true),
+            RoleExitReason::IgnoredReconfig(_) => (config.init_ms(), false),
             _ => return,
         };
         let max_backoff_ms = config.init_ms().saturating_mul(MAX_BACKOFF_FACTOR);
         let retry_ms = first_backoff_ms.saturating_mul(2_u64.saturating_pow(self.refusals.count)).min(max_backoff_ms);
         self.election.exclude(leader, now_ms.saturating_add(retry_ms));
         self.refusals = LeaderSyncRefusalCount { count: self.refusals.count.saturating_add(1), is_reported };
-        if is_reported {
+        if matches!(reason, RoleExitReason::IgnoredReconfig(_)) {
+            tracing::error!(
+                leader,
+                %reason,
+                retry_ms,
+                "refusing a leader whose membership change this member would ignore; this member does not serve. Set \
+                 reconfigEnabled=true in its zoo.cfg and restart it"
+            );
+        } else if is_reported {
             tracing::error!(
                 leader,
                 %reason,

@@ -15,14 +15,17 @@ impl ZabPeer {
         self.core.members.current()
     }
 
-    /// Checks that a reconfiguration to `members` can be proposed now: no other is pending, and a quorum of `members`
-    /// is synced with this leader.
+    /// Checks that a reconfiguration to `members` can be proposed now: no connected learner would ignore it, no other
+    /// is pending, and a quorum of `members` is synced with this leader.
     ///
     /// # Errors
     /// The [`ProposeError`] that [`ZabPeer::propose`] would return.
     pub fn check_reconfig(&self, members: &EnsembleConfig) -> Result<(), ProposeError> {
         match &self.state {
             RoleState::Leading(leader) if leader.is_established() => {
+                if let Some(id) = leader.learner_ignoring_reconfig() {
+                    return Err(ProposeError::IgnoredByLearner(id));
+                }
                 self.core.members.check_reconfig(members, |id| leader.has_synced(id))
             }
             _ => Err(ProposeError::NotLeading),

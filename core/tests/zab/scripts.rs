@@ -97,6 +97,8 @@ scenarios! {
     single_member_elects_itself
     slow_observer_sync_does_not_extend_init_limit
     snapshot_with_pending_config_requires_the_active_config
+    static_learner_keeps_its_configured_members
+    static_learner_refuses_a_change_of_voters
     superseded_learner_leaves_a_silent_winner
     superseded_learner_stays_with_a_confirmed_winner
     sync_limit_rejects_observers_but_not_voters

@@ -195,3 +195,22 @@ fn second_reconfig_is_rejected_while_the_first_is_pending() {
     ensemble.run_until_idle();
     assert_eq!(ensemble.reply_codes(leader), [0, ErrorCode::ReconfigInProgress.code()]);
 }
+
+/// Regression test: the leader committed a reconfig that members without `reconfigEnabled` ignored. The old and the new
+/// voters then each formed a quorum.
+#[test]
+fn reconfig_is_rejected_while_a_connected_member_would_ignore_it() {
+    let mut ensemble = TestEnsemble::with(|config| {
+        config.reconfig_enabled = config.server_id != 1;
+        config.auth.skip_acl = true;
+    });
+    let (leader, request) = (ensemble.leader(), joining("server.4=d:1:2:observer;2181"));
+    assert_ne!(leader, 1);
+    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::ReconfigDisabled);
+    ensemble.kill(1);
+    for _ in 0..300 {
+        ensemble.advance(100);
+    }
+    let leader = ensemble.leader();
+    assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::Ok);
+}

@@ -16,6 +16,8 @@ pub mod version_flags {
     pub const DISPUTES_LEADER: i32 = 1 << 29;
     /// The sender supports unguessable session passwords, and is not configured to use ZooKeeper's password scheme.
     pub const PROTECTS_SESSIONS: i32 = 1 << 28;
+    /// The learner does not have `reconfigEnabled`. The leader answers with the same flag only if it has that setting.
+    pub const IGNORES_RECONFIG: i32 = 1 << 27;
     /// The follower offers to send its history to the elected leader, in case the leader's history is older.
     pub const OFFERS_HISTORY: i32 = 1 << 15;
 }

@@ -53,6 +53,7 @@ impl Leader {
             let has_flag = |flag: i32| core.config.compares_digests && info.protocol_version & flag != 0;
             learner.compares_digests = has_flag(version_flags::COMPARES_DIGESTS);
             learner.protects_sessions = info.protocol_version & version_flags::PROTECTS_SESSIONS != 0;
+            learner.ignores_reconfig = info.protocol_version & version_flags::IGNORES_RECONFIG != 0;
             if has_flag(version_flags::DISPUTES_LEADER) {
                 core.tree.set_disputed(info.server_id, true);
             }
@@ -115,6 +116,9 @@ impl Leader {
             let mut flags = if learner.compares_digests { version_flags::COMPARES_DIGESTS } else { 0 };
             if learner.protects_sessions && core.config.protects_sessions {
                 flags |= version_flags::PROTECTS_SESSIONS;
+            }
+            if learner.ignores_reconfig && core.config.parse_reconfig.is_some() {
+                flags |= version_flags::IGNORES_RECONFIG;
             }
             core.send(
                 link,

@@ -82,6 +82,8 @@ struct LearnerHandler {
     compares_digests: bool,
     /// Whether the learner can check unguessable session passwords.
     protects_sessions: bool,
+    /// Whether the learner has reported that it does not apply reconfigurations. ZooKeeper never reports this.
+    ignores_reconfig: bool,
     /// Whether the learner waits for a snapshot that the leader withholds because its tree is disputed.
     is_snapshot_withheld: bool,
     pings: LearnerPingTracker,
@@ -266,6 +268,11 @@ impl Leader {
         self.learners.values().any(|learner| learner.id == id && learner.is_synced())
     }
 
+    /// Returns the id of a connected learner that does not apply reconfigurations.
+    pub(super) fn learner_ignoring_reconfig(&self) -> Option<ServerId> {
+        self.learners.values().find(|learner| learner.ignores_reconfig).map(|learner| learner.id)
+    }
+
     /// Returns whether server `id` has finished syncing, as a follower or as an observer.
     pub(super) fn has_caught_up(&self, id: ServerId) -> bool {
         self.learners.values().any(|learner| {
@@ -297,6 +304,7 @@ impl Leader {
             fuzzy_through: Zxid::ZERO,
             compares_digests: false,
             protects_sessions: false,
+            ignores_reconfig: false,
             is_snapshot_withheld: false,
             pings: LearnerPingTracker::default(),
             offers_history: false,

@@ -18,6 +18,9 @@ impl Learner {
         if core.config.protects_sessions {
             protocol_version |= version_flags::PROTECTS_SESSIONS;
         }
+        if core.config.parse_reconfig.is_none() {
+            protocol_version |= version_flags::IGNORES_RECONFIG;
+        }
         if core.tree.disputes.contains(&self.leader) {
             protocol_version |= version_flags::DISPUTES_LEADER;
         }
@@ -54,6 +57,7 @@ impl Learner {
         self.epoch = epoch;
         self.compares_digests = core.config.compares_digests && protocol_version & version_flags::COMPARES_DIGESTS != 0;
         self.protects_sessions = protocol_version & version_flags::PROTECTS_SESSIONS != 0;
+        self.checks_history_for_reconfigs = protocol_version & version_flags::IGNORES_RECONFIG != 0;
         self.stage = LearnerStage::PersistingAcceptedEpoch { seq, newly_accepted };
         self.on_persisted(core);
         Ok(())

@@ -105,6 +105,9 @@ pub(super) struct Learner {
     pub(super) compares_digests: bool,
     /// Whether both the leader and this member use unguessable session passwords.
     pub(super) protects_sessions: bool,
+    /// Whether the reconfigurations in the leader's log and snapshot count as in effect. Otherwise they may be
+    /// outdated, because the ensemble may use static member lists by now.
+    checks_history_for_reconfigs: bool,
     /// Whether the leader's last reply to a lag probe said that all connected members are Menagerie servers.
     pub(super) has_only_menagerie_members: bool,
     transfer: HistoryTransferState,
@@ -123,6 +126,8 @@ impl Learner {
         let mut learner = Self::unconnected(core, now_ms, donor);
         (learner.link, learner.epoch) = (Some(link), core.epochs.accepted());
         learner.transfer = HistoryTransferState::Copying { from: (core.epochs.current(), core.log.last()) };
+        // A donor sends no LEADERINFO, and this member is about to lead with its history.
+        learner.checks_history_for_reconfigs = true;
         learner.send_ack_epoch(core, false);
         learner
     }
@@ -148,6 +153,7 @@ impl Learner {
             designated: None,
             compares_digests: false,
             protects_sessions: false,
+            checks_history_for_reconfigs: false,
             has_only_menagerie_members: false,
             transfer: HistoryTransferState::None,
         }

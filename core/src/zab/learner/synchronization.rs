@@ -120,10 +120,19 @@ impl Learner {
     }
 
     /// Records the configuration stored in the snapshot being received.
-    pub(in super::super) fn snapshot_members(&mut self, link: LinkId, members: EnsembleConfig) {
+    pub(in super::super) fn snapshot_members(
+        &mut self,
+        core: &ZabPeerCore,
+        link: LinkId,
+        members: EnsembleConfig,
+    ) -> Result<(), RoleExitReason> {
         if self.link == Some(link) && matches!(self.stage, LearnerStage::ReceivingSnapshot { .. }) {
+            if self.checks_history_for_reconfigs {
+                core.check_ignored_members(&members)?;
+            }
             self.snapshot_members = Some(members);
         }
+        Ok(())
     }
 
     /// Handles a packet that arrives between DIFF, TRUNC or SNAP and UPTODATE.
@@ -168,6 +177,9 @@ impl Learner {
         self.reject_later_epoch(zxid)?;
         if !follows(self.matched, zxid) {
             return Err(RoleExitReason::Gap { last: self.matched, zxid });
+        }
+        if self.stage != LearnerStage::Syncing || self.checks_history_for_reconfigs {
+            core.check_ignored_reconfig(zxid, &payload)?;
         }
         let existing = core.log.after(self.matched).next().map(|entry| entry.zxid);
         let seq = if existing == Some(zxid) {
@@ -214,10 +226,11 @@ impl Learner {
             return Err(RoleExitReason::BadZxid(zxid));
         }
         self.truncate_divergent_tail(core)?;
-        if core.config.parse_reconfig.is_some()
-            && let Some(members) = config.and_then(|text| EnsembleConfig::from_config_data(&text))
-        {
-            core.propose_members(members);
+        if let Some(members) = config.and_then(|text| EnsembleConfig::from_config_data(&text)) {
+            core.check_ignored_members(&members)?;
+            if core.config.parse_reconfig.is_some() {
+                core.propose_members(members);
+            }
         }
         let seq = core.set_current_epoch(zxid.epoch()).max(core.disk.last_seq());
         if is_copying {

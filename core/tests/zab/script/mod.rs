@@ -117,6 +117,7 @@ fn parse_member(line: &str) -> ZabPeer {
         max_inflight_bytes: bytes.first().copied().unwrap_or(1 << 20),
         backlog_bytes: bytes.get(1).copied().unwrap_or(1 << 20),
         parse_reconfig: reconfig_enabled.then_some(syntax::members),
+        parse_ignored_reconfig: Some(syntax::members),
         ..ZabConfig::new(id, ensemble.parse::<EnsembleConfig>().unwrap())
     };
     let entry = |zxid: &Zxid| LogEntry { zxid: *zxid, payload: Bytes::from_static(b"old") };

@@ -5,6 +5,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
 use menagerie_core::wire::quorum::{
     ForwardedRequest, LearnerInfo, PROTOCOL_VERSION, ServerState, SessionTouch, VoteNotification, ZabPacket,
+    version_flags,
 };
 use menagerie_core::zab::{DiskWrite, LogEntry, ZabInput, ZabOutput, ZabRole};
 
@@ -195,7 +196,11 @@ fn packet(tokens: &mut ScriptTokens<'_>) -> ZabPacket {
             let (info, zxid) = learner_info(tokens);
             ZabPacket::ObserverInfo { zxid, info }
         }
-        "LEADERINFO" => ZabPacket::LeaderInfo { zxid: tokens.epoch(), protocol_version: PROTOCOL_VERSION },
+        "LEADERINFO" => {
+            let zxid = tokens.epoch();
+            let flags = if tokens.try_next() == Some("reconfig") { version_flags::IGNORES_RECONFIG } else { 0 };
+            ZabPacket::LeaderInfo { zxid, protocol_version: PROTOCOL_VERSION | flags }
+        }
         "ACKEPOCH" => ZabPacket::AckEpoch {
             zxid: tokens.zxid(),
             current_epoch: tokens.try_next().map(|word| word.parse().unwrap()),
