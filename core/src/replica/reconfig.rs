@@ -3,6 +3,7 @@
 //! The checks run in the same order as in ZooKeeper, because the first one to fail determines the error code. Zab
 //! activates a new configuration; the server updates its files and listening addresses.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use bytes::Bytes;
@@ -10,7 +11,7 @@ use bytes::Bytes;
 use super::validate::WriteValidator;
 use super::{MonotonicAndWallTime, Replica};
 use crate::state::tree::CONFIG_PATH;
-use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MAX_SERVER_ID, MemberRole};
 use crate::wire::jute::Decode;
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::txn::{Txn, TxnRecord};
@@ -162,8 +163,9 @@ impl WriteValidator<'_> {
 /// sets the new version.
 fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Result<EnsembleConfig, String> {
     if let Some(all) = &request.new_members {
-        let members: EnsembleConfig =
-            all.replace(',', "\n").parse().map_err(|expected| format!("expected {expected}"))?;
+        let lines = all.replace(',', "\n");
+        let members: EnsembleConfig = lines.parse().map_err(|expected| format!("expected {expected}"))?;
+        check_ids(current, lines.lines())?;
         members.members.iter().try_for_each(|(id, member)| check_address_conflicts(&members, *id, member))?;
         return Ok(members);
     }
@@ -175,6 +177,7 @@ fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Resu
         let id = id.parse().map_err(|_| format!("cannot remove `{id}`: not a numeric server id"))?;
         next.members.remove(&id);
     }
+    check_ids(current, entries(request.joining.as_ref()))?;
     for server in entries(request.joining.as_ref()) {
         let (id, member) =
             parse_server(server).map_err(|expected| format!("cannot add `{server}`: expected {expected}"))?;
@@ -207,8 +210,33 @@ fn entries(list: Option<&String>) -> impl Iterator<Item = &str> {
     list.map(String::as_str).unwrap_or_default().split(',').map(str::trim).filter(|entry| !entry.is_empty())
 }
 
-/// Checks that `member` shares no address with any other member.
+/// Checks the ids in the `server.N` entries among `lines`. A current member keeps its id even if it is out of range,
+/// because that member runs ZooKeeper.
+fn check_ids<'a>(current: &EnsembleConfig, lines: impl Iterator<Item = &'a str>) -> Result<(), String> {
+    let mut seen = BTreeSet::new();
+    for (id, _) in lines.filter_map(|line| parse_server(line).ok()) {
+        if !seen.insert(id) {
+            return Err(format!("server.{id} is listed twice: each id must be unique"));
+        }
+        if !(0..=MAX_SERVER_ID).contains(&id) && !current.members.contains_key(&id) {
+            return Err(format!("server.{id} could not start: give it an id from 0 to {MAX_SERVER_ID}"));
+        }
+    }
+    Ok(())
+}
+
+/// Checks that `member` can bind all its ports, and shares no address with any other member.
 fn check_address_conflicts(members: &EnsembleConfig, id: i64, member: &ConfiguredMember) -> Result<(), String> {
+    for client in member.client.iter().chain(&member.secure_client) {
+        let is_wildcard = client.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+        let is_taken = member.addresses.iter().any(|at| {
+            [at.quorum_port, at.election_port].contains(&client.port)
+                && (is_wildcard || canonical_host(&at.host) == canonical_host(&client.host))
+        });
+        if is_taken {
+            return Err(format!("server.{id} would use port {} twice: choose another client port", client.port));
+        }
+    }
     let own_addresses = addresses(member);
     for (other, other_member) in members.members.iter().filter(|(other, _)| **other != id) {
         if let Some(shared_address) = addresses(other_member).iter().find(|address| own_addresses.contains(address)) {
@@ -219,17 +247,26 @@ fn check_address_conflicts(members: &EnsembleConfig, id: i64, member: &Configure
 }
 
 fn addresses(member: &ConfiguredMember) -> Vec<HostPort> {
-    let host_port = |host: &str, port| HostPort { host: host.to_owned(), port };
+    let host_port = |host: &str, port| HostPort { host: canonical_host(host), port };
     let peer_addresses = member.addresses.iter();
     let peers =
         peer_addresses.flat_map(|at| [host_port(&at.host, at.quorum_port), host_port(&at.host, at.election_port)]);
     // Loopback and wildcard addresses exist on every machine, so compare such client addresses by the member's host
     // instead.
-    let client = member.client.iter().map(|client| match member.addresses.first() {
+    let clients = member.client.iter().chain(&member.secure_client).map(|client| match member.addresses.first() {
         Some(at) if is_loopback_or_wildcard(&client.host) => host_port(&at.host, client.port),
-        _ => client.clone(),
+        _ => host_port(&client.host, client.port),
     });
-    peers.chain(client).collect()
+    peers.chain(clients).collect()
+}
+
+/// Returns one spelling for all the ways to write `host` that can be recognized without a DNS lookup.
+fn canonical_host(host: &str) -> String {
+    match host.parse::<IpAddr>() {
+        Ok(ip) => ip.to_canonical().to_string(),
+        Err(_) if host.eq_ignore_ascii_case("localhost") => "127.0.0.1".to_owned(),
+        Err(_) => host.to_ascii_lowercase(),
+    }
 }
 
 fn is_loopback_or_wildcard(host: &str) -> bool {

@@ -121,11 +121,11 @@ fn invalid_reconfig_is_rejected() {
         // Regression cases: every member saved the next three configurations and then failed to restart.
         (joining("server.4=d:1:2:observer|e:1:2:observer;2181"), ErrorCode::BadArguments),
         (joining("server.4=d\\u:1:2:observer;2181"), ErrorCode::BadArguments),
-        (replacing("server.1=a:1:2;1,server.2=b:1:2;1,server.3=c:1:2;1,group.1=1:2"), ErrorCode::BadArguments),
+        (replacing("server.1=a:1:2;3,server.2=b:1:2;3,server.3=c:1:2;3,group.1=1:2"), ErrorCode::BadArguments),
         (joining("nonsense"), ErrorCode::BadArguments),
         (leaving("one"), ErrorCode::BadArguments),
         (leaving("1,2"), ErrorCode::BadArguments),
-        (joining("server.4=d:1:2;1,server.5=e:1:2;1,server.6=f:1:2;1,server.7=g:1:2;1"), ErrorCode::NewConfigNoQuorum),
+        (joining("server.4=d:1:2;3,server.5=e:1:2;3,server.6=f:1:2;3,server.7=g:1:2;3"), ErrorCode::NewConfigNoQuorum),
     ];
     let mut ensemble = reconfigurable_ensemble();
     let leader = ensemble.leader();
@@ -213,4 +213,30 @@ fn reconfig_is_rejected_while_a_connected_member_would_ignore_it() {
     }
     let leader = ensemble.leader();
     assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), ErrorCode::Ok);
+}
+
+/// Regression test: `reconfig` accepted members that could not bind their ports, or whose id `zoo.cfg` rejects.
+#[test]
+fn reconfig_rejects_members_that_could_not_start() {
+    let mut ensemble = reconfigurable_ensemble();
+    let leader = ensemble.leader();
+    for (servers, reason) in [
+        ("server.4=d:1:2:observer;1", "server.4 would use port 1 twice"),
+        ("server.4=d:1:2:observer;D:2", "server.4 would use port 2 twice"),
+        ("server.4=d:1:2:observer;;2", "server.4 would use port 2 twice"),
+        ("server.4=A:1:3:observer", "would both use a:1"),
+        ("server.4=localhost:1:2:observer,server.5=127.0.0.1:2:3:observer", "would both use 127.0.0.1:2"),
+        ("server.4=[::1]:1:2:observer,server.5=[0::1]:2:3:observer", "would both use [::1]:2"),
+        ("server.255=d:1:2:observer", "from 0 to 254"),
+        ("server.-1=d:1:2:observer", "from 0 to 254"),
+        ("server.4=d:1:2:observer,server.04=e:1:2:observer", "each id must be unique"),
+    ] {
+        let all = format!("server.1=a:1:2,server.2=b:1:2,server.3=c:1:2,{servers}");
+        for request in [joining(servers), replacing(&all)] {
+            let actual = ensemble.member(leader).replica.validate_reconfig(&request).unwrap_err().reason;
+            assert!(actual.contains(reason), "{request:?}: {actual}");
+        }
+    }
+    let valid = joining("server.0=d:1:2:observer;other:1,server.254=d:3:4:observer;5");
+    assert_eq!(err(&reconfig(&mut ensemble, leader, &valid)), ErrorCode::Ok);
 }

@@ -13,6 +13,9 @@ use super::HostPort;
 
 pub use validation::InvalidEnsemble;
 
+/// The highest member id. The id becomes the top byte of session ids, and 255 there marks a TTL znode.
+pub const MAX_SERVER_ID: i64 = 254;
+
 /// An ensemble configuration: its members and its quorum rules.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct EnsembleConfig {

@@ -4,10 +4,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use super::{ConfigDraft, members};
 use crate::server::config::ConfigError;
-use crate::wire::ensemble::EnsembleConfig;
-
-/// The highest member id. The id becomes the top byte of session ids, and 255 there marks a TTL znode.
-const MAX_SERVER_ID: i64 = 254;
+use crate::wire::ensemble::{EnsembleConfig, MAX_SERVER_ID};
 
 impl ConfigDraft {
     pub(super) fn take_ensemble(&self, dynamic: Option<EnsembleConfig>) -> Result<Option<EnsembleConfig>, ConfigError> {
