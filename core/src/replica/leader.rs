@@ -188,6 +188,7 @@ impl Replica {
             OpCode::CloseSession => self.close_session(session, xid, origin(None)),
             // On the leader, reconfig is the only write that consumes no zxid when it cannot be decoded.
             OpCode::Reconfig if decode_body::<ReconfigRequest>(&request.body).is_err() => {
+                self.log_rejected_reconfig(&request, ErrorCode::MarshallingError);
                 let answer = Err(ErrorCode::MarshallingError);
                 self.reply_after_proposals(DeferredReply::Ready { conn, xid, answer });
             }
@@ -220,6 +221,9 @@ impl Replica {
             .map(|txn| self.enforce_data_limit(now, size_before, txn, &op_sizes));
         let txn = prepared.unwrap_or_else(|code| {
             self.leading.pending.roll_back();
+            if request.op == OpCode::Reconfig {
+                self.log_rejected_reconfig(request, code);
+            }
             Txn::Error { err: code.code() }
         });
         self.work.add(work::of_txn(&txn));
@@ -241,7 +245,7 @@ impl Replica {
         let ephemeral_error = if is_internal { None } else { self.check_write_session(request.session)? };
         let write = DecodedWriteRequest::decode(&self.config, request.op, &request.body)?;
         let members = match &write {
-            DecodedWriteRequest::Reconfig(reconfig) => self.next_members(now, reconfig)?,
+            DecodedWriteRequest::Reconfig(reconfig) => self.validate_reconfig(reconfig).map_err(|it| it.code)?,
             _ => EnsembleConfig::default(),
         };
         let tree = self.shared.tree();

@@ -8,8 +8,9 @@ use std::net::IpAddr;
 
 use bytes::Bytes;
 
+use super::request::decode_body;
 use super::validate::WriteValidator;
-use super::{MonotonicAndWallTime, Replica};
+use super::{Replica, ReplicaRequest};
 use crate::state::tree::CONFIG_PATH;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MAX_SERVER_ID, MemberRole};
 use crate::wire::jute::Decode;
@@ -21,8 +22,8 @@ use crate::zab::ProposeError;
 /// The byte range of the type field in an encoded transaction header.
 const TXN_TYPE_RANGE: std::ops::Range<usize> = 28..32;
 
-/// Minimum interval between warnings about rejected reconfigs, in milliseconds.
-const RECONFIG_WARNING_INTERVAL_MS: u64 = 1_000;
+/// The limit on warnings about rejected reconfigs. Any client can cause them, so they must not flood the log.
+const MAX_WARNINGS_PER_SECOND: u32 = 20;
 /// Maximum length of a logged rejection reason, in characters. The reason can quote the client's request.
 const MAX_REASON_CHARS: usize = 400;
 
@@ -41,7 +42,7 @@ pub fn decode_reconfig(payload: &Bytes) -> Option<EnsembleConfig> {
 /// The reason for rejecting a reconfig. The client receives only `code`; `reason` goes to the log.
 #[derive(Debug)]
 pub(super) struct ReconfigRejection {
-    code: ErrorCode,
+    pub(super) code: ErrorCode,
     pub(super) reason: String,
 }
 
@@ -56,23 +57,32 @@ impl ReconfigRejection {
 }
 
 impl Replica {
-    /// Returns the configuration that `request` asks for. If the request is invalid, logs the reason and returns the
-    /// error code.
-    pub(super) fn next_members(
-        &mut self,
-        now: MonotonicAndWallTime,
-        request: &ReconfigRequest,
-    ) -> Result<EnsembleConfig, ErrorCode> {
-        self.validate_reconfig(request).map_err(|ReconfigRejection { code, reason }| {
-            // Limit the rate and length of the warning. The ACL is checked later, so any client can trigger it with
-            // arbitrary text.
-            if now.monotonic_ms >= self.leading.next_reconfig_warning_ms {
-                self.leading.next_reconfig_warning_ms = now.monotonic_ms + RECONFIG_WARNING_INTERVAL_MS;
-                let reason: String = reason.chars().take(MAX_REASON_CHARS).collect();
-                tracing::warn!(?code, reason = ?reason, "reconfig request rejected");
+    /// Logs why the reconfig `request` failed with `code`.
+    pub(super) fn log_rejected_reconfig(&mut self, request: &ReplicaRequest, code: ErrorCode) {
+        let (now_ms, leading) = (self.now.monotonic_ms, &mut self.leading);
+        if now_ms >= leading.reconfig_warnings_reset_ms {
+            (leading.reconfig_warnings_reset_ms, leading.reconfig_warnings) = (now_ms + 1_000, 0);
+        }
+        if leading.reconfig_warnings == MAX_WARNINGS_PER_SECOND {
+            return;
+        }
+        leading.reconfig_warnings += 1;
+        let reason = match code {
+            ErrorCode::ReconfigDisabled if !self.config.reconfig_enabled => {
+                "this server does not have reconfigEnabled=true in its zoo.cfg".to_owned()
             }
-            code
-        })
+            ErrorCode::MarshallingError => "the request is malformed".to_owned(),
+            ErrorCode::SessionExpired => "the session has expired".to_owned(),
+            ErrorCode::NoAuth => format!("the session has no write permission on {CONFIG_PATH}: authenticate first"),
+            // Validation changes no state, so it fails again for the same reason.
+            _ => decode_body::<ReconfigRequest>(&request.body)
+                .ok()
+                .and_then(|reconfig| self.validate_reconfig(&reconfig).err())
+                .map_or_else(|| format!("cannot write {CONFIG_PATH}"), |rejection| rejection.reason),
+        };
+        let reason: String = reason.chars().take(MAX_REASON_CHARS).collect();
+        let session = format!("{:#x}", request.session);
+        tracing::warn!(%session, ?code, ?reason, "reconfig request rejected");
     }
 
     /// Validates a reconfig request and returns the resulting configuration.

@@ -145,8 +145,10 @@ pub(super) struct ReplicaLeaderState {
     /// The tree as it will be once all proposals are applied.
     pub(super) pending: PendingTree,
     pub(super) quota_warnings: QuotaWarningLimiter,
-    /// Monotonic time, in milliseconds, until which warnings about rejected reconfigs are suppressed.
-    pub(super) next_reconfig_warning_ms: u64,
+    /// The number of warnings about rejected reconfigs in the current second.
+    pub(super) reconfig_warnings: u32,
+    /// Monotonic time, in milliseconds, at which that second ends.
+    pub(super) reconfig_warnings_reset_ms: u64,
     /// Monotonic time, in milliseconds, until which warnings about the data size limit are suppressed.
     pub(super) next_data_limit_warning_ms: u64,
     /// Session revalidation replies waiting to be sent to learners.
@@ -168,7 +170,8 @@ impl ReplicaLeaderState {
             encode_buffer: BytesPacker::new(PROPOSAL_BUFFER_BYTES),
             pending,
             quota_warnings: QuotaWarningLimiter::default(),
-            next_reconfig_warning_ms: 0,
+            reconfig_warnings: 0,
+            reconfig_warnings_reset_ms: 0,
             next_data_limit_warning_ms: 0,
             revalidation_replies: VecDeque::new(),
             close_queue: SessionCloseQueue::default(),

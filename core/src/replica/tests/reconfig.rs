@@ -1,5 +1,7 @@
 //! Tests for reconfig requests in an ensemble of three.
 
+use std::io::Seek;
+
 use super::ensemble::TestEnsemble;
 use super::*;
 use crate::state::tree::CONFIG_PATH;
@@ -239,4 +241,31 @@ fn reconfig_rejects_members_that_could_not_start() {
     }
     let valid = joining("server.0=d:1:2:observer;other:1,server.254=d:3:4:observer;5");
     assert_eq!(err(&reconfig(&mut ensemble, leader, &valid)), ErrorCode::Ok);
+}
+
+/// Regression test: the leader logged nothing if reconfig was disabled, the permission was missing, the request was
+/// malformed, or it had rejected another request in the last second.
+#[test]
+fn every_rejected_reconfig_is_logged_with_its_reason() {
+    // With a single dispatcher, `tracing` disables a call site that another test's thread reaches first.
+    let _dispatchers = [(); 2].map(|()| tracing::Dispatch::new(tracing::subscriber::NoSubscriber::new()));
+    let file = Arc::new(tempfile::tempfile().unwrap());
+    let subscriber = tracing_subscriber::fmt().with_writer(Arc::clone(&file)).finish();
+    tracing::subscriber::with_default(subscriber, || {
+        let mut ensemble = TestEnsemble::with(|config| config.reconfig_enabled = true);
+        let follower = ensemble.follower();
+        for request in [leaving("x"), leaving("1,2"), joining("server.4=d:1:2:observer;2181")] {
+            reconfig(&mut ensemble, follower, &request);
+        }
+        let (mut standalone, session) = TestReplica::connected();
+        standalone.call(session, OpCode::Reconfig, &leaving("1"));
+        standalone.call(session, OpCode::Reconfig, &0);
+    });
+    let mut file = &*file;
+    file.rewind().unwrap();
+    let log = std::io::read_to_string(file).unwrap();
+    let lines: Vec<&str> = log.lines().filter(|line| line.contains("reconfig request rejected")).collect();
+    let reasons = ["cannot remove `x`", "voters would be left", "write permission", "reconfigEnabled", "malformed"];
+    assert_eq!(lines.len(), reasons.len(), "{log}");
+    assert!(lines.iter().zip(reasons).all(|(line, reason)| line.contains(reason)), "{log}");
 }
