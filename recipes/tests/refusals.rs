@@ -192,6 +192,23 @@ async fn acquire_all_fails_if_it_cannot_release_a_lost_lock() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the background delete of a dropped guard's znode gave up after `NOAUTH`, so the znode blocked the
+/// lock until the session ended, even after the ACL was repaired.
+#[tokio::test]
+async fn abandoned_znode_is_deleted_once_the_acl_allows_it() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("lock");
+    let guard = Lock::acquire(&path).on(&client).await?;
+    service.set_permissions(&path, "crwa").await?;
+    drop(guard);
+    wait_for_requests(&proxy, OpCode::Delete, 1).await?;
+    // Replies arrive in order, so the delete has been refused once this returns.
+    client.sync(&path).await?;
+    service.set_permissions(&path, "cdrwa").await?;
+    soon("the lock is free", Lock::acquire(&path).on(&client).into_future()).await??.release().await?;
+    Ok(())
+}
+
 /// Serves one session as an empty read-only server, and counts its requests.
 async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestResult {
     let (mut stream, _) = listener.accept().await?;

@@ -114,7 +114,7 @@ impl LeadershipGuard {
     /// # Errors
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if the leader's znode was already gone, or if no server has
     ///   responded for so long that the session may have expired.
-    /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
+    /// - [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
     ///
     /// # Cancel safety
     /// The resignation starts when this method is called. Dropping the future does not cancel it.

@@ -155,7 +155,7 @@ where
     /// # Errors
     /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
     /// - [`Error::Client`] if the client was closed or the server rejects a request. If it rejects the resignation
-    ///   after `ControlFlow::Continue`, the leader's znode remains until the session ends.
+    ///   after `ControlFlow::Continue`, the leader's znode remains until the ACL is repaired or the session ends.
     ///
     /// Session expiry is not an error: the run continues in a new session.
     ///
@@ -272,7 +272,7 @@ where
         // Resigning can take long while disconnected, so update the role first.
         set_role(CandidateRole::Absent);
         match leadership.resign().await {
-            // The znode still exists, so another campaign would wait behind it until the session ends.
+            // The znode still exists, so another campaign would wait behind it, possibly forever.
             Err(error @ Error::Client(_)) if done.is_continue() && !shutdown.is_requested() => return Err(error),
             Err(error) => debug!(%error, "resignation failed"),
             Ok(()) => {}

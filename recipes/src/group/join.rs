@@ -196,7 +196,7 @@ impl<T> GroupMemberGuard<T> {
     /// Leaves the group, and waits until the member's znode is deleted.
     ///
     /// # Errors
-    /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
+    /// - [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
     /// - The error in [`PersistentNodeStatus::Ended`] if the member's znode was no longer maintained.
     ///
     /// # Cancel safety

@@ -61,8 +61,8 @@ impl LockBuilder {
     ///
     /// # Errors
     /// Besides timeouts and other rejected requests, this fails with [`Error::Client`] (`NOAUTH`) if the ACL of the
-    /// lock's path allows creating children but not deleting them. The contender's znode then remains until the session
-    /// ends, and blocks later contenders.
+    /// lock's path allows creating children but not deleting them. The contender's znode then blocks later contenders
+    /// until the ACL is repaired or the session ends.
     pub async fn try_acquire(self) -> Result<Option<LockGuard>, Error> {
         let options = self.effective_options()?;
         let held = options.wait_timeout().apply(options.try_now(self.naming)).await?;

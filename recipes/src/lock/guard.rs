@@ -41,8 +41,7 @@ impl LockGuard {
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if the lock's znode was already gone, or if no server has
     ///   responded for so long that the session may have expired. For a durable lock, such an outage gives
     ///   `Error::Timeout`.
-    /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends, or
-    ///   indefinitely if the lock is durable.
+    /// - [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
     ///
     /// # Cancel safety
     /// The release starts when this method is called. Dropping the future does not cancel it.

@@ -112,7 +112,7 @@ impl MultiLockBuilder {
             return Ok(Some(held));
         }
         while let Some(guard) = held.guards.pop() {
-            // If the znode cannot be deleted, the next attempt would wait behind it until the session ends.
+            // If the znode cannot be deleted, the next attempt would wait behind it, possibly forever.
             if let Err(error @ Error::Client(_)) = guard.release().await {
                 return Err(error);
             }

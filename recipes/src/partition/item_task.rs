@@ -68,7 +68,7 @@ impl PartitionItemTask {
     ///
     /// # Errors
     /// Fails if the item's lock cannot be acquired or regained, or if the server rejects the deletion of its znode.
-    /// Another attempt to acquire the item would wait behind that znode until the session ends.
+    /// Another attempt to acquire the item would wait behind that znode, possibly forever.
     pub(super) async fn run(&self) -> Result<(), Error> {
         let mut held = tokio::select! {
             biased;

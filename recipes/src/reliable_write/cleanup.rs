@@ -3,13 +3,16 @@
 //! A future can be dropped in the middle of a request, and a guard can be dropped outside any runtime. `Drop` therefore
 //! only queues the work, and one worker task per session completes the deletes. The delete of a non-ephemeral znode
 //! delays the closing of the client, because the end of the session would not remove that znode.
+//!
+//! A delete that is refused with `NOAUTH` reports the error at once, and is then retried while the session lives.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Call, Client, ClientCloseDelayGuard, CreatedNode, Version, WeakClient};
-use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
-use tokio::sync::{mpsc, watch};
+use menagerie_core::wire::{CreateMode, ErrorCode, Stat, Zxid, path};
+use tokio::sync::{Semaphore, mpsc, watch};
 use tokio::task::JoinSet;
 use tracing::{debug, warn};
 
@@ -17,8 +20,14 @@ use super::listing::SharedChildListings;
 use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
-use crate::common::retry::Backoff;
+use crate::common::retry::{Backoff, RETRY_DELAY};
 use crate::session::outage::OutageLimit;
+
+/// The maximum number of deletes that one session keeps retrying after `NOAUTH`. Further ones are given up.
+const MAX_DENIED_CLEANUPS: usize = 1000;
+
+/// The longest delay between the retries of a delete that was refused with `NOAUTH`.
+const MAX_DENIED_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The znode to delete. The variants differ in how the znode is identified.
 #[derive(Debug, Clone)]
@@ -94,7 +103,7 @@ pub(crate) struct CleanupGuard {
     outage_limit: OutageLimit,
 }
 
-/// The outcome of a background delete, or the error that made it give up.
+/// The outcome of a background delete, or the error that the server refused it with.
 pub(crate) type BackgroundDeleteResult = Result<CleanupOutcome, client::Error>;
 
 impl CleanupGuard {
@@ -251,11 +260,14 @@ impl CleanupWorkerHandle {
 async fn run_worker(mut requests: mpsc::UnboundedReceiver<ZnodeCleanupRequest>) {
     let mut in_flight = JoinSet::new();
     let listings = Arc::new(SharedChildListings::default());
+    let denied_permits = Arc::new(Semaphore::new(MAX_DENIED_CLEANUPS));
     loop {
         tokio::select! {
             biased;
             request = requests.recv() => match request {
-                Some(request) => drop(in_flight.spawn(run_cleanup(request, Arc::clone(&listings)))),
+                Some(request) => {
+                    in_flight.spawn(run_cleanup(request, Arc::clone(&listings), Arc::clone(&denied_permits)));
+                }
                 None => break,
             },
             Some(_ended) = in_flight.join_next() => {}
@@ -307,7 +319,12 @@ impl Drop for ZnodeCleanupRequest {
 }
 
 /// Retries the delete until the znode is known to be gone or a permanent error occurs, and publishes the result.
-async fn run_cleanup(mut request: ZnodeCleanupRequest, listings: Arc<SharedChildListings>) {
+/// Continues after `NOAUTH` if one of `denied_permits` is free.
+async fn run_cleanup(
+    mut request: ZnodeCleanupRequest,
+    listings: Arc<SharedChildListings>,
+    denied_permits: Arc<Semaphore>,
+) {
     // A prefixed target means that the creator never saw the reply to its create.
     let is_orphan = matches!(request.target, CleanupTarget::Prefixed { .. });
     if !request.resolve_create().await {
@@ -346,6 +363,13 @@ async fn run_cleanup(mut request: ZnodeCleanupRequest, listings: Arc<SharedChild
             debug!(target = ?request.target, "session ended; cleanup not needed");
         }
         Err(error) => {
+            // Another owner may adopt a non-ephemeral znode at a shared path, so it must not be deleted much later.
+            let may_retry = is_denied(error) && !matches!(request.target, CleanupTarget::NonEphemeral { .. });
+            if may_retry && let Ok(_permit) = denied_permits.try_acquire() {
+                warn!(target = ?request.target, %error, "cannot delete znode; retrying until the ACL is repaired");
+                request.done.send_replace(Some(Err(error.clone())));
+                return retry_denied(request, &listings).await;
+            }
             warn!(
                 target = ?request.target,
                 %error,
@@ -354,6 +378,29 @@ async fn run_cleanup(mut request: ZnodeCleanupRequest, listings: Arc<SharedChild
         }
     }
     request.done.send_replace(Some(outcome));
+}
+
+/// Retries a delete that was refused with `NOAUTH`, until it has another result or the session ends.
+async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &SharedChildListings) {
+    // The ACL may never be repaired, so the retries must not keep the client open.
+    (request.session, request.close_delay) = (None, None);
+    let Some(mut states) = request.client.upgrade().map(|client| client.states()) else { return };
+    let mut delay = RETRY_DELAY;
+    while tokio::time::timeout(delay, states.ended()).await.is_err() {
+        match remove(&request.client, listings, &mut request.target).await {
+            Err(error) if is_denied(&error) || error.is_retryable() || error.is_bad_version() => {
+                delay = (delay * 2).min(MAX_DENIED_BACKOFF);
+            }
+            removal => {
+                debug!(target = ?request.target, ?removal, "cleanup finished");
+                return;
+            }
+        }
+    }
+}
+
+fn is_denied(error: &client::Error) -> bool {
+    error.code() == Some(ErrorCode::NoAuth)
 }
 
 /// Makes one attempt to delete `target`. If `target` has a `NodeIdentity`, narrows it to the czxid of the matching

@@ -80,7 +80,7 @@ impl<A> RwLockGuard<A> {
     /// # Errors
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if the lock was no longer held, or if no server has responded for
     ///   a session timeout.
-    /// - [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends.
+    /// - [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
     ///
     /// # Cancel safety
     /// The release starts when this method is called. Dropping the future does not cancel it.

@@ -120,7 +120,7 @@ impl Schedule {
         let was_disconnected =
             matches!(ended, Err(Error::Lost { loss: LossReason::Suspended | LossReason::DeadlinePassed, .. }));
         match term.held.release().await {
-            // The znode still exists, so another campaign would wait behind it until the session ends.
+            // The znode still exists, so another campaign would wait behind it, possibly forever.
             Err(error @ Error::Client(_)) if was_disconnected && !shutdown.is_requested() => return Err(error),
             Err(error) => debug!(path = self.path, %error, "cannot release the schedule's leadership"),
             Ok(()) => {}

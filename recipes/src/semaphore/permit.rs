@@ -63,7 +63,7 @@ impl SemaphorePermit {
     /// # Errors
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if any of the permits was no longer held, or if no server has
     ///   responded for a session timeout.
-    /// - [`Error::Client`] if the server rejects a delete. That znode then remains until the session ends.
+    /// - [`Error::Client`] if the server rejects a delete. After `NOAUTH`, it is retried in the background.
     ///
     /// # Cancel safety
     /// The release starts when this method is called. Dropping the future does not cancel it.

@@ -239,8 +239,7 @@ impl WaitQueueEntry {
     /// returns `Ok` without confirmation, and the delete continues in the background.
     ///
     /// # Errors
-    /// Fails if the server rejects the delete. An ephemeral znode then remains until its session ends, and a durable
-    /// znode remains indefinitely.
+    /// Fails if the server rejects the delete. After `NOAUTH`, it is retried in the background.
     pub(crate) async fn leave(self) -> Result<(), Error> {
         let WaitQueueEntry { client, node, node_loss, cleanup, .. } = self;
         let removal = cleanup.unwrap_or_else(|| durable_cleanup(&client, &node)).finish_or_expire().await;

@@ -84,8 +84,7 @@ impl<G> WaitQueueTicket<G> {
     /// returns `Ok` without confirmation, and the delete continues in the background.
     ///
     /// # Errors
-    /// [`Error::Client`] if the server rejects the delete. The znode then remains until the session ends, or
-    /// indefinitely for a durable lock.
+    /// [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
     ///
     /// # Cancel safety
     /// The delete starts at the first poll. Dropping the future after that does not cancel it.
