@@ -6,12 +6,13 @@ use std::time::Duration;
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, soon, start_with_proxy, total_requests,
+    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, lead_until_lost, soon, start_with_proxy, total_requests,
     wait_for_children, wait_for_requests,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
+use menagerie_recipes::election::CandidateRole;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{Counter, Election, Error, Lock, Partition, Queue, Topic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -124,6 +125,29 @@ async fn election_run_fails_if_its_resignation_is_refused() -> TestResult {
     service.set_permissions(&path, "crwa").await?;
     let work = |_| std::future::ready(ControlFlow::<()>::Continue(()));
     let refused = soon("the run ends", Election::run(&path, "host-1", work).on(&client).into_future()).await?;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    Ok(())
+}
+
+/// Regression test: a revoked leader whose automatic release was refused campaigned again, and waited forever behind
+/// its own znode.
+#[tokio::test]
+async fn election_run_fails_if_its_automatic_release_is_refused() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, path) = (service.client().await?, service.path("leader"));
+    service.create_znode(&path).await?;
+    service.set_permissions(&path, "crwa").await?;
+    let election = Election::at(&path).on(&client);
+    let run = election.run("host-1", lead_until_lost).revoke_after(Duration::ZERO);
+    let mut role = run.role();
+    let revoke = async {
+        soon("host-1 leads", role.wait_for(|role| matches!(role, CandidateRole::Leader { .. }))).await??;
+        election.request_revoke("give way").await?.ok_or("no leader")?;
+        TestResult::Ok(())
+    };
+    let (refused, revoked) = tokio::join!(soon("the run ends", run.into_future()), revoke);
+    revoked?;
+    let refused = refused?;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
     Ok(())
 }

@@ -155,7 +155,8 @@ where
     /// # Errors
     /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
     /// - [`Error::Client`] if the client was closed or the server rejects a request. If it rejects the resignation
-    ///   after `ControlFlow::Continue`, the leader's znode remains until the ACL is repaired or the session ends.
+    ///   after `ControlFlow::Continue` or a revocation, the leader's znode remains until the ACL is repaired or the
+    ///   session ends.
     ///
     /// Session expiry is not an error: the run continues in a new session.
     ///
@@ -262,11 +263,12 @@ where
             Err(loss) => {
                 debug!(%loss, "leadership lost; work stopped");
                 set_role(CandidateRole::Suspended);
-                if let Some(regained) = shutdown.run_until_requested(leadership.regain()).await {
-                    regained?;
-                    continue;
+                match shutdown.run_until_requested(leadership.regain()).await {
+                    Some(Ok(())) => continue,
+                    // After a revocation, resigning shows whether the server has refused the automatic release.
+                    None | Some(Err(Error::Lost { loss: LossReason::Revoked, .. })) => ControlFlow::Continue(()),
+                    Some(Err(error)) => return Err(error),
                 }
-                ControlFlow::Continue(())
             }
         };
         // Resigning can take long while disconnected, so update the role first.
