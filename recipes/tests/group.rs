@@ -8,6 +8,7 @@ use crate::support::{
     start_with_client, start_with_proxy, wait_for_requests,
 };
 use futures_util::StreamExt;
+use futures_util::future::select_all;
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::codec::Json;
@@ -191,6 +192,31 @@ async fn lost_reply_does_not_make_two_members_of_one_session_share_a_name() -> T
     first.leave().await?;
     let second = soon("the second member joins", second).await???;
     assert!(client.get_data(second.path()).await?.1.czxid > before, "the second member must create its own znode");
+    Ok(())
+}
+
+/// Regression test: two joins with one id on one session lost the replies to their creates, and both adopted the znode
+/// that one of them had created.
+#[tokio::test]
+async fn concurrent_joins_do_not_share_a_znode_after_a_lost_reply() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("group");
+    service.create_znode(&path).await?;
+    let group = Group::at(&path).on(&client);
+    // Start both joins while disconnected, so that neither create is answered before the other is queued.
+    proxy.partition().await;
+    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
+    let mut joins = select_all([group.join("a").into_future(), group.join("a").into_future()]);
+    drop(poll_times(&mut joins, 20, Duration::from_millis(200)).await);
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
+    proxy.heal();
+    let (first, _, mut others) = soon("one member joins", joins).await?;
+    let (first, mut second) = (first?, others.pop().ok_or("no second join")?);
+    assert!(!proxy.is_armed());
+    let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;
+    assert!(!matches!(polled, LimitedPollOutcome::Ready(_)), "the second member must wait for the name");
+    first.leave().await?;
+    soon("the second member joins", second).await??.leave().await?;
     Ok(())
 }
 

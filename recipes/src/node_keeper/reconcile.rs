@@ -3,11 +3,13 @@
 //! Each step starts by reading the znode, so lost replies, deletions and writes by other clients are all handled in the
 //! same way.
 
+use std::collections::BTreeSet;
 use std::future::poll_fn;
 
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, EventKind, OneshotWatch, Version};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
+use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -37,6 +39,8 @@ pub(crate) struct NodeReconciler {
     /// one does not come from that create.
     seen_before_create: Zxid,
     cleanup: Option<CleanupGuard>,
+    /// Held for an ephemeral znode while `in_doubt` is set.
+    create_permit: Option<CreatePermit>,
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
     backoff: ResettingBackoff,
@@ -55,6 +59,7 @@ impl NodeReconciler {
             replaced: None,
             seen_before_create: Zxid::ZERO,
             cleanup: None,
+            create_permit: None,
             watch: None,
             backoff,
         }
@@ -70,7 +75,7 @@ impl NodeReconciler {
         self.spec.client = client;
         (self.watch, self.is_synced) = (None, false);
         if self.is_ephemeral() {
-            (self.czxid, self.in_doubt) = (None, false);
+            (self.czxid, self.in_doubt, self.create_permit) = (None, false, None);
         }
         if let Some(former) = self.cleanup.take() {
             former.disarm();
@@ -190,7 +195,7 @@ impl NodeReconciler {
     }
 
     fn adopt(&mut self, czxid: Zxid) {
-        (self.czxid, self.in_doubt) = (Some(czxid), false);
+        (self.czxid, self.in_doubt, self.create_permit) = (Some(czxid), false, None);
         self.arm_cleanup();
     }
 
@@ -222,15 +227,16 @@ impl NodeReconciler {
         }
     }
 
-    /// Disarms the cleanup, unless an unconfirmed create may have been applied.
+    /// Disarms the cleanup and releases the create permit, unless an unconfirmed create may have been applied.
     fn disarm_cleanup(&mut self) {
         if !self.in_doubt {
             self.cleanup.take().into_iter().for_each(CleanupGuard::disarm);
+            self.create_permit = None;
         }
     }
 
     async fn create(&mut self) -> Result<(), Error> {
-        let was_in_doubt = self.begin_create();
+        let was_in_doubt = self.begin_create().await;
         let NodeSpec { client, path, data, .. } = &self.spec;
         match client.create(path, data.clone(), self.spec.options()).await {
             Ok(created) => {
@@ -254,7 +260,10 @@ impl NodeReconciler {
 
     /// Arms the cleanup before a create is sent, so that the znode is deleted even if the reply is lost. Returns the
     /// previous value of `in_doubt`.
-    fn begin_create(&mut self) -> bool {
+    async fn begin_create(&mut self) -> bool {
+        if self.is_ephemeral() && self.create_permit.is_none() {
+            self.create_permit = Some(CreatePermit::acquire(&self.spec.client, &self.spec.path).await);
+        }
         (self.czxid, self.is_synced) = (None, false);
         if !self.in_doubt {
             self.seen_before_create = self.spec.client.last_zxid();
@@ -289,7 +298,7 @@ impl NodeReconciler {
     /// Replaces another owner's znode in one multi. With a separate delete and create, the other owner could recreate
     /// it in between, every time.
     async fn replace(&mut self, stat: &Stat) -> Result<(), Error> {
-        let was_in_doubt = self.begin_create();
+        let was_in_doubt = self.begin_create().await;
         self.replaced = Some(stat.czxid);
         let NodeSpec { client, path, data, .. } = &self.spec;
         let mut multi =
@@ -329,5 +338,35 @@ impl NodeReconciler {
         }
         let should_reread = error.is_no_node() || error.is_bad_version() || error.may_have_applied();
         if should_reread { Ok(()) } else { Err(error.into()) }
+    }
+}
+
+/// The paths for which a [`CreatePermit`] exists, stored as a client extension.
+struct PendingCreates(watch::Sender<BTreeSet<String>>);
+
+/// The exclusive right, within one session, to have an unconfirmed create at a path.
+///
+/// After a lost reply, a reconciler recognizes its ephemeral znode by the session and the czxid. That cannot
+/// distinguish two concurrent creates of the same session.
+struct CreatePermit {
+    pending: watch::Sender<BTreeSet<String>>,
+    path: String,
+}
+
+impl CreatePermit {
+    async fn acquire(client: &Client, path: &str) -> Self {
+        let pending = client.extension(|| PendingCreates(watch::Sender::new(BTreeSet::new()))).0.clone();
+        let (path, mut changes) = (client.complete_path(path), pending.subscribe());
+        while !pending.send_if_modified(|paths| paths.insert(path.clone())) {
+            // This cannot fail, because `pending` keeps the channel open.
+            let _ = changes.changed().await;
+        }
+        CreatePermit { pending, path }
+    }
+}
+
+impl Drop for CreatePermit {
+    fn drop(&mut self) {
+        self.pending.send_if_modified(|paths| paths.remove(&self.path));
     }
 }
