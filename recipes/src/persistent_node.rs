@@ -14,7 +14,7 @@
 //! * **Guarantee.** While the handle exists and the client has a session, the znode exists with the data that was set
 //!   last. It is recreated after a delete or session expiry, and rewritten if another client changes its data. If
 //!   another session has taken the path, the znode is recreated once the path is free. A fatal error, such as `NOAUTH`,
-//!   ends the maintenance.
+//!   ends the maintenance. A rejected [`PersistentNode::set`] is not fatal: the previous data is kept.
 //! * **Failures.** If the process dies, an ephemeral znode remains until the session expires, a TTL znode remains for
 //!   about its TTL, and a persistent znode remains indefinitely. Lost replies are handled transparently.
 //! * **Fencing.** None: the znode grants no exclusive access.
@@ -125,7 +125,7 @@ impl PersistentNode {
     ///
     /// # Errors
     /// - The error in [`PersistentNodeStatus::Ended`] if the znode is no longer maintained.
-    /// - [`Error::Client`] if the data does not fit in a request. The previous data is kept.
+    /// - [`Error::Client`] if the data is too large or the server rejects it. The previous data is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     ///
     /// # Cancel safety

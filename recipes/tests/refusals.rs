@@ -12,9 +12,10 @@ use crate::support::{
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
+use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::CandidateRole;
 use menagerie_recipes::topic::TopicStartPosition;
-use menagerie_recipes::{Counter, Election, Error, Lock, Partition, Queue, Topic};
+use menagerie_recipes::{Counter, Election, Error, Group, Lock, Partition, PersistentNodeStatus, Queue, Topic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -230,6 +231,40 @@ async fn abandoned_znode_is_deleted_once_the_acl_allows_it() -> TestResult {
     client.sync(&path).await?;
     service.set_permissions(&path, "cdrwa").await?;
     soon("the lock is free", Lock::acquire(&path).on(&client).into_future()).await??.release().await?;
+    Ok(())
+}
+
+/// Regression test: a `set` that the server rejected ended the membership and deleted the member's znode.
+#[tokio::test]
+async fn rejected_set_keeps_the_member_with_its_old_payload() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, path) = (service.client().await?, service.path("group"));
+    service.create_znode(&path).await?;
+    let member = Group::join(&path, "a").on(&client).payload("old").await?;
+    service.set_permissions(member.path(), "ra").await?;
+    let refused = soon("`set` returns", member.set("rejected")).await?;
+    assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    let status = member.status().borrow().clone();
+    assert!(matches!(status, PersistentNodeStatus::Present { .. }), "{status:?}");
+    client.delete(member.path(), -1).await?;
+    wait_for_children(&service, &path, 1).await?;
+    client.sync(&path).await?;
+    assert_eq!(client.get_data(member.path()).await?.0, "old");
+    soon("the next `set` returns", member.set("new")).await??;
+    Ok(())
+}
+
+/// Regression test: an update that the server rejected stayed in the instance record, and ended the registration.
+#[tokio::test]
+async fn rejected_update_keeps_the_previous_instance_record() -> TestResult {
+    let service = TestService::start().await?;
+    let client = service.client().await?;
+    let registry = ServiceRegistry::<()>::at(service.path("services")).on(&client);
+    let registration = registry.register(ServiceInstance::new("web")).await?;
+    service.set_permissions(registration.path(), "ra").await?;
+    assert!(soon("the update returns", registration.set_enabled(false)).await?.is_err());
+    assert!(registration.instance().enabled);
+    registration.unregister().await?;
     Ok(())
 }
 

@@ -1,6 +1,6 @@
 //! Registration of service instances.
 
-use std::sync::{Mutex, PoisonError};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
@@ -146,7 +146,7 @@ pub struct RegistrationGuard<T> {
 impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// Returns a copy of the instance record, including updates that are still being written.
     pub fn instance(&self) -> ServiceInstance<T> {
-        self.instance.lock().unwrap_or_else(PoisonError::into_inner).clone()
+        self.lock_instance().clone()
     }
 
     /// Returns the path of the instance's znode.
@@ -167,7 +167,7 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// # Errors
     /// - [`Error::Invalid`] if `change` modifies the name, ID or service type.
     /// - [`Error::Payload`] if the instance cannot be serialized.
-    /// - [`Error::Client`] if the record does not fit in a request. The previous record is kept.
+    /// - [`Error::Client`] if the record is too large or the server rejects it. The previous record is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     /// - The error that ended the registration, such as [`Error::Client`] if the client was closed.
     ///
@@ -175,7 +175,7 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// The update starts when the future is first polled. Dropping the future after that does not cancel it.
     pub async fn update(&self, change: impl FnOnce(&mut ServiceInstance<T>)) -> Result<(), Error> {
         let registered = {
-            let mut instance = self.instance.lock().unwrap_or_else(PoisonError::into_inner);
+            let mut instance = self.lock_instance();
             let mut new = instance.clone();
             change(&mut new);
             if (&new.name, &new.id, new.service_type) != (&instance.name, &instance.id, instance.service_type) {
@@ -207,6 +207,17 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// - [`Error::Timeout`] if the instance is permanent and no server has responded for a session timeout.
     pub async fn unregister(self) -> Result<(), Error> {
         self.node.remove().await
+    }
+
+    /// Locks the instance record, and first undoes any update that the server has rejected.
+    fn lock_instance(&self) -> MutexGuard<'_, ServiceInstance<T>> {
+        let mut instance = self.instance.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(data) = self.node.take_reverted()
+            && let Ok(previous) = Codec::<ServiceInstance<T>>::decode(&Json, &data)
+        {
+            *instance = previous;
+        }
+        instance
     }
 }
 

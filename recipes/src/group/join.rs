@@ -178,7 +178,7 @@ impl<T> GroupMemberGuard<T> {
     /// # Errors
     /// - The error in [`PersistentNodeStatus::Ended`] if the member's znode is no longer maintained.
     /// - [`Error::Payload`] if the codec cannot encode the payload.
-    /// - [`Error::Client`] if the payload does not fit in a request. The previous payload is kept.
+    /// - [`Error::Client`] if the payload is too large or the server rejects it. The previous payload is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     ///
     /// # Cancel safety

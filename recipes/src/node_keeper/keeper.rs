@@ -2,7 +2,7 @@
 //! session expiry.
 
 use std::future::pending;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, Mutex, OnceLock, PoisonError};
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, ClientCloseDelayGuard, CreateOptions, WeakClient};
@@ -11,7 +11,7 @@ use tracing::debug;
 
 use super::reconcile::NodeReconciler;
 use super::spec::{NodeSpec, PersistentNodeStatus};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, LossReason, is_session_over};
 use crate::session::binding::next_session;
 use crate::session::outage::OutageLimit;
 
@@ -19,6 +19,9 @@ use crate::session::outage::OutageLimit;
 type NodeKeeperSetDataRequest = (Bytes, NodeKeeperReplySender);
 
 type NodeKeeperReplySender = oneshot::Sender<Result<(), Error>>;
+
+/// The data that the task has reverted to because the newest update was rejected. The next update clears it.
+type RevertedData = Arc<Mutex<Option<Bytes>>>;
 
 /// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.
 /// [`NodeKeeper::remove`] still deletes the znode.
@@ -34,6 +37,7 @@ pub(crate) struct NodeKeeper {
     path: String,
     create_options: CreateOptions,
     updates: mpsc::UnboundedSender<NodeKeeperSetDataRequest>,
+    reverted: RevertedData,
     remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
     outage_limit: OutageLimit,
@@ -60,7 +64,14 @@ impl NodeKeeper {
         let (remove_tx, remove_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (path, outage_limit) = (spec.path.clone(), OutageLimit::new(&spec.client));
-        let desired = DesiredData { data: spec.data.clone(), updates: updates_rx, waiting: Vec::new() };
+        let reverted = RevertedData::default();
+        let desired = DesiredData {
+            written: spec.data.clone(),
+            updates: updates_rx,
+            waiting: Vec::new(),
+            is_reverting: false,
+            reverted: Arc::clone(&reverted),
+        };
         let (client, create_options, is_ephemeral) =
             (spec.client.downgrade(), spec.options(), spec.mode.is_ephemeral());
         let close_delay = Arc::new(OnceLock::new());
@@ -69,7 +80,18 @@ impl NodeKeeper {
             run(spec, desired, remove_rx, status_tx).await;
             drop(task_delay);
         });
-        NodeKeeper { client, path, create_options, updates, remove_tx, status, outage_limit, is_ephemeral, close_delay }
+        NodeKeeper {
+            client,
+            path,
+            create_options,
+            updates,
+            reverted,
+            remove_tx,
+            status,
+            outage_limit,
+            is_ephemeral,
+            close_delay,
+        }
     }
 
     /// Waits until the znode exists for the first time, or returns the error that stopped the task.
@@ -97,7 +119,8 @@ impl NodeKeeper {
 
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
     /// written. It fails if no server responds for a session timeout ([`OutageLimit`]), because applications call this
-    /// during shutdown, for example to disable a service instance.
+    /// during shutdown, for example to disable a service instance. If the server rejects the data, the future fails
+    /// and the task continues with the previous data.
     ///
     /// # Errors
     /// Fails without queuing the update if `data` is too large for the request that would recreate the znode.
@@ -106,10 +129,19 @@ impl NodeKeeper {
             client.validate_create(&self.path, data.clone(), self.create_options.clone())?;
         }
         let (reply, reply_rx) = oneshot::channel();
+        let mut reverted = self.reverted.lock().unwrap_or_else(PoisonError::into_inner);
+        *reverted = None;
         // If the task has ended, the failed send drops `reply`, and the future below returns the task's error.
         drop(self.updates.send((data, reply)));
+        drop(reverted);
         let written = async move { reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error())) };
         Ok(self.outage_limit.apply(&self.path, written))
+    }
+
+    /// Returns the data that is desired again because the newest update was rejected, once per rejection.
+    #[cfg(feature = "json")]
+    pub(crate) fn take_reverted(&self) -> Option<Bytes> {
+        self.reverted.lock().unwrap_or_else(PoisonError::into_inner).take()
     }
 
     /// Deletes the znode and waits until it is gone. Dropping the future after the first poll does not cancel the
@@ -131,37 +163,56 @@ impl NodeKeeper {
 
 /// The data that the znode should have, and the queue of updates to it.
 struct DesiredData {
-    data: Bytes,
+    /// The data that was written last, or the initial data.
+    written: Bytes,
     updates: mpsc::UnboundedReceiver<NodeKeeperSetDataRequest>,
-    /// The `set` callers that are waiting for their data, or newer data, to be written.
-    waiting: Vec<NodeKeeperReplySender>,
+    /// The updates that are waiting for their data, or newer data, to be written. The last one is the desired data.
+    waiting: Vec<NodeKeeperSetDataRequest>,
+    /// Set from a rejection until the next success. New updates stay queued meanwhile, so that a stream of rejected
+    /// updates cannot keep older data from being written.
+    is_reverting: bool,
+    reverted: RevertedData,
 }
 
 impl DesiredData {
-    /// Applies all queued updates and returns the newest data.
+    /// Receives the queued updates, unless `is_reverting` is set, and returns the desired data.
     fn latest(&mut self) -> Bytes {
-        while let Ok(set) = self.updates.try_recv() {
-            self.apply_update(set);
+        while !self.is_reverting
+            && let Ok(update) = self.updates.try_recv()
+        {
+            self.waiting.push(update);
         }
-        self.data.clone()
+        self.waiting.last().map_or(&self.written, |(data, _)| data).clone()
     }
 
     /// Waits for the next update.
     async fn changed(&mut self) {
         match self.updates.recv().await {
-            Some(set) => self.apply_update(set),
+            Some(update) => self.waiting.push(update),
             None => pending().await,
         }
     }
 
-    fn apply_update(&mut self, (data, reply): NodeKeeperSetDataRequest) {
-        self.data = data;
-        self.waiting.push(reply);
-    }
-
     /// Notifies the waiting callers that the data last returned by [`latest`](Self::latest) has been written.
     fn confirm_written(&mut self) {
-        self.waiting.drain(..).for_each(|reply| drop(reply.send(Ok(()))));
+        self.is_reverting = false;
+        for (data, reply) in self.waiting.drain(..) {
+            self.written = data;
+            drop(reply.send(Ok(())));
+        }
+    }
+
+    /// Fails the newest waiting update with `error`, and reverts to the data before it. Returns `error` if no update is
+    /// waiting.
+    fn reject(&mut self, error: Error) -> Result<(), Error> {
+        let Some((_, reply)) = self.waiting.pop() else { return Err(error) };
+        self.is_reverting = true;
+        let previous = self.latest();
+        // `NodeKeeper::set` sends under this lock, so an empty queue means that no newer update exists.
+        let mut reverted = self.reverted.lock().unwrap_or_else(PoisonError::into_inner);
+        *reverted = self.updates.is_empty().then_some(previous);
+        drop(reply.send(Err(error)));
+        Ok(())
     }
 }
 
@@ -218,6 +269,11 @@ async fn reconcile_forever(
                 match next_session(client) {
                     Ok(session) => reconciler.switch_session(session),
                     Err(error) => return error,
+                }
+            }
+            Err(Error::Client(error)) if !is_session_over(&error) => {
+                if let Err(error) = desired.reject(Error::Client(error)) {
+                    return error;
                 }
             }
             Err(error) => return error,
