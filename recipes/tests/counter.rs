@@ -279,3 +279,17 @@ async fn chunk_with_an_indeterminate_reservation_is_skipped() -> TestResult {
     assert!(!proxy.is_armed());
     Ok(())
 }
+
+/// Regression test: Kazoo's `Counter` creates its znode without data, which `CounterLayout::Int` reported as malformed.
+#[tokio::test]
+async fn empty_znode_created_by_kazoo_counts_as_zero() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("count");
+    service.create_znode(&path).await?;
+    client.sync(&path).await?;
+    let counter = Counter::at(&path).on(&client).layout(CounterLayout::Int);
+    assert_eq!(counter.get().await?, 0);
+    assert_eq!(counter.add(2).await?, CounterUpdate { pre: 0, post: 2 });
+    assert_eq!(client.get_data(&path).await?.0, &[0, 0, 0, 2][..]);
+    Ok(())
+}

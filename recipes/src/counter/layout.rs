@@ -22,7 +22,7 @@ pub enum CounterLayout {
     #[default]
     Long,
     /// 4 bytes, big-endian. Used by Curator's `SharedCount` and `DistributedAtomicInteger`, and by Kazoo's `Counter`
-    /// with `support_curator`.
+    /// with `support_curator`. An empty znode counts as 0, because Kazoo creates the znode without data.
     Int,
 }
 
@@ -41,6 +41,7 @@ impl CounterLayout {
     pub(super) fn decode(self, path: &str, data: &[u8]) -> Result<i64, Error> {
         let number = match self {
             CounterLayout::Long => data.try_into().ok().map(i64::from_be_bytes),
+            CounterLayout::Int if data.is_empty() => Some(0),
             CounterLayout::Int => data.try_into().ok().map(|bytes| i64::from(i32::from_be_bytes(bytes))),
         };
         let detail = match self {
