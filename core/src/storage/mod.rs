@@ -66,7 +66,7 @@ pub use base_snapshot::{TruncationBaseSnapshot, base_snapshot, oldest_snapshot};
 pub use copy_marker::{has_copy_marker, set_copy_marker};
 pub use damage::{DAMAGED_FILE, accept_loss, forget_history, is_loss_accepted};
 pub use discarded::{DiscardedHistoryRetention, purge_superseded, superseded_directories};
-pub use disk::{DirLock, Disk, MemDisk, RealDisk, lock};
+pub use disk::{DirLock, Disk, MemDisk, RealDisk, lock, lock_all};
 pub use epoch_files::EpochFile;
 pub use epochs::{StoredEpochs, read_epochs};
 pub use error::Error;

@@ -145,6 +145,23 @@ async fn second_server_on_the_same_directory_fails_to_start() {
     server.stop().await;
 }
 
+/// Regression test: only `version-2` was locked, and the lock moved with it. A second server could then start in the
+/// same `dataDir` or `dataLogDir`.
+#[tokio::test]
+async fn directories_stay_locked_after_version_2_is_moved() {
+    let [data, logs, other] = [(); 3].map(|()| tempfile::tempdir().unwrap());
+    let both = |data: &Path, logs: &Path| ServerConfig { data_log_dir: logs.to_owned(), ..config(data) };
+    let server = Server::start(both(data.path(), logs.path())).await.unwrap();
+    for dir in [data.path(), logs.path()] {
+        std::fs::rename(dir.join("version-2"), dir.join("version-2.old")).unwrap();
+    }
+    for second in [both(data.path(), other.path()), both(other.path(), logs.path())] {
+        let error = Server::start(second).await.unwrap_err();
+        assert!(error.to_string().contains("in use by another server"), "{error}");
+    }
+    server.stop().await;
+}
+
 /// Regression test: if `dataLogDir` was another path to `dataDir`, the server locked the directory twice and reported
 /// it as in use.
 #[tokio::test]

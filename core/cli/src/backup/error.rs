@@ -66,6 +66,11 @@ pub(super) enum BackupCommandError {
          running members were restored from this file, add --ignore-running-members"
     )]
     MemberRunning { id: i64, address: std::net::SocketAddr },
+    #[error(
+        "a server is listening on the client port, {0}. Stop that server first. If it uses other data directories, add \
+         --ignore-running-members"
+    )]
+    ServerRunning(std::net::SocketAddr),
 }
 
 impl BackupCommandError {

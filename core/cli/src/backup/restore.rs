@@ -57,17 +57,15 @@ pub(super) fn run(
     for dir in [&snap_dir, &log_dir] {
         RealDisk.create_dir_all(dir).map_err(BackupCommandError::file(dir))?;
     }
-    let dirs = if RealDisk.is_same_dir(&snap_dir, &log_dir) { vec![&snap_dir] } else { vec![&snap_dir, &log_dir] };
-    let mut locks = Vec::new();
-    for dir in &dirs {
-        locks.push(storage::lock(&RealDisk, dir).map_err(|error| match error {
-            storage::Error::InUse { dir } => BackupCommandError::InUse(dir),
-            other => BackupCommandError::Storage(other),
-        })?);
-    }
+    // The locks on the parents detect a running server whose `version-2` has been moved aside.
+    let locked = storage::lock_all(&RealDisk, &[&snap_dir, &log_dir, &config.data_dir, &config.data_log_dir]);
+    let _locks = locked.map_err(|error| match error {
+        storage::Error::InUse { dir } => BackupCommandError::InUse(dir),
+        other => BackupCommandError::Storage(other),
+    })?;
     // Complete any interrupted restore first. Its result counts as existing data.
     storage::finish_restore(&RealDisk, &snap_dir, &log_dir)?;
-    for dir in dirs {
+    for dir in [&snap_dir, &log_dir] {
         if !storage::snapshot_files(&RealDisk, dir)?.is_empty() || !storage::log_files(&RealDisk, dir)?.is_empty() {
             return Err(BackupCommandError::NotEmpty(dir.clone()));
         }
@@ -83,7 +81,7 @@ pub(super) fn run(
 }
 
 /// Fails if a member of the ensemble is found running. Probes each election port, on which a member listens whether or
-/// not it has a quorum.
+/// not it has a quorum. Then probes the plaintext client port, because a standalone server has no election port.
 fn ensure_members_stopped(config: &ServerConfig) -> Result<(), BackupCommandError> {
     for (&id, member) in config.ensemble.iter().flat_map(|ensemble| &ensemble.members) {
         let hosts =
@@ -93,5 +91,7 @@ fn ensure_members_stopped(config: &ServerConfig) -> Result<(), BackupCommandErro
             return Err(BackupCommandError::MemberRunning { id, address });
         }
     }
-    Ok(())
+    let listening =
+        config.client_address.filter(|address| TcpStream::connect_timeout(address, CONNECT_TIMEOUT).is_ok());
+    listening.map_or(Ok(()), |address| Err(BackupCommandError::ServerRunning(address)))
 }

@@ -53,10 +53,8 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         let created = disk().create_dir_all(directory);
         created.map_err(|source| storage::Error::Io { action: "create", path: directory.clone(), source })?;
     }
-    let mut locks = vec![storage::lock(disk().as_ref(), &snapshot_dir)?];
-    if !disk().is_same_dir(&log_dir, &snapshot_dir) {
-        locks.push(storage::lock(disk().as_ref(), &log_dir)?);
-    }
+    // Lock the parents too, because a lock moves with its directory if `version-2` is renamed.
+    let locks = storage::lock_all(disk().as_ref(), &[&snapshot_dir, &log_dir, &config.data_dir, &config.data_log_dir])?;
     if let Some(zxid) = storage::finish_restore(disk().as_ref(), &snapshot_dir, &log_dir)? {
         let name = format!("before-restore.{:x}", zxid.0);
         let (snapshots, logs) = (snapshot_dir.join(&name), log_dir.join(&name));

@@ -133,6 +133,20 @@ pub fn lock(disk: &dyn Disk, dir: &Path) -> Result<DirLock, Error> {
     }
 }
 
+/// Locks each of `dirs` like [`lock`]. Paths that name the same directory share one lock.
+///
+/// # Errors
+/// Same as [`lock`].
+pub fn lock_all(disk: &dyn Disk, dirs: &[&Path]) -> Result<Vec<DirLock>, Error> {
+    let mut locks = Vec::new();
+    for (index, dir) in dirs.iter().enumerate() {
+        if !dirs[..index].iter().any(|locked| disk.is_same_dir(locked, dir)) {
+            locks.push(lock(disk, dir)?);
+        }
+    }
+    Ok(locks)
+}
+
 /// Fsyncs the parent directory of `path`, which makes the file's directory entry durable.
 pub(super) fn sync_parent(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
     sync_dir(disk, path.parent().unwrap_or(path))

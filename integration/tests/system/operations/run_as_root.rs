@@ -33,7 +33,8 @@ async fn files_written_by_root_belong_to_the_owner_of_the_data_directory() -> Te
     let home = tempfile::tempdir()?;
     let (data, config) = (home.path().join("data"), home.path().join("zoo.cfg"));
     let (version_dir, log) = (data.join("version-2"), data.join("version-2/log.1"));
-    fs::write(&config, format!("dataDir={}\nclientPort=2181\n", data.display()))?;
+    // `restore` refuses to run if a server listens on the client port, as an installed ZooKeeper may on 2181.
+    fs::write(&config, format!("dataDir={}\nclientPort=1\n", data.display()))?;
     fs::create_dir(&data)?;
     let backup = offline::files(&server.data_dir(), "snapshot.")?.into_iter().next().ok_or("no snapshot")?;
     check_owners(home.path(), &["restore", "--allow-fuzzy"], &[&backup, &config])?;
