@@ -21,6 +21,7 @@ use super::context::stored_membership;
 use super::context::throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
 use super::disk::dispatch::SharedDiskWorker;
 use super::disk::history::{LogHistoryReaders, TxnLogReadSettings};
+use super::disk::missing::MissingFileCheck;
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::SpaceReclaimer;
 use super::disk::recover::{RecoveredState, directories, recover, recover_options};
@@ -297,6 +298,7 @@ fn open_replica(
         reclaimer: SpaceReclaimer::new(config, &space, &shared, metrics),
         space,
         commits,
+        missing: MissingFileCheck::new(config, Arc::clone(&snapshotter.missing)),
         snapshotter,
         fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
         clock,

@@ -10,6 +10,7 @@ use std::sync::Arc;
 
 use super::base_snapshot::{base_snapshot, check_replay};
 use super::discarded::{DiscardedHistoryDir, DiscardedHistoryRetention, TRUNCATED};
+use super::disk::exists;
 use super::install::{self, ReceivedSnapshot};
 use super::watermarks::WatermarkFileWriter;
 use super::{
@@ -121,6 +122,33 @@ impl DurableStore {
     /// Returns the size of the current log file in bytes, including buffered data.
     pub fn file_bytes(&self) -> u64 {
         self.log.file_bytes()
+    }
+
+    /// Returns whether the open log file has been deleted or moved, so that a restart would not find its transactions.
+    pub fn is_log_missing(&self) -> bool {
+        self.log.open_path().is_some_and(|path| matches!(exists(self.disk.as_ref(), path), Ok(false)))
+    }
+
+    /// Rewrites the watermarks from memory if they are missing. If `with_epochs` is set, also rewrites missing or
+    /// damaged epoch files; this is allowed only for an ensemble member whose history is intact. Returns whether
+    /// anything was written. All appended transactions must have been synced.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if a write fails. The store remains usable.
+    pub fn rewrite_missing(&mut self, with_epochs: bool) -> Result<bool, Error> {
+        self.watermarks.as_mut().map_or(Ok(false), |marks| marks.rewrite_missing(&self.snap_dir, with_epochs))
+    }
+
+    /// Lets the next start accept files that end at `last`. No later transaction may have been acknowledged.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if a write fails.
+    pub fn lower_watermarks(&mut self, last: Zxid) -> Result<(), Error> {
+        self.run_or_stop(|store| {
+            store.update_watermarks(|marks| marks.lower(last))?;
+            commit_marker::recover(store.disk.as_ref(), &store.snap_dir, last)?;
+            store.raise_watermarks(last)
+        })
     }
 
     /// Durably writes `acceptedEpoch`. The member must not follow a leader of an older epoch afterwards.

@@ -165,6 +165,25 @@ impl WatermarkFileWriter {
         Ok(())
     }
 
+    /// Writes the file again if it has been deleted. If `with_epochs` is set, also rewrites each epoch file that is
+    /// missing, damaged or lower than it was. Returns whether anything was written.
+    pub(super) fn rewrite_missing(&mut self, snap_dir: &Path, with_epochs: bool) -> Result<bool, Error> {
+        // The watermarks come first, so that a start after a crash finds out what else is missing.
+        let mut is_rewritten = self.file.is_some() && matches!(disk::exists(self.disk.as_ref(), &self.path), Ok(false));
+        if is_rewritten {
+            self.replace()?;
+        }
+        let Some((accepted, current)) = self.marks.epochs.filter(|_| with_epochs) else { return Ok(is_rewritten) };
+        for (file, epoch) in [(EpochFile::current(snap_dir), current), (EpochFile::accepted(snap_dir), accepted)] {
+            // An I/O error, such as a lack of file descriptors, says nothing about the contents.
+            if file.read(self.disk.as_ref()).map_or_else(|error| error.is_corruption(), |found| found < Some(epoch)) {
+                file.write(self.disk.as_ref(), epoch)?;
+                is_rewritten = true;
+            }
+        }
+        Ok(is_rewritten)
+    }
+
     fn write_slots(&mut self, first: usize, slots: &[u8]) -> Result<(), Error> {
         match &mut self.file {
             Some(file) => file.write_at((first * SLOT_BYTES) as u64, slots).map_err(Error::io("write", &self.path)),

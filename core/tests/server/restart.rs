@@ -268,3 +268,59 @@ async fn check_repair_after_compression_change(before: Option<Compression>, afte
     assert!(version.join(new_name).exists());
     Server::start(config_with(after)).await.unwrap().stop().await;
 }
+
+/// Regression test: the repair did not recreate a deleted `version-2`. The server exited at its next write, and then
+/// started with an empty tree.
+#[tokio::test]
+async fn deleted_version_2_is_recreated_from_memory() {
+    let delete = |version: &Path| {
+        // Rename first, so that the repair cannot start in the middle of the deletion.
+        std::fs::rename(version, version.with_extension("old")).unwrap();
+        std::fs::remove_dir_all(version.with_extension("old")).unwrap();
+    };
+    check_repair_after_deletion(Duration::from_millis(20), delete).await;
+}
+
+/// Regression test: the server kept appending to a deleted log file until the next scrub, up to an hour later.
+#[tokio::test]
+async fn deleted_open_log_is_repaired_before_the_next_scrub_is_due() {
+    let delete = |version: &Path| std::fs::remove_file(version.join("log.1")).unwrap();
+    check_repair_after_deletion(Duration::from_hours(1), delete).await;
+}
+
+/// Regression test: a graceful stop lost the acknowledged writes in a log file that had been deleted while it was open.
+#[tokio::test]
+async fn graceful_stop_writes_a_snapshot_if_the_open_log_was_deleted() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = ServerConfig { scrub_interval: None, ..config(directory.path()) };
+    let (server, client) = start(config.clone()).await;
+    std::fs::remove_file(directory.path().join("version-2/log.1")).unwrap();
+    client.create("/acknowledged", "", CreateMode::Persistent).await.unwrap();
+    server.stop().await;
+    let (server, client) = start(config).await;
+    assert!(client.exists("/acknowledged").await.unwrap().is_some());
+    server.stop().await;
+}
+
+/// Calls `delete` with the `version-2` of a running server, and keeps writing until the server has written a new
+/// snapshot. Then checks that a crash loses nothing.
+async fn check_repair_after_deletion(scrub_interval: Duration, delete: impl FnOnce(&Path)) {
+    let directory = tempfile::tempdir().unwrap();
+    let version = directory.path().join("version-2");
+    let (server, client) =
+        start(ServerConfig { scrub_interval: Some(scrub_interval), ..config(directory.path()) }).await;
+    client.create("/before", "", CreateMode::Persistent).await.unwrap();
+    delete(&version);
+    let write = async {
+        while snapshot_files(&RealDisk, &version).unwrap().iter().all(|file| file.zxid == Zxid::ZERO) {
+            client.set_data("/before", "x", Version::Any).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+        client.create("/after", "", CreateMode::Persistent).await.unwrap();
+    };
+    tokio::time::timeout(Duration::from_secs(30), write).await.expect("no snapshot was written");
+    server.abort().await;
+    let (server, client) = start(config(directory.path())).await;
+    assert!(client.exists("/before").await.unwrap().is_some() && client.exists("/after").await.unwrap().is_some());
+    server.stop().await;
+}

@@ -5,6 +5,7 @@ pub(crate) mod commits;
 pub(crate) mod dispatch;
 pub(crate) mod fsync_time;
 pub(crate) mod history;
+pub(crate) mod missing;
 pub(crate) mod purge;
 pub(crate) mod queue;
 pub(crate) mod reclaim;

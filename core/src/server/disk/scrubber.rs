@@ -8,11 +8,12 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::io::Errno;
 use tokio::sync::watch;
 
+use super::missing::CHECK_INTERVAL;
 use super::snapshotter::Snapshotter;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
@@ -73,11 +74,23 @@ impl Scrubber {
         Some(Scrubber { server, files, compression, interval: config.scrub_interval?, bytes_per_second })
     }
 
-    /// Scrubs until the server stops. The first pass waits too, because recovery has just read the files.
+    /// Scrubs until the server stops. The first pass waits too, because recovery has just read the files. A pass starts
+    /// early if the disk thread has found a file missing.
     pub(crate) fn run(&self) {
-        let mut delay = self.interval;
-        while self.sleep(delay) {
-            delay = if self.is_serving() && self.scrub() { self.interval } else { self.interval.min(RETRY_DELAY) };
+        let missing = &self.server.snapshotter.missing;
+        let (mut delay, mut last_pass, mut seen) = (self.interval, Instant::now(), 0);
+        while self.sleep(delay.min(CHECK_INTERVAL)) {
+            let found = missing.found.load(Ordering::Acquire);
+            if found == seen && last_pass.elapsed() < delay {
+                continue;
+            }
+            delay = if self.is_serving() && self.scrub() {
+                missing.scrubbed.store(found, Ordering::Release);
+                self.interval
+            } else {
+                self.interval.min(RETRY_DELAY)
+            };
+            (last_pass, seen) = (Instant::now(), found);
         }
     }
 

@@ -7,6 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
+use super::missing::MissingFileStatus;
 use super::purge::PurgeSchedule;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
@@ -19,6 +20,7 @@ use crate::wire::Zxid;
 
 /// Writes snapshots of the shared tree.
 pub(crate) struct Snapshotter {
+    pub(crate) missing: Arc<MissingFileStatus>,
     shared: Arc<SharedReplicaState>,
     metrics: Arc<ServerMetrics>,
     snapshot_dir: PathBuf,
@@ -64,6 +66,7 @@ impl Snapshotter {
         let log =
             Mutex::new(DurableLogProgress { last, is_awaited: false, is_snapshot_waiting: false, other_waiters: 0 });
         Snapshotter {
+            missing: Arc::default(),
             shared,
             metrics,
             snapshot_dir: version_dir(&config.data_dir),
@@ -229,6 +232,18 @@ impl Snapshotter {
     /// Writes a snapshot on the calling thread, without pacing.
     pub(crate) fn write(&self) -> Result<(), storage::Error> {
         self.write_with(|| ())
+    }
+
+    /// Writes a snapshot on the disk thread as it exits, and returns its zxid. Returns `None` if the tree may be wrong.
+    pub(super) fn write_final(&self) -> Result<Option<Zxid>, storage::Error> {
+        self.join();
+        if self.pending_reloads.load(Ordering::Acquire) > 0 || self.shared.tree_status() != TreeIntegrityStatus::Exact {
+            return Ok(None);
+        }
+        // The log no longer advances, so the snapshot must not wait for it.
+        lock(&self.log).is_awaited = true;
+        let last = self.shared.tree().last_zxid();
+        self.write().map(|()| Some(last))
     }
 
     /// Writes a paced snapshot that leaves most CPU and disk time to clients. Pacing stops once a thread waits for it.

@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
+use super::missing::MissingFileCheck;
 use super::queue::{DiskOperation, DiskQueue, DiskTask, TxnLogBatch};
 use super::reclaim::SpaceReclaimer;
 use super::snapshotter::Snapshotter;
@@ -51,6 +52,7 @@ pub(crate) struct DiskWorker {
     pub(crate) space: DiskSpaceMonitor,
     pub(crate) reclaimer: SpaceReclaimer,
     pub(crate) commits: CommittedZxidRecorder,
+    pub(crate) missing: MissingFileCheck,
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// An fsync that takes longer than this logs a warning.
     pub(crate) fsync_warn_threshold: Duration,
@@ -116,7 +118,8 @@ impl DiskWorker {
         self.maintain()
     }
 
-    /// Ends the disk thread's work. Unless `exit` is a failure, records the last committed zxid.
+    /// Ends the disk thread's work. Unless `exit` is a failure, records the last committed zxid. At a graceful
+    /// stop, also replaces missing files.
     ///
     /// # Errors
     /// Returns the write or fsync error that caused the exit, unless a restart can repair it.
@@ -125,7 +128,31 @@ impl DiskWorker {
             return self.on_failure(error);
         }
         self.commits.record(self.snapshotter.durable_committed());
+        if self.snapshotter.missing.wants_final_check.load(Ordering::Acquire)
+            && self.commits.has_history
+            && self.check_files()?
+            && self.snapshotter.missing.is_unrepaired()
+            && let Some(last) = self.snapshotter.write_final()?
+            && !self.is_ensemble_member()
+        {
+            // Logged transactions after `last` may be lost. A standalone server has not acknowledged them, because it
+            // applies a transaction first. A member may have, so it must report the loss at its next start.
+            self.store.lower_watermarks(last)?;
+        }
         Ok(())
+    }
+
+    /// Checks for missing files, and returns false if they cannot be recreated. Does nothing while the member may have
+    /// lost data, because its files must then stay as they are.
+    fn check_files(&mut self) -> Result<bool, Error> {
+        let with_epochs = self.is_ensemble_member();
+        Ok(!self.commits.has_history || self.missing.run(&mut self.store, with_epochs)?)
+    }
+
+    /// Rolls the log. Checks the files first, because only an open log file is checked.
+    fn roll(&mut self) -> Result<(), Error> {
+        self.check_files()?;
+        self.store.roll()
     }
 
     /// Requests a restart without history if `error` shows that an ensemble member's files are damaged. Returns any
@@ -214,6 +241,10 @@ impl DiskWorker {
     fn log(&mut self, batches: &[TxnLogBatch]) -> Result<(), DiskThreadExit> {
         // Batches arrive in sequence order, so the last one has the highest number.
         let Some(through) = batches.last().map(|batch| batch.through) else { return Ok(()) };
+        if self.store.file_bytes() == 0 {
+            // A new log file is about to be created, which needs its directory.
+            self.check_files()?;
+        }
         let started_ms = self.clock.monotonic_ms();
         self.metrics.in_log_write.begin(started_ms);
         let (txns, bytes) = self.append(batches, started_ms)?;
@@ -234,6 +265,7 @@ impl DiskWorker {
     /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
     /// would keep the leader waiting.
     fn perform(&mut self, operation: DiskOperation) -> Result<Option<TreeAndSessions>, Error> {
+        self.check_files()?;
         self.prepare_for(&operation);
         match operation {
             DiskOperation::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
@@ -281,15 +313,19 @@ impl DiskWorker {
     }
 
     /// Does the periodic work, each part only if it is due: rolls the log and starts a snapshot, records the last
-    /// commit, and frees disk space.
+    /// commit, checks for missing files, and frees disk space.
     fn maintain(&mut self) -> Result<(), DiskThreadExit> {
         self.next_maintenance = Instant::now() + MEASUREMENT_TTL;
         self.roll_if_due()?;
         if self.commits.is_due() {
             self.commits.record(self.snapshotter.durable_committed());
         }
+        // The owner of an embedded server may delete its directory as soon as it has dropped the server.
+        if self.missing.is_due() && !self.queue.is_closed() {
+            self.check_files()?;
+        }
         if self.commits.has_history && self.reclaimer.is_due(&self.snapshotter) {
-            self.store.roll()?;
+            self.roll()?;
             self.reclaimer.start(&self.snapshotter, &self.events);
         }
         Ok(())
@@ -347,6 +383,10 @@ impl DiskWorker {
     }
 
     fn checkpoint(&mut self, checkpoint: &LogRollRequest) -> Result<(), Error> {
+        if !self.check_files()? {
+            // Keep the log open, because the next write may be unable to create a file. The requester gets no reply.
+            return Ok(());
+        }
         self.store.roll()?;
         if checkpoint.snapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
             self.snapshotter.start();
@@ -363,7 +403,7 @@ impl DiskWorker {
     fn roll_if_due(&mut self) -> Result<(), Error> {
         let due = std::mem::replace(&mut self.due, RollOrSnapshotDecision::No);
         if due != RollOrSnapshotDecision::No {
-            self.store.roll()?;
+            self.roll()?;
         }
         if due == RollOrSnapshotDecision::RollAndSnapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
             self.snapshotter.start();

@@ -197,6 +197,11 @@ impl TxnLog {
         self.file.as_ref().map_or(0, |file| file.position) + self.buffer.len() as u64
     }
 
+    /// Returns the path at which the open file was created, if a file is open.
+    pub(super) fn open_path(&self) -> Option<&Path> {
+        self.file.as_ref().map(|file| file.path.as_path())
+    }
+
     fn write_buffer(&mut self, first: Zxid) -> Result<(), Error> {
         let is_new = self.file.is_none();
         let mut file = match self.file.take() {

@@ -59,6 +59,23 @@ async fn deleted_log_of_an_earlier_epoch_is_repaired_without_a_leader_snapshot()
     Ok(())
 }
 
+/// Regression test: running members did not notice deleted epoch files or watermarks. After a restart of all members,
+/// each reported lost data, and no leader was elected.
+#[tokio::test(flavor = "multi_thread")]
+async fn deleted_epoch_files_and_watermarks_are_rewritten() -> TestResult {
+    let mut ensemble = start(3).await?;
+    let mut paths = Vec::new();
+    for id in ensemble.ids() {
+        let dir = ensemble.member(id).version_dir();
+        paths.extend(["acceptedEpoch", "currentEpoch", "watermarks"].map(|name| dir.join(name)));
+    }
+    paths.iter().try_for_each(fs::remove_file)?;
+    assert!(wait::until(REPAIR_TIMEOUT, || paths.iter().all(|path| path.exists())), "{}", ensemble.log_tails());
+    ensemble.kill_members(&[1, 2, 3])?;
+    ensemble.start_all()?;
+    Ok(wait_until_serving(&mut ensemble)?)
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_appends_snapshots_and_purges_are_not_damage() -> TestResult {
     let settings = [("scrub.interval", "1ms"), ("snapCount", "50"), ("autopurge.purgeInterval", "20ms")];
