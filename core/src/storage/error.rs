@@ -42,6 +42,12 @@ pub enum Error {
         /// The directory that should contain a snapshot.
         snap_dir: PathBuf,
     },
+    /// The snapshots of a running server have disappeared.
+    #[error("{} contains no snapshot; check what deleted or moved the files", dir.display())]
+    SnapshotsGone {
+        /// The snapshot directory.
+        dir: PathBuf,
+    },
     /// Snapshots exist, but none of them is readable.
     #[error("none of the {tried} snapshots in {} can be read; the newest: {newest}", dir.display())]
     NoReadableSnapshot {
@@ -63,7 +69,7 @@ pub enum Error {
     },
     /// Another server has locked the directory.
     #[error(
-        "{} is in use by another server; stop that one first, or give this one a dataDir of its own",
+        "{} is in use by another server; stop that one first, or give this one a dataDir and a dataLogDir of its own",
         dir.display()
     )]
     InUse {
@@ -171,6 +177,7 @@ impl Error {
         let is_missing = matches!(
             self,
             Error::NoSnapshot { .. }
+                | Error::SnapshotsGone { .. }
                 | Error::LogGap { .. }
                 | Error::LostTail { .. }
                 | Error::HistoryLost { .. }

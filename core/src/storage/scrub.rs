@@ -89,7 +89,7 @@ impl ScrubTarget {
         select: impl FnOnce(Vec<SnapshotFile>) -> Option<SnapshotFile>,
         pacer: &mut impl ScrubPacer,
     ) -> Result<Option<SnapshotFile>, Box<FileDamage>> {
-        let none = || Error::NoSnapshot { log_dir: self.log_dir.clone(), snap_dir: self.snap_dir.clone() };
+        let none = || Error::SnapshotsGone { dir: self.snap_dir.clone() };
         let newest = snapshot_files(self.disk.as_ref(), &self.snap_dir).and_then(|all| select(all).ok_or_else(none));
         let file = newest.map_err(|error| Box::new(FileDamage { snapshot: None, error }))?;
         pacer.before_file(&file.path);
@@ -273,6 +273,17 @@ mod tests {
             disk.remove(&path).unwrap();
             assert!(scrub(&files).is_some(), "{name} is missing");
         }
+    }
+
+    /// Regression test: the message claimed that an empty directory had logs, and advised `snapshot.trust.empty`.
+    #[test]
+    fn empty_directory_is_reported_as_a_missing_snapshot() {
+        let (disk, files) = fixture();
+        for name in NEEDED {
+            disk.remove(&Path::new("/d").join(name)).unwrap();
+        }
+        let message = scrub(&files).unwrap().error.to_string();
+        assert!(message.starts_with("/d contains no snapshot") && !message.contains("trust.empty"), "{message}");
     }
 
     #[test]

@@ -134,7 +134,9 @@ async fn second_server_on_the_same_directory_fails_to_start() {
     // A server that shares only the log directory is also refused.
     let elsewhere = tempfile::tempdir().unwrap();
     let shared = ServerConfig { data_dir: elsewhere.path().to_owned(), ..config(directory.path()) };
-    assert!(Server::start(shared).await.unwrap_err().to_string().contains("in use by another server"));
+    // Regression test: the message advised only another `dataDir`, which this server already has.
+    let error = Server::start(shared).await.unwrap_err().to_string();
+    assert!(error.contains("in use by another server") && error.contains("dataLogDir"), "{error}");
 
     client.set_data("/mine", "2", Version::Any).await.unwrap();
     client.close().await.unwrap();
