@@ -43,7 +43,7 @@ pub enum Error {
         snap_dir: PathBuf,
     },
     /// The snapshots of a running server have disappeared.
-    #[error("{} contains no snapshot; check what deleted or moved the files", dir.display())]
+    #[error("{} contains no snapshot; the snapshots were deleted or moved, for example by a cleanup job", dir.display())]
     SnapshotsGone {
         /// The snapshot directory.
         dir: PathBuf,

@@ -168,7 +168,7 @@ impl WatermarkFileWriter {
     /// Writes the file again if it has been deleted. If `with_epochs` is set, also rewrites each epoch file that is
     /// missing, damaged or lower than it was. Returns whether anything was written.
     pub(super) fn rewrite_missing(&mut self, snap_dir: &Path, with_epochs: bool) -> Result<bool, Error> {
-        // The watermarks come first, so that a start after a crash finds out what else is missing.
+        // The watermarks come first, so that a start after a crash detects the other missing files.
         let mut is_rewritten = self.file.is_some() && matches!(disk::exists(self.disk.as_ref(), &self.path), Ok(false));
         if is_rewritten {
             self.replace()?;

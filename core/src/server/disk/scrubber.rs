@@ -84,13 +84,14 @@ impl Scrubber {
             if found == seen && last_pass.elapsed() < delay {
                 continue;
             }
-            delay = if self.is_serving() && self.scrub() {
+            if self.is_serving() && self.scrub() {
                 missing.scrubbed.store(found, Ordering::Release);
-                self.interval
+                (delay, seen) = (self.interval, found);
             } else {
-                self.interval.min(RETRY_DELAY)
-            };
-            (last_pass, seen) = (Instant::now(), found);
+                // A failed repair has run the disk thread's check again, which must not start another pass at once.
+                (delay, seen) = (self.interval.min(RETRY_DELAY), missing.found.load(Ordering::Acquire));
+            }
+            last_pass = Instant::now();
         }
     }
 
