@@ -110,6 +110,46 @@ async fn earlier_attempt_is_fenced_when_the_task_returns_to_the_same_worker() ->
     Ok(())
 }
 
+/// Regression test: a running task was deleted and its key was reused. The new task had the same path and version, so
+/// the result of the old handler became its outcome.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn late_result_is_rejected_after_the_key_is_reused() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let tasks = cluster.tasks().await?;
+    let (master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let old = tasks.submit_raw("square", "5").key("k").await?;
+    worker.started().await?;
+    // Without a master, the old assignment remains and the worker is not notified.
+    master.shut_down().await?;
+    delete_all(&cluster, &format!("tasks/{}", old.name())).await?;
+    let new = tasks.submit_raw("square", "6").key("k").await?;
+    cluster.allow_completions(2);
+    let _master = cluster.master("m2").await?;
+    assert_eq!(completed(&new).await?.output, "36");
+    Ok(())
+}
+
+/// Regression test: a cancelled task expired, and a new task with its key went to the same worker. All paths and
+/// versions were the same again, so the old handler's fenced writes were accepted.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn old_handler_is_fenced_after_the_key_is_reused() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let tasks = cluster.tasks().await?;
+    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let submit = || tasks.submit_raw("hang", "").key("k").result_ttl(Duration::from_millis(1));
+    let old = submit().await?;
+    let first = worker.started().await?;
+    assert!(old.cancel().await?);
+    cluster.wait_for_children("tasks", 0).await?;
+    let _new = submit().await?;
+    let second = worker.started().await?;
+    let report = cluster.path("report");
+    let late = first.fenced().create(&report, "", CreateMode::Persistent).commit().await;
+    assert!(matches!(late, Err(Error::Lost { .. })), "{late:?}");
+    assert_eq!(second.fenced().create(&report, "", CreateMode::Persistent).commit().await?.len(), 1);
+    Ok(())
+}
+
 /// A master that assigns a task and dequeues it in two steps can crash in between, and its successor then assigns the
 /// task again. The assignment must be atomic, even if its reply is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -602,7 +602,9 @@ async fn task_replaced_while_the_master_is_disconnected_runs() -> TestResult {
     completed(&tasks.submit_raw("echo", "").await?).await?;
     master.proxy.partition().await;
     let operator = cluster.service.client().await?;
-    operator.delete(&cluster.path(&format!("tasks/{}", old.name())), Version::Any).await?;
+    let path = cluster.path(&format!("tasks/{}", old.name()));
+    let id = operator.get_children(&path).await?.concat();
+    operator.multi().delete(&format!("{path}/{id}"), Version::Any).delete(&path, Version::Any).commit().await?;
     let new = tasks.submit_raw("echo", "new").key("k").await?;
     master.proxy.heal();
     assert_eq!(completed(&new).await?.output, "new");

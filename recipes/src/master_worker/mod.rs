@@ -79,7 +79,8 @@
 //! /workers/<worker>                 ephemeral    a worker record
 //! /tasks/task-0000000000            sequential   a task record
 //! /tasks/task-<kind>@<key>          persistent   a task record, for a task with an idempotency key
-//! /tasks/<task>/status              persistent   a status record; a task must have no other child
+//! /tasks/<task>/id-<id>             persistent   empty; created together with a task that has an `id` field
+//! /tasks/<task>/status              persistent   a status record; a task must have no child besides these two
 //! /assign/<worker>                  persistent   a worker's inbox
 //! /assign/<worker>/<task>           persistent   an assignment: `progress=0.25`, or any other data
 //! /dead/<task>                      persistent   a dead letter: the task record after its last attempt
@@ -111,6 +112,7 @@
 //!
 //! | Field | Default | Meaning |
 //! | --- | --- | --- |
+//! | `id` | none | a GUID, for a task with an idempotency key; it must not be changed or removed |
 //! | `priority` | 0 | higher runs first |
 //! | `delay_ms` | 0 | the task may start this long after the znode's `mtime`; a retry sets it to the backoff |
 //! | `timeout_ms` | none | the limit for one attempt |
@@ -138,12 +140,15 @@
 //! | retry, hand back | worker | the task's version | rewrites the task, deletes the assignment |
 //! | recover | master | its epoch, the task's version | like retry, or like finish if no attempt is left |
 //! | cancel | client | | creates the status; the master then deletes any assignment |
-//! | collect, expire | client, master | the master's epoch | deletes the status and the task |
+//! | collect, expire | client, master | the master's epoch | deletes the task and its children |
 //! | requeue | client | | like submit, and deletes the dead letter |
 //!
-//! The first status wins, and a task that has ever had a child never runs again. Every assignment that ends without a
+//! The first status wins, and a task that has ever had a status never runs again. Every assignment that ends without a
 //! status increases the task's version, so a late write fails even if the task has returned to the same worker. An
 //! assignment that is older than its worker's registration belongs to a dead worker, and only the master handles it.
+//!
+//! A task that reuses an idempotency key has the path of the earlier task, and its version starts at 0 again. So the
+//! steps that end an attempt, progress reports and fenced writes also check that the task's `id-<id>` child exists.
 //!
 //! After a lost reply, a submitter creates the same receipt again. Success means that the multi was not applied and no
 //! longer can be. Otherwise the receipt's czxid identifies the tasks, which are next to a sequence number that the

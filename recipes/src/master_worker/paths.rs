@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use menagerie_core::client::{self, Client};
 use menagerie_core::wire::path::join;
+use uuid::Uuid;
 
 use crate::common::retry::RETRY_DELAY;
 use crate::reliable_write::parents::{self, ParentPolicy};
@@ -13,6 +14,9 @@ pub(super) const TASK_PREFIX: &str = "task-";
 
 /// The name of the child that holds a task's outcome.
 pub(super) const STATUS: &str = "status";
+
+/// The name prefix of the child that holds the [ID](super::record::TaskRecord::id) of a task with an idempotency key.
+pub(super) const ID_PREFIX: &str = "id-";
 
 /// The znode paths of one cluster.
 #[derive(Debug)]
@@ -42,6 +46,10 @@ impl MasterWorkerPaths {
 
     pub(super) fn status(&self, task: &str) -> String {
         [&self.tasks, "/", task, "/", STATUS].concat()
+    }
+
+    pub(super) fn task_id(&self, task: &str, id: Uuid) -> String {
+        format!("{}/{task}/{ID_PREFIX}{id}", self.tasks)
     }
 
     /// Returns the path of the worker's inbox, which has one child per assigned task.

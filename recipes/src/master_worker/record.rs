@@ -5,6 +5,7 @@ use std::fmt::{Display, Write as _};
 use std::time::Duration;
 
 use bytes::Bytes;
+use uuid::Uuid;
 
 use super::paths::TASK_PREFIX;
 use crate::common::error::Error;
@@ -22,6 +23,9 @@ pub(super) const MAX_DURATION: Duration = Duration::from_hours(100 * 365 * 24);
 /// The data of a task znode or a dead letter.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct TaskRecord {
+    /// Distinguishes a task with an idempotency key from earlier tasks of the same name. A multi cannot check a czxid
+    /// or data, so the task also has a child that is named after the ID.
+    pub(super) id: Option<Uuid>,
     pub(super) kind: String,
     pub(super) payload: Bytes,
     pub(super) options: TaskOptions,
@@ -79,6 +83,7 @@ impl TaskRecord {
         let (TaskRecord { options, history, .. }, default) = (self, RetryPolicy::default());
         let retry = options.retry;
         let mut line = KeyValueLineBuilder::default();
+        line.field("id", self.id);
         line.field("priority", unless(options.priority, 0));
         line.field("delay_ms", unless(options.delay, Duration::ZERO).map(to_millis));
         line.field("timeout_ms", options.timeout.map(to_millis));
@@ -112,9 +117,10 @@ impl TaskRecord {
     }
 
     fn set_field(&mut self, name: &str, value: &str) -> Option<()> {
-        let TaskRecord { options, history, .. } = self;
+        let TaskRecord { id, options, history, .. } = self;
         let duration = || value.parse().ok().map(|millis| Duration::from_millis(millis).min(MAX_DURATION));
         match name {
+            "id" => *id = Some(value.parse().ok()?),
             "priority" => options.priority = value.parse().ok()?,
             "delay_ms" => options.delay = duration()?,
             "timeout_ms" => options.timeout = Some(duration()?),

@@ -27,10 +27,10 @@ const MAX_UNCOUNTED_DEATHS: u32 = 2 * MAX_SHARED_DEATHS;
 
 /// Returns `true` if the task with this `Stat` has a status or had one.
 ///
-/// The status is a task's only child, so any change of `cversion` implies one. A task whose status is gone is being
-/// deleted by hand, and must not run again.
-pub(super) fn is_finished(task: &Stat) -> bool {
-    task.cversion != 0
+/// The status is a task's only child apart from its ID, so any further change of `cversion` implies one. A task whose
+/// status or ID is gone is being deleted by hand, and must not run again.
+pub(super) fn is_finished(task: &Stat, has_id: bool) -> bool {
+    task.cversion != i32::from(has_id)
 }
 
 /// A task that is assigned to a worker.
@@ -65,6 +65,20 @@ enum TaskAssignmentEndReason {
 }
 
 impl TaskAssignment {
+    /// Returns the path of a znode that exists only as long as this task, if another task can reuse the task's name.
+    pub(super) fn id_path(&self, paths: &MasterWorkerPaths) -> Option<String> {
+        self.record.id.map(|id| paths.task_id(&self.task, id))
+    }
+
+    /// Adds a check to `ops` that fails if the task has been replaced by another one with the same idempotency key.
+    pub(super) fn with_id_check(
+        &self,
+        paths: &MasterWorkerPaths,
+        ops: impl IntoIterator<Item = MasterWorkerMultiOp>,
+    ) -> Vec<MasterWorkerMultiOp> {
+        self.id_path(paths).map(|path| MasterWorkerMultiOp::Check(path, Version::Any)).into_iter().chain(ops).collect()
+    }
+
     /// Ends the assignment with the result of its handler.
     pub(super) fn complete(
         mut self,
@@ -132,7 +146,8 @@ impl TaskAssignment {
         let status = match ending {
             TaskAssignmentEndReason::Unassign => return vec![unassign],
             TaskAssignmentEndReason::Retry | TaskAssignmentEndReason::HandBack => {
-                return vec![MasterWorkerMultiOp::Set(paths.task(task), record.encode(), version), unassign];
+                let rewrite = MasterWorkerMultiOp::Set(paths.task(task), record.encode(), version);
+                return self.with_id_check(paths, [rewrite, unassign]);
             }
             TaskAssignmentEndReason::Done(output) => {
                 TaskOutcomeRecord::Done { worker, attempts, output: output.clone() }
@@ -149,9 +164,10 @@ impl TaskAssignment {
             unassign,
         ];
         if matches!(ending, TaskAssignmentEndReason::DeadLetter) {
-            ops.push(MasterWorkerMultiOp::Create(paths.dead_letter(task), record.encode()));
+            let letter = TaskRecord { id: None, ..record.clone() };
+            ops.push(MasterWorkerMultiOp::Create(paths.dead_letter(task), letter.encode()));
         }
-        ops
+        self.with_id_check(paths, ops)
     }
 
     fn attempts(&self, ending: &TaskAssignmentEndReason) -> u32 {

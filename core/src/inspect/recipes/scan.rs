@@ -247,7 +247,9 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         // Some entries need a second znode: an assignment needs its task, and a finished task needs its `status` child.
         let related_path = |entry: &DetectedRecipeZnode| match entry.role {
             RecipeZnodeRole::Taken => Some(path::join(directory, path::name(&entry.path))),
-            RecipeZnodeRole::Waits if entry.stat.num_children > 0 => Some(path::join(&entry.path, "status")),
+            RecipeZnodeRole::Waits if tasks::has_status(&entry.data, entry.stat.num_children) => {
+                Some(path::join(&entry.path, "status"))
+            }
             _ => None,
         };
         let paths: Vec<String> = entries.iter().filter_map(related_path).collect();

@@ -59,6 +59,11 @@ pub(super) fn worker(record: &MasterWorkerRecord) -> RecipeZnodeRole {
     if record.text("draining") == Some("true") { RecipeZnodeRole::Draining } else { RecipeZnodeRole::Member }
 }
 
+/// Returns `true` if a task has a `status` child. A task with an `id` field has one more child.
+pub(super) fn has_status(task: &Bytes, num_children: i32) -> bool {
+    num_children > i32::from(MasterWorkerRecord::parse(task).text("id").is_some())
+}
+
 /// Returns the role and the details of an unassigned task whose znode was last written `age_ms` ago.
 pub(super) fn waiting(task: &MasterWorkerRecord, age_ms: i64) -> (RecipeZnodeRole, String) {
     let remaining_ms = task.number("delay_ms").saturating_sub(age_ms.max(0));

@@ -93,7 +93,11 @@ impl RecipeScenario for MasterWorkerScenario {
                 // Reading the result does not delete a task that has a key, so delete it here.
                 if is_keyed {
                     let path = format!("{ROOT}/tasks/{name}");
-                    let delete = actor.client.multi().delete(&format!("{path}/status"), Version::Any);
+                    let children = actor.client.get_children(&path).await?;
+                    let mut delete = actor.client.multi();
+                    for child in children {
+                        delete = delete.delete(&format!("{path}/{child}"), Version::Any);
+                    }
                     delete.delete(&path, Version::Any).commit().await?;
                 }
             }

@@ -247,6 +247,7 @@ impl MasterSchedulingState {
             return self.unassign(task, &holders);
         };
         let record = TaskRecord::decode(&data);
+        let is_finished = is_finished(&stat, record.id.is_some());
         let elapsed = |since_ms: i64| {
             Duration::from_millis(server_ms.map_or(0, |now_ms| now_ms.saturating_sub(since_ms.unsigned_abs())))
         };
@@ -268,7 +269,7 @@ impl MasterSchedulingState {
             risk: TaskCrashRisk::of(&record.history),
             version: stat.version,
             result_ttl,
-            is_finished: is_finished(&stat),
+            is_finished,
             ready_since,
             is_ready: false,
             timer: None,
@@ -277,12 +278,15 @@ impl MasterSchedulingState {
             self.risks.insert(Arc::clone(task), entry.risk);
         }
         self.tasks.insert(Arc::clone(task), entry);
-        match (is_finished(&stat), holders.is_empty()) {
+        match (is_finished, holders.is_empty()) {
             (true, false) => self.unassign(task, &holders),
             (true, true) => {
                 let remaining =
                     result_ttl.saturating_sub(elapsed(status.as_ref().map_or(stat.mtime, |status| status.ctime)));
-                self.expire_after(task, remaining, status.is_some(), now);
+                // An operator may have deleted either child.
+                let id = record.id.filter(|_| stat.num_children > i32::from(status.is_some()));
+                let children = [status.map(|_| self.paths.status(task)), id.map(|id| self.paths.task_id(task, id))];
+                self.expire_after(task, remaining, children, now);
             }
             (false, false) => self.recover(task, &holders, stat.version, record),
             (false, true) if age < delay => self.set_timer(task, now + delay.saturating_sub(age)),
@@ -297,11 +301,17 @@ impl MasterSchedulingState {
         }
     }
 
-    fn expire_after(&mut self, task: &SharedTaskName, remaining: Duration, has_status: bool, now: Instant) {
+    fn expire_after(
+        &mut self,
+        task: &SharedTaskName,
+        remaining: Duration,
+        children: [Option<String>; 2],
+        now: Instant,
+    ) {
         if !remaining.is_zero() {
             return self.set_timer(task, now + remaining);
         }
-        let paths = has_status.then(|| self.paths.status(task)).into_iter().chain([self.paths.task(task)]);
+        let paths = children.into_iter().flatten().chain([self.paths.task(task)]);
         let ops = paths.map(MasterWorkerMultiOp::Delete).collect();
         self.repairs.insert(Arc::clone(task), TaskCleanupWrite::Expire(ops));
     }

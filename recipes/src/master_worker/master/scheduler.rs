@@ -393,7 +393,7 @@ fn is_departed(worker: &WorkerEntry) -> bool {
 }
 
 fn has_finished(task: &ZnodeReadResult) -> bool {
-    matches!(task, Ok(Some((_, stat))) if is_finished(stat))
+    matches!(task, Ok(Some((data, stat))) if is_finished(stat, TaskRecord::decode(data).id.is_some()))
 }
 
 fn depends_on_clock(task: &ZnodeReadResult) -> bool {

@@ -15,7 +15,7 @@ use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{RETRY_DELAY, until_answered};
 use crate::master_worker::batch::{AdaptiveMultiSender, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome};
-use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX};
+use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
 
 /// How long an idle submitter waits before it deletes its last receipt znode. A write during that time includes the
@@ -146,7 +146,8 @@ impl<'a> TaskCreator<'a> {
             TaskBatchOutcome::Committed(outcomes) => {
                 self.receipts.add(receipt);
                 // The first created znode is the receipt.
-                let mut names = outcomes.into_iter().filter_map(created_name).skip(1);
+                let created = outcomes.into_iter().filter_map(created_name).skip(1);
+                let mut names = created.filter(|name| !name.starts_with(ID_PREFIX));
                 self.reply(items.len(), |_| Ok(names.next().unwrap_or_default()));
             }
             TaskBatchOutcome::Retry => self.counter = None,
@@ -194,7 +195,12 @@ impl<'a> TaskCreator<'a> {
                     None => MasterWorkerMultiOp::CreateSequential(self.paths.task(TASK_PREFIX), data),
                 },
             };
-            items.push([create].into_iter().chain(request.replaces.clone().map(MasterWorkerMultiOp::Delete)).collect());
+            let create_id = request.name.as_ref().and_then(|name| {
+                let id = TaskRecord::decode(&request.data).id?;
+                Some(MasterWorkerMultiOp::Create(self.paths.task_id(name, id), Bytes::new()))
+            });
+            let delete_letter = request.replaces.clone().map(MasterWorkerMultiOp::Delete);
+            items.push([create].into_iter().chain(create_id).chain(delete_letter).collect());
         }
         Ok(items)
     }

@@ -14,7 +14,7 @@ use super::receipt::UsedSubmitReceipts;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::master_worker::batch::optional;
-use crate::master_worker::paths::MasterWorkerPaths;
+use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
 use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 
 /// A client's drivers, by the server path of the cluster's root.
@@ -100,9 +100,10 @@ impl TaskBatcherHandle {
     /// One child watch reports both the status and the deletion of the task, and no other task's changes.
     pub(super) async fn wait(&self, task: &str) -> Result<Option<OneshotWatch>, Error> {
         let (path, mut backoff) = (self.paths.task(task), Backoff::new());
+        let has_status = |children: &[String]| children.iter().any(|child| child == STATUS);
         loop {
             match until_answered(|| self.client.get_children_and_watch(&path)).await {
-                Ok((children, _, watch)) if !children.is_empty() => return Ok(Some(watch)),
+                Ok((children, _, watch)) if has_status(&children) => return Ok(Some(watch)),
                 Ok((_, _, watch)) => {
                     if watch.changed().await.kind == EventKind::NodeChildrenChanged {
                         return Ok(None);
@@ -112,7 +113,7 @@ impl TaskBatcherHandle {
                 // The server's limit on watches is reached, so poll.
                 Err(error) if error.code() == Some(ErrorCode::BadArguments) => {
                     let children = optional(until_answered(|| self.client.get_children(&path)).await)?;
-                    if children.is_none_or(|children| !children.is_empty()) {
+                    if children.is_none_or(|children| has_status(&children)) {
                         return Ok(None);
                     }
                     backoff.pause().await;

@@ -14,7 +14,7 @@ use super::driver::TaskBatcherHandle;
 use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::master_worker::batch::{ZnodeBatchReader, optional};
-use crate::master_worker::paths::MasterWorkerPaths;
+use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths};
 use crate::master_worker::record::{TaskHistory, TaskOutcomeRecord, TaskRecord, WorkerRecord, decode_progress};
 use crate::master_worker::transition::is_finished;
 
@@ -152,11 +152,14 @@ pub(super) async fn list(
             next += 1;
             let (czxid, record) = match read {
                 Ok(None) => continue,
-                Ok(Some((data, stat))) if is_finished(&stat) => {
-                    finished.push((stat.czxid, task, TaskRecord::decode(&data).kind));
-                    continue;
+                Ok(Some((data, stat))) => {
+                    let record = TaskRecord::decode(&data);
+                    if is_finished(&stat, record.id.is_some()) {
+                        finished.push((stat.czxid, task, record.kind));
+                        continue;
+                    }
+                    (stat.czxid, record)
                 }
-                Ok(Some((data, stat))) => (stat.czxid, TaskRecord::decode(&data)),
                 Err(_unreadable) => (Zxid(0), TaskRecord::default()),
             };
             let status = TaskStatus::unfinished(record.history, placements.remove(&task));
@@ -234,11 +237,12 @@ impl TaskStatusWatcher {
         let placement = self.find_placement().await?;
         let (client, paths) = (&self.driver.client, &self.driver.paths);
         let path = paths.task(&self.task);
-        let Some((_, stat, watch)) = optional(until_answered(|| client.get_children_and_watch(&path)).await)? else {
+        let Some((children, stat, watch)) = optional(until_answered(|| client.get_children_and_watch(&path)).await)?
+        else {
             return Ok(None);
         };
         self.watches.push(watch);
-        if is_finished(&stat) {
+        if is_finished(&stat, children.iter().any(|child| child.starts_with(ID_PREFIX))) {
             let path = paths.status(&self.task);
             let status = optional(until_answered(|| client.get_data(&path)).await)?;
             return status

@@ -14,6 +14,7 @@ use super::handle::{TaskHandle, TaskOutputDecodeFn};
 use super::results::TaskResults;
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
+use crate::common::random;
 use crate::master_worker::batch::MAX_WRITE_ITEMS;
 use crate::master_worker::record::{TaskRecord, check_word, keyed_name};
 use crate::master_worker::span::TaskSubmitSpan;
@@ -210,6 +211,7 @@ impl<O: 'static> IntoFuture for SubmitTaskBuilder<O> {
             }
             let payload = payload?;
             let (driver, span) = template.begin().await?;
+            template.record.id = key.is_some().then(random::guid);
             let name = key.map(|key| keyed_name(&template.record.kind, &key));
             let name = driver.create(template.encode(payload), name, None).await?;
             if let Some(span) = &span {

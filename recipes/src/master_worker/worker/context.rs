@@ -101,12 +101,13 @@ impl TaskContext {
     }
 
     /// Starts a batch of writes that is applied only while this attempt's assignment exists. It fails if the task has
-    /// been assigned again, even to the same worker. After a timeout or a cancellation, it can still succeed until the
-    /// assignment is deleted.
+    /// been assigned again, even to the same worker, or if a new task has reused its idempotency key. After a timeout
+    /// or a cancellation, it can still succeed until the assignment is deleted.
     pub fn fenced(&self) -> FencedMulti {
         let (TaskAssignment { worker, task, version, .. }, registration) = (&self.0.assignment, &self.0.registration);
         let assignment = registration.paths.assignment(worker, task);
-        FencedMulti::new(&registration.client, [assignment.as_str()])
+        let id = self.0.assignment.id_path(&registration.paths);
+        FencedMulti::new(&registration.client, [assignment.as_str()].into_iter().chain(id.as_deref()))
             .while_version(registration.paths.task(task), *version)
     }
 }

@@ -83,7 +83,7 @@ struct ActiveTaskAttempt {
     attempt: Arc<TaskAttempt>,
     handler: AbortHandle,
     /// The operations that write the latest progress, until they are committed.
-    progress: Option<[MasterWorkerMultiOp; 2]>,
+    progress: Option<Vec<MasterWorkerMultiOp>>,
 }
 
 impl Drop for ActiveTaskAttempt {
@@ -96,7 +96,7 @@ impl Drop for ActiveTaskAttempt {
 impl AssignmentInboxEntry {
     fn pending_ops(&self) -> Option<&[MasterWorkerMultiOp]> {
         match &self.phase {
-            AssignmentInboxPhase::Active(active) => active.progress.as_ref().map(|ops| &ops[..]),
+            AssignmentInboxPhase::Active(active) => active.progress.as_deref(),
             AssignmentInboxPhase::Ending(transition) => Some(transition.ops()),
         }
     }
@@ -281,13 +281,16 @@ impl<'a> AssignmentInbox<'a> {
             self.drop_entry(task);
             return Ok(None);
         };
-        let unfinished = record?.filter(|(_, stat)| !is_finished(stat));
+        // An assignment that is older than the task was made for an earlier task with the same idempotency key.
+        let unfinished = record?
+            .map(|(data, stat)| (TaskRecord::decode(&data), stat))
+            .filter(|(record, stat)| stat.czxid <= czxid && !is_finished(stat, record.id.is_some()));
         if unfinished.is_some() && self.entries.get(task).is_some_and(|entry| entry.czxid == czxid) {
             return Ok(None);
         }
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
-        let Some((data, stat)) = unfinished else {
+        let Some((record, stat)) = unfinished else {
             let phase = AssignmentInboxPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
                 &self.registration.paths,
                 &worker,
@@ -296,7 +299,7 @@ impl<'a> AssignmentInbox<'a> {
             self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return Ok(None);
         };
-        Ok(Some((TaskAssignment { worker, task, version: stat.version, record: TaskRecord::decode(&data) }, czxid)))
+        Ok(Some((TaskAssignment { worker, task, version: stat.version, record }, czxid)))
     }
 
     fn drop_entry(&mut self, task: &str) {
@@ -341,14 +344,15 @@ impl<'a> AssignmentInbox<'a> {
             if let AssignmentInboxPhase::Active(active) = &mut entry.phase
                 && let Some(fraction) = active.attempt.take_progress()
             {
-                active.progress = Some([
+                let ops = [
                     MasterWorkerMultiOp::Check(paths.task(task), Version::Is(active.attempt.assignment.version)),
                     MasterWorkerMultiOp::Set(
                         paths.assignment(&self.worker.name, task),
                         encode_progress(fraction),
                         Version::Any,
                     ),
-                ]);
+                ];
+                active.progress = Some(active.attempt.assignment.with_id_check(paths, ops));
                 self.next_progress = now + PROGRESS_INTERVAL;
             }
         }
