@@ -259,3 +259,21 @@ async fn results_arrive_in_completion_order_and_survive_a_dropped_stream() -> Te
     assert_eq!(soon("the other results arrive", rest.try_collect::<Vec<_>>()).await??.len(), 3);
     cluster.wait_for_children("tasks", 0).await.map(drop)
 }
+
+/// Regression test: after three connection losses, a task or an output above 4 KiB failed as too large, although the
+/// server accepts its size.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn connection_losses_do_not_make_a_write_too_large() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    worker.registered().await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    for proxy in [&proxy, &worker.proxy] {
+        proxy.inject_all([ProxyFault::BeforeRequest(OpCode::Multi); 4]);
+    }
+    let submit = cluster.tasks_on(&client).submit_raw("echo", vec![b'x'; 5000]).into_future();
+    let task = soon("`submit` returns", submit).await??;
+    assert_eq!(completed(&task).await?.output.len(), 5000);
+    assert!(!proxy.is_armed() && !worker.proxy.is_armed());
+    Ok(())
+}

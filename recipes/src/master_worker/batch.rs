@@ -8,7 +8,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, Stat};
 use tokio::time::{Instant, sleep};
 
 use crate::common::error::is_session_over;
-use crate::common::retry::RETRY_DELAY;
+use crate::common::retry::{RETRY_DELAY, until_answered};
 
 /// The maximum number of items in one multi. An item is the list of operations for one task.
 pub(super) const MAX_WRITE_ITEMS: usize = 256;
@@ -18,9 +18,8 @@ const MAX_WRITE_BYTES: usize = 256 << 10;
 const OP_OVERHEAD_BYTES: usize = 48;
 /// How long a lowered byte limit applies. The connection losses that lowered it may have had another cause.
 const LOWERED_LIMIT_TIMEOUT: Duration = Duration::from_mins(1);
-/// The number of consecutive connection losses after which a request with one item counts as too large. A server
-/// reports no error for a request above its `jute.maxbuffer`, so the losses are the only evidence.
-const MAX_LOSSES: u32 = 3;
+/// The number of probes that must all lose their connection before a request counts as too large.
+const SIZE_PROBES: u32 = 3;
 /// The request size that every server is assumed to accept.
 const MIN_SERVER_LIMIT_BYTES: usize = 4096;
 
@@ -67,6 +66,10 @@ fn size_of_ops(ops: &[MasterWorkerMultiOp]) -> usize {
     ops.iter().map(MasterWorkerMultiOp::size).sum()
 }
 
+fn add_ops(multi: MultiBuilder, ops: &[MasterWorkerMultiOp]) -> MultiBuilder {
+    ops.iter().fold(multi, |multi, op| op.add_to(multi))
+}
+
 /// The result of one multi. Unless it is `Committed` or `Unknown`, nothing was applied.
 #[derive(Debug)]
 pub(super) enum TaskBatchOutcome {
@@ -102,20 +105,12 @@ pub(super) struct AdaptiveMultiSender {
     largest_accepted: usize,
     /// The number of requests larger than `largest_accepted` whose reply was lost since the last definite outcome.
     losses: u32,
-    /// The size of the last item that was sent alone and got no reply, and how many times in a row that happened.
-    lost_alone: (usize, u32),
 }
 
 impl AdaptiveMultiSender {
     pub(super) fn new() -> Self {
         let largest_accepted = MIN_SERVER_LIMIT_BYTES;
-        AdaptiveMultiSender {
-            max_items: MAX_WRITE_ITEMS,
-            lowered: None,
-            largest_accepted,
-            losses: 0,
-            lost_alone: (0, 0),
-        }
+        AdaptiveMultiSender { max_items: MAX_WRITE_ITEMS, lowered: None, largest_accepted, losses: 0 }
     }
 
     pub(super) fn max_items(&self) -> usize {
@@ -152,20 +147,21 @@ impl AdaptiveMultiSender {
         prefix: &[MasterWorkerMultiOp],
         items: &[&[MasterWorkerMultiOp]],
     ) -> Result<TaskBatchOutcome, Error> {
-        let alone = if let [item] = items { Some(size_of_ops(item)) } else { None };
-        if alone == Some(self.lost_alone.0) && self.lost_alone.1 >= MAX_LOSSES {
-            self.lost_alone = (0, 0);
+        let bytes = size_of_ops(prefix) + items.iter().copied().map(size_of_ops).sum::<usize>();
+        if let [item] = items
+            && self.losses > 0
+            && bytes > self.largest_accepted
+            && exceeds_server_limit(client, prefix, item).await
+        {
+            self.losses = 0;
             return Ok(TaskBatchOutcome::TooLarge(format!(
-                "the server closed the connection {MAX_LOSSES} times, probably because of its jute.maxbuffer"
+                "the server closed the connection {SIZE_PROBES} times, probably because of its jute.maxbuffer"
             )));
         }
-        let (mut multi, mut bytes) = (client.multi(), 0);
-        for op in prefix.iter().chain(items.iter().copied().flatten()) {
-            (multi, bytes) = (op.add_to(multi), bytes + op.size());
-        }
+        let multi = items.iter().copied().fold(add_ops(client.multi(), prefix), add_ops);
         let result = multi.commit().await;
         if !result.as_ref().is_err_and(Error::may_have_applied) {
-            (self.losses, self.lost_alone) = (0, (0, 0));
+            self.losses = 0;
         }
         let error = match result {
             Ok(outcomes) => {
@@ -176,7 +172,7 @@ impl AdaptiveMultiSender {
             Err(error) => error,
         };
         if error.may_have_applied() {
-            self.record_loss(bytes, alone);
+            self.record_loss(bytes, items.len());
             return Ok(TaskBatchOutcome::Unknown(error));
         }
         if is_session_over(&error) && !error.is_retryable() {
@@ -189,10 +185,9 @@ impl AdaptiveMultiSender {
             sleep(RETRY_DELAY).await;
             return Ok(TaskBatchOutcome::Retry);
         }
-        let is_too_large = matches!(error.code(), Some(ErrorCode::BadArguments | ErrorCode::MarshallingError));
         match items.len() {
             0 => Err(error),
-            1 if is_too_large => Ok(TaskBatchOutcome::TooLarge(error.reason().to_string())),
+            1 if is_too_large(&error) => Ok(TaskBatchOutcome::TooLarge(error.reason().to_string())),
             1 => Ok(TaskBatchOutcome::Rejected { item: 0, op: 0, error }),
             count => {
                 self.max_items = count / 2;
@@ -201,14 +196,12 @@ impl AdaptiveMultiSender {
         }
     }
 
-    fn record_loss(&mut self, bytes: usize, alone: Option<usize>) {
+    fn record_loss(&mut self, bytes: usize, items: usize) {
         if bytes <= self.largest_accepted {
             return;
         }
         self.losses += 1;
-        if let Some(size) = alone {
-            self.lost_alone = (size, if self.lost_alone.0 == size { self.lost_alone.1 + 1 } else { 1 });
-        } else if self.losses > 1 {
+        if items != 1 && self.losses > 1 {
             self.lowered = Some(((bytes / 2).min(MAX_WRITE_BYTES), Instant::now()));
         }
     }
@@ -231,6 +224,29 @@ impl AdaptiveMultiSender {
         }
         TaskBatchOutcome::Rejected { item, op, error }
     }
+}
+
+/// Tests whether the server closes the connection because of the size of a multi. Changes no znode.
+///
+/// A server reports no error for a request above its `jute.maxbuffer`, and a connection loss can have any other cause.
+/// So each probe follows a small multi that was answered, and one answer to a probe proves that the size is accepted.
+async fn exceeds_server_limit(client: &Client, prefix: &[MasterWorkerMultiOp], item: &[MasterWorkerMultiOp]) -> bool {
+    // The two checks contradict each other, so the server applies nothing.
+    let rejected = || client.multi().check("/", Version::Is(0)).check("/", Version::Is(1));
+    for _ in 0..SIZE_PROBES {
+        let _answer = until_answered(|| rejected().commit()).await;
+        let probe = add_ops(add_ops(rejected(), prefix), item).commit().await;
+        // The checks can take the probe over the client's own limit, and it is then not sent.
+        if !probe.is_err_and(|error| error.may_have_applied() || is_too_large(&error)) {
+            return false;
+        }
+    }
+    true
+}
+
+fn is_too_large(error: &Error) -> bool {
+    error.multi_failure().is_none()
+        && matches!(error.code(), Some(ErrorCode::BadArguments | ErrorCode::MarshallingError))
 }
 
 /// Returns `true` if a write was rejected because a znode has changed, rather than by an ACL or a quota.
