@@ -9,7 +9,7 @@ use crate::support::{FaultProxy, ProxyFault, TestResult, TestService, expire_and
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::Client;
-use menagerie_core::wire::{Acl, OpCode, Perms};
+use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{Master, TaskClient, TaskStatus, Worker};
 
@@ -275,5 +275,22 @@ async fn connection_losses_do_not_make_a_write_too_large() -> TestResult {
     let task = soon("`submit` returns", submit).await??;
     assert_eq!(completed(&task).await?.output.len(), 5000);
     assert!(!proxy.is_armed() && !worker.proxy.is_armed());
+    Ok(())
+}
+
+/// Regression test: one malformed or unreadable status znode made `list` fail for all tasks.
+#[tokio::test]
+async fn list_reports_a_bad_status_only_for_its_own_task() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let client = cluster.service.client().await?;
+    let tasks = cluster.tasks_on(&client);
+    fill_backlog(&tasks, 3).await?;
+    let (malformed, unreadable) = ("tasks/task-0000000000/status", "tasks/task-0000000001/status");
+    client.create(&cluster.path(malformed), "64x64", CreateMode::Persistent).await?;
+    client.create(&cluster.path(unreadable), "cancelled", CreateMode::Persistent).await?;
+    cluster.set_permissions(unreadable, "cdwa").await?;
+    let statuses: Vec<_> = tasks.list().await?.into_iter().map(|(_, status)| status.to_string()).collect();
+    assert!(statuses[0].contains(malformed) && statuses[1].contains(unreadable), "{statuses:?}");
+    assert_eq!(statuses[2], "waiting");
     Ok(())
 }

@@ -67,6 +67,12 @@ pub enum TaskStatus {
     },
     /// The task was cancelled.
     Cancelled,
+    /// The task has finished, but its status znode is malformed or cannot be read. Only
+    /// [`TaskClient::list`](super::TaskClient::list) and its variants report this; a handle returns the error.
+    Unreadable {
+        /// The error message, which names the znode.
+        message: String,
+    },
 }
 
 /// The worker that has a task, and the task's progress there.
@@ -109,6 +115,7 @@ impl fmt::Display for TaskStatus {
             TaskStatus::Done { worker } => write!(f, "done by {worker}"),
             TaskStatus::Failed { worker, message } => write!(f, "failed on {worker}: {message}"),
             TaskStatus::Cancelled => f.write_str("cancelled"),
+            TaskStatus::Unreadable { message } => write!(f, "finished with an unreadable outcome: {message}"),
         }
     }
 }
@@ -168,9 +175,12 @@ pub(super) async fn list(
         let status_paths: Vec<_> = finished.iter().map(|(_, task, _)| paths.status(task)).collect();
         let reads = reader.read_all(client, &status_paths).await?;
         for (((czxid, task, kind), path), read) in finished.into_iter().zip(&status_paths).zip(reads) {
-            if let Some((data, _)) = read? {
-                found.push((czxid, task, kind, TaskStatus::finished(TaskOutcomeRecord::decode(&data, path)?)));
-            }
+            let Some(read) = read.transpose() else { continue };
+            let status = match read.map_err(Error::from).and_then(|(data, _)| TaskOutcomeRecord::decode(&data, path)) {
+                Ok(outcome) => TaskStatus::finished(outcome),
+                Err(error) => TaskStatus::Unreadable { message: error.to_string() },
+            };
+            found.push((czxid, task, kind, status));
         }
     }
     found.sort_unstable_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
