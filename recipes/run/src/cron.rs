@@ -39,11 +39,11 @@ pub(crate) struct CronCliOptions {
     overlap: OverlapPolicyArg,
 
     /// Record a tick as missed if it cannot start within this time
-    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = values::positive_duration)]
     starting_deadline: Option<Duration>,
 
     /// Stop a run that takes longer than this, with SIGTERM and after ten seconds SIGKILL
-    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = values::positive_duration)]
     timeout: Option<Duration>,
 
     /// Run a tick again if its runner died

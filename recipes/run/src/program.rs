@@ -254,4 +254,30 @@ mod tests {
     fn command_line_definition_is_consistent() {
         Cli::command().debug_assert();
     }
+
+    /// Regression test: zero was accepted where it cannot work. For example, `cron --timeout 0` stopped every run at
+    /// once.
+    #[test]
+    fn zero_is_accepted_only_where_it_has_a_meaning() {
+        let error = |line: &str| Cli::try_parse_from(line.split(' ')).err().map(|error| error.to_string());
+        for line in [
+            "run cron /x @daily --timeout 0 -- true",
+            "run cron /x @daily --starting-deadline 0s -- true",
+            "run submit k --timeout 0ms",
+            "run submit k --max-attempts 0",
+            "run register s --port 0 -- true",
+            "run tasks --session-timeout 0",
+            "run tasks --connect-timeout 0",
+        ] {
+            assert!(error(line).is_some_and(|message| message.contains("expected a")), "{line}");
+        }
+        for line in [
+            "run lock /x --timeout 0 -- true",
+            "run submit k --delay 0",
+            "run register s --port 1 --drain 0 -- true",
+            "run worker k --grace-period 0 -- true",
+        ] {
+            assert_eq!(error(line), None, "{line}");
+        }
+    }
 }

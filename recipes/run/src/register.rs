@@ -27,7 +27,7 @@ pub(crate) struct RegisterServiceOptions {
     service: String,
 
     /// The port on which the command listens
-    #[arg(long, value_name = "N")]
+    #[arg(long, value_name = "N", value_parser = values::port)]
     port: u16,
 
     /// The address that clients connect to; the default is the host name

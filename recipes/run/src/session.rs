@@ -44,12 +44,13 @@ pub(crate) struct ConnectCliOptions {
 
     /// Session timeout to request; a dead holder blocks the others for this long
     #[arg(long, global = true, value_name = "DURATION", default_value = "30s", help_heading = "Connection")]
-    #[arg(value_parser = values::duration)]
+    #[arg(value_parser = values::positive_duration)]
     session_timeout: Duration,
 
     /// Keep trying to connect for this long. By default, fail at once if all servers refuse, and otherwise after ten
     /// seconds
-    #[arg(long, global = true, value_name = "DURATION", value_parser = values::duration, help_heading = "Connection")]
+    #[arg(long, global = true, value_name = "DURATION", help_heading = "Connection")]
+    #[arg(value_parser = values::positive_duration)]
     connect_timeout: Option<Duration>,
 
     /// Authenticate with SASL, using the `Client` section of this JAAS file

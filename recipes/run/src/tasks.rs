@@ -2,6 +2,7 @@
 
 use std::future::pending;
 use std::io::{self, Read, Write};
+use std::num::NonZeroU32;
 use std::time::Duration;
 
 use futures_util::StreamExt;
@@ -47,12 +48,12 @@ pub(crate) struct SubmitCliOptions {
     key: Option<String>,
 
     /// The time limit of each attempt
-    #[arg(long, value_name = "DURATION", value_parser = values::duration)]
+    #[arg(long, value_name = "DURATION", value_parser = values::positive_duration)]
     timeout: Option<Duration>,
 
     /// Fail the task after this many failed attempts
-    #[arg(long, value_name = "N", default_value_t = 3)]
-    max_attempts: u32,
+    #[arg(long, value_name = "N", default_value = "3", value_parser = values::positive::<NonZeroU32>)]
+    max_attempts: NonZeroU32,
 
     /// Tasks with a higher priority are assigned first
     #[arg(long, value_name = "N", default_value_t = 0, allow_negative_numbers = true)]
@@ -92,7 +93,7 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Subco
     // The two builders have the same methods, but no common trait.
     macro_rules! with_options {
         ($builder:expr) => {{
-            let mut builder = $builder.max_attempts(options.max_attempts).priority(options.priority);
+            let mut builder = $builder.max_attempts(options.max_attempts.get()).priority(options.priority);
             if let Some(limit) = options.timeout {
                 builder = builder.timeout(limit);
             }

@@ -19,6 +19,20 @@ pub(crate) fn duration(text: &str) -> Result<Duration, &'static str> {
         .ok_or("expected a number of seconds, or a number and ms, s, m, h or d")
 }
 
+/// Like [`duration`], but rejects zero.
+pub(crate) fn positive_duration(text: &str) -> Result<Duration, &'static str> {
+    let parsed = duration(text)?;
+    if parsed.is_zero() {
+        Err("expected a duration above zero; omit the option to get its default")
+    } else {
+        Ok(parsed)
+    }
+}
+
+pub(crate) fn port(text: &str) -> Result<u16, &'static str> {
+    text.parse::<u16>().ok().filter(|port| *port != 0).ok_or("expected a port from 1 to 65535")
+}
+
 /// Parses one of the `NonZero` types, whose own error message is obscure.
 pub(crate) fn positive<T: FromStr>(text: &str) -> Result<T, &'static str> {
     text.parse().map_err(|_| "expected a whole number of at least 1")
