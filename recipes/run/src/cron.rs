@@ -51,7 +51,7 @@ pub(crate) struct CronCliOptions {
     retry_interrupted: bool,
 
     #[command(flatten)]
-    command: ChildCommandLine,
+    pub(crate) command: ChildCommandLine,
 }
 
 #[derive(Debug, Clone, Copy, clap::ValueEnum)]

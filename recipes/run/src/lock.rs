@@ -63,7 +63,7 @@ pub(crate) struct LeaderCliOptions {
     id: Option<String>,
 
     #[command(flatten)]
-    command: ChildCommandLine,
+    pub(crate) command: ChildCommandLine,
 }
 
 impl LockCliOptions {

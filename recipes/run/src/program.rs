@@ -190,6 +190,13 @@ async fn connect_and_serve(
     connect: &ConnectCliOptions,
     signals: &mut Signals,
 ) -> SubcommandResult {
+    // These subcommands may not start their command for days, so report a mistyped one now.
+    match command {
+        LongRunningSubcommand::Leader(options) => options.command.check_executable()?,
+        LongRunningSubcommand::Cron(options) => options.command.check_executable()?,
+        LongRunningSubcommand::Worker(options) => options.command.check_executable()?,
+        _ => {}
+    }
     let session: &RunCliSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, LongRunningSubcommand::Lock(_)) {

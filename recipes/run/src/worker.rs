@@ -50,7 +50,7 @@ pub(crate) struct WorkerCliOptions {
     cluster: JobQueueCliOptions,
 
     #[command(flatten)]
-    command: ChildCommandLine,
+    pub(crate) command: ChildCommandLine,
 }
 
 pub(crate) async fn master(
@@ -68,7 +68,6 @@ pub(crate) async fn worker(
     session: &RunCliSession,
     signals: &mut Signals,
 ) -> SubcommandResult {
-    options.command.check_executable()?;
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
     if let Some(name) = &options.name {
         worker = worker.name(name);

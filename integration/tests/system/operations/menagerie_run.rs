@@ -117,6 +117,18 @@ fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
     Ok(())
 }
 
+/// Regression test: `cron` and `leader` noticed a mistyped command only at the first tick or after a failover.
+#[test]
+fn cron_and_leader_check_their_command_at_startup() -> TestResult {
+    let script = r"
+        for program in no-such-program /; do
+            menagerie-run cron /x @yearly -- $program; echo $?
+            menagerie-run leader /x -- $program; echo $?
+        done";
+    // No server is running, so the check must come first.
+    check_script("127.0.0.1:1", script, "127\n127\n126\n126\n")
+}
+
 #[test]
 fn lock_modes_exclude_the_right_contenders() -> TestResult {
     let script = r"
