@@ -158,6 +158,12 @@
 //! The master follows `/tasks`, `/workers` and `/assign` with recursive watches, and needs permission to read them. It
 //! lists them after an election, missed events, a lost reply or the deletion of one of them. It then reads the tasks
 //! that are assigned or new to it. It reads the other tasks again in batches, between its assignments.
+//!
+//! Besides creating and deleting znodes, the master needs write permission on:
+//!
+//! - `/workers`, which it writes to read the server's clock;
+//! - each `/assign/<worker>`, which it writes when that worker dies with several tasks;
+//! - each task, to record a death; and `/assign`, `/dead` and `/receipts`, whose use is described above.
 
 mod batch;
 mod event;
