@@ -126,7 +126,11 @@ pub fn run() -> ExitCode {
     }
     match command {
         CliCommand::Server { args, from_env } => match config {
-            Ok(config) => block_on(serve(args.is_empty() && !from_env, config)),
+            Ok(config) => {
+                let code = block_on(serve(args.is_empty() && !from_env, config, log_format));
+                logging::flush();
+                code
+            }
             Err(error) => log_fatal_error(&error.into()).into(),
         },
         CliCommand::Top(options) => block_on(top::run(&options)),
@@ -160,7 +164,11 @@ fn block_on(command: impl Future<Output = u8>) -> ExitCode {
     code.into()
 }
 
-async fn serve(is_development: bool, config: ServerConfig) -> u8 {
+async fn serve(is_development: bool, config: ServerConfig, log_format: LogFormat) -> u8 {
+    if let Err(error) = logging::start_queue(log_format) {
+        error!(%error, "cannot start the thread that writes the log; exiting");
+        return EXIT_UNEXPECTED;
+    }
     if is_development {
         info!("no configuration given: this is a development server on 127.0.0.1:2181, its data in ./menagerie-data");
     }

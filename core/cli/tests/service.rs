@@ -2,7 +2,9 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::fs;
-use std::os::unix::net::UnixDatagram;
+use std::io::Write;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::process::{Child, Stdio};
 use std::time::Duration;
 
@@ -13,6 +15,8 @@ use tempfile::TempDir;
 
 use crate::program::{menagerie, read_until, send_signal, stderr_lines};
 
+const TIMEOUT: Duration = Duration::from_mins(1);
+
 /// A server process that has sent `READY=1`.
 struct SystemdServiceProcess {
     process: Child,
@@ -22,14 +26,18 @@ struct SystemdServiceProcess {
 
 impl SystemdServiceProcess {
     fn start(settings: &str) -> Self {
+        Self::start_with_stderr(settings, Stdio::piped())
+    }
+
+    fn start_with_stderr(settings: &str, stderr: impl Into<Stdio>) -> Self {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join("zoo.cfg"), format!("dataDir={}\n{settings}", home.path().display())).unwrap();
         let socket = home.path().join("notify");
         let manager = UnixDatagram::bind(&socket).unwrap();
-        manager.set_read_timeout(Some(Duration::from_mins(2))).unwrap();
+        manager.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut command = menagerie();
         command.args(["server", "--from-env"]).env("ZOO_CONF_DIR", home.path()).env("NOTIFY_SOCKET", socket);
-        let service = SystemdServiceProcess { process: command.stderr(Stdio::piped()).spawn().unwrap(), manager, home };
+        let service = SystemdServiceProcess { process: command.stderr(stderr).spawn().unwrap(), manager, home };
         assert_eq!(service.notification(), "READY=1");
         service
     }
@@ -74,6 +82,20 @@ fn a_server_is_healthy_from_ready_until_it_stops() {
     assert!(service.home.path().join("autopurge").exists());
     service.stop();
     service.assert_command("status", 1, "is it running?");
+}
+
+/// Regression test: the server wrote its log synchronously. If nothing read standard error, it stopped serving clients
+/// and did not react to SIGTERM.
+#[test]
+fn server_serves_and_stops_while_stderr_is_blocked() {
+    let (mut stderr, _unread) = UnixStream::pair().unwrap();
+    stderr.set_nonblocking(true).unwrap();
+    while stderr.write_all(b"\n").is_ok() {}
+    stderr.set_nonblocking(false).unwrap();
+    let settings = client_port(port::free().unwrap()) + "audit.enable=true";
+    let mut service = SystemdServiceProcess::start_with_stderr(&settings, OwnedFd::from(stderr));
+    service.assert_command("health", 0, "healthy, standalone");
+    service.stop();
 }
 
 /// Readiness must not require a quorum, or `systemctl start` on the first member would wait for the second.

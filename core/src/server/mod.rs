@@ -49,6 +49,8 @@ pub use error::ServerError;
 #[cfg(feature = "admin")]
 #[doc(hidden)]
 pub use monitor::four_letter_client::FourLetterClient;
+#[doc(hidden)]
+pub use telemetry::log_queue::LogQueue;
 
 pub use crate::zab::{ServerId, ZabRole};
 
@@ -160,9 +162,12 @@ impl Server {
         let (snapshotter, executor) = (Arc::clone(&self.context.snapshotter), self.executor.take());
         // Joining blocks on disk I/O, so keep it off the runtime's worker threads.
         let _ = tokio::task::spawn_blocking(move || {
-            audit.close();
+            // An audit thread whose output is blocked may never exit.
+            let is_audit_blocked = !audit.close();
             for thread in threads {
-                let _ = thread.join();
+                if !is_audit_blocked || thread.thread().name() != Some(telemetry::audit::THREAD_NAME) {
+                    let _ = thread.join();
+                }
             }
             snapshotter.shutdown();
             executor.into_iter().for_each(ServerTaskExecutor::join);

@@ -359,7 +359,7 @@ fn open_audit(config: &ServerConfig) -> Result<(AuditLog, Option<std::thread::Jo
         return Ok((AuditLog::default(), None));
     }
     let (audit, writer) = AuditLog::open();
-    let thread = spawn("menagerie-audit", move || writer.run())?;
+    let thread = spawn(audit::THREAD_NAME, move || writer.run())?;
     Ok((audit, Some(thread)))
 }
 

@@ -59,7 +59,16 @@ impl RestartableProcess {
         self.child.as_deref().map(Child::id)
     }
 
+    /// Returns true if Menagerie's log thread is running or waiting for the disk. It sleeps once its queue is empty.
+    fn is_writing_log(&self) -> bool {
+        let Some(Ok(threads)) = self.pid().map(|pid| fs::read_dir(format!("/proc/{pid}/task"))) else { return false };
+        let mut stats = threads.flatten().filter_map(|thread| fs::read_to_string(thread.path().join("stat")).ok());
+        stats.any(|stat| stat.contains("(menagerie-log) R") || stat.contains("(menagerie-log) D"))
+    }
+
+    /// Returns the output so far, after a short wait for any log lines that the process has queued.
     pub(crate) fn log(&self) -> String {
+        let _ = wait::until(Duration::from_secs(2), || !self.is_writing_log());
         String::from_utf8_lossy(&fs::read(self.home.join("server.log")).unwrap_or_default()).into_owned()
     }
 

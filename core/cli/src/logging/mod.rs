@@ -3,6 +3,7 @@
 mod audit_text;
 mod escape;
 mod rate_limit;
+mod stderr;
 
 use std::io::{self, IsTerminal};
 
@@ -19,6 +20,8 @@ use tracing_subscriber::{Layer, Registry};
 use audit_text::AuditTextFormatter;
 use escape::EscapingFieldFormatter;
 use rate_limit::RateLimitedFormatter;
+use stderr::StderrWriter;
+pub(crate) use stderr::{flush, start_queue};
 
 /// The format of the log on standard error: human-readable text, or one JSON object per line.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -61,7 +64,7 @@ pub fn set_up(format: LogFormat, default_filter: &str, audit: Option<&AuditConfi
 fn stderr_layer(format: LogFormat, default_filter: &str) -> BoxedLayer {
     let filter = EnvFilter::try_from_env("MENAGERIE_LOG").unwrap_or_else(|_| EnvFilter::new(default_filter));
     let filter = filter.and(filter_fn(|metadata| metadata.target() != AuditConfig::TARGET));
-    let layer = fmt::layer().with_writer(io::stderr);
+    let layer = fmt::layer().with_writer(|| StderrWriter);
     match format {
         LogFormat::Text => {
             let layer = layer.with_ansi(io::stderr().is_terminal()).fmt_fields(EscapingFieldFormatter);
@@ -77,7 +80,7 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedLayer, A
     let Some(file) = &audit.file else {
         // The audit log shares standard error with the regular log, so it must be JSON if the regular log is.
         let format = if log == LogFormat::Json { AuditFormat::Json } else { audit.format };
-        return Ok(audit_layer(format, io::stderr));
+        return Ok(audit_layer(format, || StderrWriter));
     };
     // The appender creates a file every day and has no option for its mode, so the umask must exclude other users.
     let inherited = umask(Mode::RWXO);

@@ -63,14 +63,18 @@ where
             return Ok(());
         }
         self.inner.format_event(context, writer.by_ref(), event)?;
-        let (now, level, target) = (Timestamp::now().to_string(), metadata.level().as_str(), metadata.target());
-        if self.is_json {
-            let fields = serde_json::json!({ "message": NOTICE, "count": count });
-            let line = serde_json::json!({ "timestamp": now, "level": level, "fields": fields, "target": target });
-            writeln!(writer, "{line}")
-        } else {
-            writeln!(writer, "{now} {level:>5} {target}: {NOTICE} count={count}")
-        }
+        writeln!(writer, "{}", count_line(self.is_json, *metadata.level(), metadata.target(), NOTICE, count))
+    }
+}
+
+/// Formats a log line that reports a number of omitted lines.
+pub(super) fn count_line(is_json: bool, level: Level, target: &str, message: &str, count: u64) -> String {
+    let (now, level) = (Timestamp::now().to_string(), level.as_str());
+    if is_json {
+        let fields = serde_json::json!({ "message": message, "count": count });
+        serde_json::json!({ "timestamp": now, "level": level, "fields": fields, "target": target }).to_string()
+    } else {
+        format!("{now} {level:>5} {target}: {message} count={count}")
     }
 }
 

@@ -4,6 +4,7 @@ pub(crate) mod audit;
 pub(crate) mod clock;
 pub(crate) mod failed_logins;
 pub(crate) mod heavy_hitters;
+pub(crate) mod log_queue;
 pub(crate) mod metrics;
 
 pub(crate) mod user;

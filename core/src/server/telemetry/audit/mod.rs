@@ -10,19 +10,20 @@
 mod record;
 mod request;
 
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::sync::mpsc::{Receiver, SyncSender, TrySendError, sync_channel};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use super::log_queue::LogQueue;
 use super::user::OsUser;
 use crate::server::config::AuditConfig;
 pub(crate) use record::{AuditOutcome, AuditRecord};
 pub(crate) use request::AuditedRequest;
 
+/// The name of the thread that runs the [`AuditWriter`].
+pub(crate) const THREAD_NAME: &str = "menagerie-audit";
 /// Capacity of the queue of unwritten records.
 const QUEUE_CAPACITY: usize = 4096;
-/// How long shutdown waits for space in a full audit queue.
+/// How long shutdown waits for the queued records to be written.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// A handle for submitting audit records. It does nothing unless `audit.enable` is set.
@@ -31,26 +32,26 @@ pub(crate) struct AuditLog(Option<Arc<AuditQueue>>);
 
 #[derive(Debug)]
 struct AuditQueue {
-    records: SyncSender<Option<AuditRecord>>,
-    /// Number of records dropped since the writer last reported a loss.
-    lost: Arc<AtomicU64>,
+    records: Arc<LogQueue<AuditRecord>>,
     /// The OS user that the server runs as.
     user: OnceLock<String>,
 }
 
-/// The consumer of the audit queue, which emits records through `tracing`.
-pub(crate) struct AuditWriter {
-    records: Receiver<Option<AuditRecord>>,
-    lost: Arc<AtomicU64>,
+impl Drop for AuditQueue {
+    fn drop(&mut self) {
+        self.records.close();
+    }
 }
+
+/// The consumer of the audit queue, which emits records through `tracing`.
+pub(crate) struct AuditWriter(Arc<LogQueue<AuditRecord>>);
 
 impl AuditLog {
     /// Creates an audit log and its writer, which must run on a dedicated thread.
     pub(crate) fn open() -> (Self, AuditWriter) {
-        let (records, receiver) = sync_channel(QUEUE_CAPACITY);
-        let lost = Arc::new(AtomicU64::new(0));
-        let queue = AuditQueue { records, lost: Arc::clone(&lost), user: OnceLock::new() };
-        (AuditLog(Some(Arc::new(queue))), AuditWriter { records: receiver, lost })
+        let records = Arc::new(LogQueue::new(QUEUE_CAPACITY));
+        let queue = AuditQueue { records: Arc::clone(&records), user: OnceLock::new() };
+        (AuditLog(Some(Arc::new(queue))), AuditWriter(records))
     }
 
     /// Returns whether auditing is enabled. If not, callers can skip collecting request details.
@@ -58,12 +59,10 @@ impl AuditLog {
         self.0.is_some()
     }
 
-    /// Queues a record without blocking. Drops it if the queue is full.
+    /// Queues a record without blocking. Drops the oldest record if the queue is full.
     pub(crate) fn log(&self, record: impl FnOnce() -> AuditRecord) {
         let Some(queue) = &self.0 else { return };
-        if let Err(TrySendError::Full(_)) = queue.records.try_send(Some(record())) {
-            queue.lost.fetch_add(1, Ordering::Relaxed);
-        }
+        queue.records.push(record(), 1);
     }
 
     /// Queues a record for an action of the server itself, attributed to the OS user it runs as. `change` can add
@@ -79,17 +78,12 @@ impl AuditLog {
         self.log(|| change(AuditRecord::new(user.clone(), operation, result)));
     }
 
-    /// Signals the writer to exit after the queued records. Blocks for at most `CLOSE_TIMEOUT`.
-    pub(crate) fn close(&self) {
-        let Some(queue) = &self.0 else { return };
-        let pause = Duration::from_millis(10);
-        let mut waited = Duration::ZERO;
-        while let Err(TrySendError::Full(_)) = queue.records.try_send(None)
-            && waited < CLOSE_TIMEOUT
-        {
-            std::thread::sleep(pause);
-            waited += pause;
-        }
+    /// Signals the writer to exit after the queued records, and blocks until they are written. Returns `false` if that
+    /// takes longer than `CLOSE_TIMEOUT`.
+    pub(crate) fn close(&self) -> bool {
+        let Some(queue) = &self.0 else { return true };
+        queue.records.close();
+        queue.records.flush(CLOSE_TIMEOUT)
     }
 }
 
@@ -97,14 +91,15 @@ impl AuditWriter {
     /// Removes the queued records, and returns the operation and the user of each.
     #[cfg(test)]
     pub(crate) fn take_operations_and_users(&self) -> Vec<String> {
-        self.records.try_iter().flatten().map(|record| format!("{} {}", record.operation, record.user)).collect()
+        let mut taken = Vec::new();
+        self.0.close();
+        self.0.run(|record, _| taken.push(format!("{} {}", record.operation, record.user)));
+        taken
     }
 
     /// Writes records until the log is closed or all handles are dropped.
     pub(crate) fn run(&self) {
-        while let Ok(Some(record)) = self.records.recv() {
-            record.write();
-            let lost = self.lost.swap(0, Ordering::Relaxed);
+        self.0.run(|record, lost| {
             if lost > 0 {
                 tracing::error!(
                     target: record::TARGET,
@@ -114,7 +109,8 @@ impl AuditWriter {
                     "audit records dropped: queue full"
                 );
             }
-        }
+            record.write();
+        });
     }
 }
 
@@ -128,10 +124,10 @@ mod tests {
         for _ in 0..QUEUE_CAPACITY + 5 {
             audit.log(|| AuditRecord::new("bob".to_owned(), "create", AuditOutcome::Success));
         }
-        assert_eq!(writer.lost.load(Ordering::Relaxed), 5);
         drop(audit);
-        writer.run();
-        assert_eq!(writer.lost.load(Ordering::Relaxed), 0);
+        let mut lost = 0;
+        writer.0.run(|_, dropped| lost += dropped);
+        assert_eq!(lost, 5);
         AuditLog::default().log(|| unreachable!("a disabled audit log must not build records"));
     }
 }
