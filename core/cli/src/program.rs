@@ -1,5 +1,6 @@
 //! The `menagerie` binary: parses the command line, sets up logging and dispatches to a subcommand.
 
+use std::convert::Infallible;
 use std::io::{self, Write};
 use std::path::PathBuf;
 use std::process::ExitCode;
@@ -8,6 +9,7 @@ use std::time::Duration;
 use clap::{CommandFactory, Parser, Subcommand};
 use menagerie_core::server::{self, ServerConfig, ServerError};
 use sd_notify::NotifyState;
+use tokio::signal::unix::{Signal, SignalKind, signal};
 use tracing::{error, info, warn};
 
 use crate::logging::{self, LogFormat};
@@ -96,7 +98,8 @@ Settings in JVMFLAGS, such as -Dzookeeper.superUser=ann, apply unless the file o
 
 Exit codes: 0 clean shutdown, 1 unexpected error, 2 bad arguments or configuration, 3 unusable data directory,
 14 cannot bind the quorum or election port.
-SIGTERM and SIGINT shut the server down cleanly; a second signal exits immediately.";
+SIGTERM and SIGINT shut the server down cleanly; a second signal exits immediately.
+SIGHUP is logged and ignored.";
 
 /// Parses the command line, runs the command, and returns the exit code of the process.
 pub fn run() -> ExitCode {
@@ -175,9 +178,10 @@ async fn serve(is_development: bool, config: ServerConfig, log_format: LogFormat
     #[cfg(all(target_os = "linux", target_env = "gnu"))]
     crate::allocator::start_trimming();
     // Without handlers, a process that runs as PID 1 in a container would ignore these signals.
-    let (mut first, mut second) = match (SignalReceiver::install(), SignalReceiver::install()) {
-        (Ok(first), Ok(second)) => (first, second),
-        (Err(error), _) | (_, Err(error)) => {
+    let handlers = (SignalReceiver::install(), SignalReceiver::install(), signal(SignalKind::hangup()));
+    let (mut first, mut second, hangups) = match handlers {
+        (Ok(first), Ok(second), Ok(hangups)) => (first, second, hangups),
+        (Err(error), _, _) | (_, Err(error), _) | (_, _, Err(error)) => {
             error!(%error, "cannot install signal handlers; exiting");
             return EXIT_UNEXPECTED;
         }
@@ -189,6 +193,7 @@ async fn serve(is_development: bool, config: ServerConfig, log_format: LogFormat
     };
     let outcome = tokio::select! {
         outcome = server::run(config, || notify(NotifyState::Ready), shutdown) => outcome,
+        never = log_hangups(hangups) => match never {},
         () = second.wait_for_count(2, SIGNAL_DEBOUNCE) => {
             // Exiting now is as safe as a crash: acknowledged writes are already in the transaction log.
             error!("second signal received; exiting without a clean shutdown");
@@ -196,6 +201,17 @@ async fn serve(is_development: bool, config: ServerConfig, log_format: LogFormat
         }
     };
     outcome.err().map_or(0, |error| log_fatal_error(&error))
+}
+
+/// Logs each SIGHUP. Operators send it to make a daemon reload its configuration or reopen its log.
+async fn log_hangups(mut hangups: Signal) -> Infallible {
+    while hangups.recv().await.is_some() {
+        info!(
+            "ignoring SIGHUP: TLS key and trust stores are reloaded automatically, and audit.file is rotated daily; \
+             restart the server to apply changes to zoo.cfg"
+        );
+    }
+    std::future::pending().await
 }
 
 /// Logs a fatal server error and returns its exit code.

@@ -47,3 +47,19 @@ fn two_simultaneous_signals_cause_one_graceful_shutdown() {
     let rest: Vec<_> = log.collect();
     assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
 }
+
+/// Regression test: SIGHUP killed the server, and systemd counted that as a clean exit and did not restart it.
+#[test]
+fn sighup_is_logged_and_ignored() {
+    let home = tempfile::tempdir().unwrap();
+    let mut server = menagerie().args(["server", "0"]).arg(home.path()).stderr(Stdio::piped()).spawn().unwrap();
+    let mut log = stderr_lines(&mut server);
+    read_until(&mut log, "serving clients");
+    for _ in 0..2 {
+        send_signal(&server, Signal::HUP);
+        read_until(&mut log, "ignoring SIGHUP");
+    }
+    send_signal(&server, Signal::TERM);
+    let rest: Vec<_> = log.collect();
+    assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
+}
