@@ -70,6 +70,22 @@ impl HttpRequest {
         parameters.find(|(key, _)| key == name).map(|(_, value)| value.into_owned())
     }
 
+    /// Checks that each query parameter is one of `known` and appears once. The error is a message for the client.
+    pub(super) fn check_query(&self, known: &[&str]) -> Result<(), String> {
+        let mut seen = Vec::new();
+        for (name, _) in form_urlencoded::parse(self.head.uri.query().unwrap_or_default().as_bytes()) {
+            if !known.contains(&&*name) {
+                let known = if known.is_empty() { "no parameters".to_owned() } else { known.join(", ") };
+                return Err(format!("unknown parameter `{name}`: this command takes {known}"));
+            }
+            if seen.contains(&name) {
+                return Err(format!("the parameter `{name}` is given more than once: send one request for each value"));
+            }
+            seen.push(name);
+        }
+        Ok(())
+    }
+
     /// Returns the first header called `name`, if it is valid UTF-8.
     pub(super) fn header(&self, name: &str) -> Option<&str> {
         std::str::from_utf8(self.head.headers.get(name)?.as_bytes()).ok()

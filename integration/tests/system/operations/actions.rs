@@ -275,3 +275,24 @@ fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult 
     }
     Ok(())
 }
+
+/// Regression test: HTTP actions ignored a body and unknown parameters. `move_leader` with `to=3` in the body chose any
+/// member, and `restore` with a misspelled `step` replaced the data at once.
+#[test]
+fn http_actions_reject_a_body_and_unknown_parameters() -> TestResult {
+    let (_server, http) = http::server(&[])?;
+    http.wait("/readyz", |reply| reply.status == 200)?;
+    for (command, body, expected) in [
+        ("move_leader", "to=3", "takes no request body"),
+        ("move_leader?too=3", "", "unknown parameter `too`"),
+        ("take_snapshot?server=2", "", "unknown parameter `server`"),
+        ("set_rate_limit?identity=sasl:a&identity=sasl:b&rate=5", "", "`identity` is given more than once"),
+        ("restore?stpe=stage", "", "unknown parameter `stpe`"),
+    ] {
+        let response = http.send("POST", &format!("/commands/{command}"), Some(SUPER_USER), body.as_bytes())?;
+        assert!(response.status == 400 && response.text().contains(expected), "{command}: {}", response.text());
+    }
+    // ZooKeeper ignores unknown parameters of its own commands.
+    assert_eq!(http.get("/commands/ruok?nocache=1")?.status, 200);
+    Ok(())
+}

@@ -16,6 +16,16 @@ use crate::wire::proto::OperatorAction;
 /// Builds an action from the query parameters of a request.
 pub(super) type ParseOperatorActionFn = fn(&HttpRequest) -> Result<OperatorAction, AdminError>;
 
+/// Rejects a request with a body or with parameters other than `known`. Ignoring them would run an action that the
+/// operator did not ask for.
+pub(super) async fn check_input(request: &mut HttpRequest, known: &[&str]) -> Result<(), AdminError> {
+    if !matches!(request.chunk().await, Ok(None)) {
+        let message = "this command takes no request body: put its parameters in the URL, after `?`";
+        return Err(AdminError::new(StatusCode::BAD_REQUEST, message));
+    }
+    request.check_query(known).map_err(|message| AdminError::new(StatusCode::BAD_REQUEST, message))
+}
+
 pub(super) async fn handle(
     context: &Arc<ServerContext>,
     request: &HttpRequest,

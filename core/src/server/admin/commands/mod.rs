@@ -70,14 +70,14 @@ impl AdminCommandRunner {
         else {
             return AdminError::new(StatusCode::OK, format!("Unknown command: {name}")).response(name);
         };
-        match matches!(command.run, AdminCommandHandler::Restore | AdminCommandHandler::Action(_)) {
+        match matches!(command.run, AdminCommandHandler::Restore | AdminCommandHandler::Action(..)) {
             true if request.head.method != Method::POST => method_not_allowed("POST"),
             false if !request.is_get() => method_not_allowed("GET, HEAD"),
             _ => self.run(command, request).await.unwrap_or_else(|error| error.response(command.name)),
         }
     }
 
-    async fn run(&self, command: &'static AdminCommand, request: HttpRequest) -> Result<HttpResponse, AdminError> {
+    async fn run(&self, command: &'static AdminCommand, mut request: HttpRequest) -> Result<HttpResponse, AdminError> {
         let context = &self.context;
         access::throttle_login(context, &request).await;
         match command.precondition {
@@ -104,8 +104,14 @@ impl AdminCommandRunner {
                 return Ok(response(StatusCode::OK, output::JSON, Bytes::from_owner(blocking(context, list).await?)));
             }
             AdminCommandHandler::SetTraceMask => server::set_trace_mask(context, request.query("traceMask"))?,
-            AdminCommandHandler::Action(parse) => actions::handle(context, &request, parse).await?,
-            AdminCommandHandler::RateLimits => actions::list_limits(context, &request).await?,
+            AdminCommandHandler::Action(parameters, parse) => {
+                actions::check_input(&mut request, parameters).await?;
+                actions::handle(context, &request, parse).await?
+            }
+            AdminCommandHandler::RateLimits => {
+                actions::check_input(&mut request, &[]).await?;
+                actions::list_limits(context, &request).await?
+            }
             AdminCommandHandler::Snapshot => return snapshot::handle(context, &self.transfers, &request).await,
             AdminCommandHandler::Restore => return restore::handle(context, &self.transfers, request).await,
         };

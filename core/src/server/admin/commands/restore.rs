@@ -52,6 +52,10 @@ pub(super) async fn handle(
         }
         None => restore,
     };
+    // ZooKeeper's `restore` has no parameters. Ignoring a misspelled `step` would replace the data at once.
+    request
+        .check_query(&["step", "zxid", "without_ephemerals", "epochs_ahead", "allow_fuzzy"])
+        .map_err(|message| AdminError::new(StatusCode::BAD_REQUEST, message))?;
     let guard = transfers.try_lock(context).inspect_err(|_| context.metrics.backups.restores_limited.add(1))?;
     blocking(context, move |context| {
         let restored = step(context, &mut request).inspect_err(|error| {
