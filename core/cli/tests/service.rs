@@ -6,7 +6,7 @@ use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::process::{Child, Stdio};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::port;
@@ -135,6 +135,47 @@ fn health_check_works_with_a_server_auth_only_certificate() {
     let (own, client_ca) = (self_signed(vec![rcgen::ExtendedKeyUsagePurpose::ServerAuth]), self_signed(Vec::new()));
     for client_auth in ["none", "want"] {
         with_only_a_secure_port(&own, &client_ca, client_auth).assert_command("health", 0, "healthy, standalone");
+    }
+}
+
+/// Regression test: TLS stores were reloaded only when a connection arrived, so an idle server did not report a broken
+/// replacement.
+#[test]
+fn broken_key_store_is_reported_without_a_connection() {
+    let (own, log) = (self_signed(Vec::new()), tempfile::NamedTempFile::new().unwrap());
+    let ([secure, http], store) = ([(); 2].map(|()| port::free().unwrap()), own.path().display());
+    let settings = format!(
+        "{}secureClientPortAddress=127.0.0.1\nsecureClientPort={secure}\nssl.keyStore.location={store}\n\
+         ssl.clientAuth=none\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}\nadmin.forceHttps=true",
+        tls_member(&own, &own)
+    );
+    let _service = SystemdServiceProcess::start_with_stderr(&settings, log.reopen().unwrap());
+    fs::remove_file(&own).unwrap();
+    // The client port, the HTTP port, and both directions between members.
+    wait_for_lines(&log, "cannot reload changed TLS certificates", 4);
+}
+
+/// Returns the settings of a member that uses TLS. The other two members are unreachable.
+fn tls_member(own: &tempfile::NamedTempFile, trusted: &tempfile::NamedTempFile) -> String {
+    let [quorum, election, clients] = [(); 3].map(|()| port::free().unwrap());
+    let (own, trusted) = (own.path().display(), trusted.path().display());
+    format!(
+        "initLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:{quorum}:{election};127.0.0.1:{clients}\n\
+         server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\nsslQuorum=true\nssl.quorum.keyStore.location={own}\n\
+         ssl.quorum.trustStore.location={trusted}\n"
+    )
+}
+
+/// Waits until `log` contains `needle` at least `count` times.
+fn wait_for_lines(log: &tempfile::NamedTempFile, needle: &str, count: usize) {
+    let began = Instant::now();
+    loop {
+        let text = fs::read_to_string(log).unwrap();
+        if text.matches(needle).count() >= count {
+            return;
+        }
+        assert!(began.elapsed() < TIMEOUT, "expected {count} of `{needle}`:\n{text}");
+        std::thread::sleep(Duration::from_millis(50));
     }
 }
 

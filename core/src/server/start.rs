@@ -108,7 +108,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     server.context.spawn_client(listener::run(Arc::clone(&server.context), ports));
     server.context.tasks.spawn(damage::restart_when_loss_is_accepted(Arc::clone(&server.context)));
     #[cfg(feature = "tls")]
-    server.context.tasks.spawn(super::monitor::certificates::watch_expiry(Arc::clone(&server.context)));
+    server.context.tasks.spawn(super::monitor::certificates::watch(Arc::clone(&server.context), server.quorum.clone()));
     server.context.tasks.spawn(super::monitor::activity::run(Arc::clone(&server.context), server.failed.clone()));
     server.admin_address = serve_http(&server.context, server.quorum.as_ref().map(|quorum| quorum.reports()));
     Ok(server)

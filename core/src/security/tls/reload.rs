@@ -1,5 +1,5 @@
-//! Hot reloading of TLS configurations. New connections check the files for changes, at most once per second. A change
-//! rebuilds the configuration, and the previous one stays in use if the rebuild fails.
+//! Hot reloading of TLS configurations. New connections and a server's timer check the files for changes, at most once
+//! per second. A change rebuilds the configuration, and the previous one stays in use if the rebuild fails.
 
 #![allow(clippy::disallowed_methods, reason = "polls real files by the real clock")]
 

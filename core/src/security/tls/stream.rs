@@ -37,6 +37,11 @@ impl ReloadingAcceptor {
         ReloadingTlsConfig::new(&config.for_accepting(), build::server).map(ReloadingAcceptor)
     }
 
+    /// Reloads the certificates on the blocking pool if their files have changed.
+    pub(crate) async fn refresh(&self) {
+        self.0.current().await;
+    }
+
     pub(crate) async fn accept(&self, stream: TcpStream) -> io::Result<TlsStream> {
         let acceptor = TlsAcceptor::from(self.0.current().await);
         acceptor.accept(stream).await.map(TlsStream::Server)
@@ -57,6 +62,11 @@ impl ReloadingConnector {
     /// Creates a connector. Blocks while it reads the certificates.
     pub fn new(config: &TlsConfig) -> Result<Self, TlsError> {
         ReloadingTlsConfig::new(&config.for_connecting(), build::client).map(ReloadingConnector)
+    }
+
+    /// Reloads the certificates on the blocking pool if their files have changed.
+    pub(crate) async fn refresh(&self) {
+        self.0.current().await;
     }
 
     /// Performs the client handshake. `host` is the name or address that `stream` is connected to.

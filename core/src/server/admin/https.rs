@@ -13,7 +13,7 @@ use crate::server::{ServerConfig, ServerContext};
 use crate::wire::Id;
 
 pub(super) struct HttpsAcceptor {
-    acceptor: ReloadingAcceptor,
+    pub(super) acceptor: ReloadingAcceptor,
     is_forced: bool,
 }
 

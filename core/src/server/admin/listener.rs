@@ -79,6 +79,15 @@ impl HttpListener {
             HttpEndpointSet::Monitoring => tracing::info!(address = %self.address, "the HTTP port for metrics is open"),
         }
         let slots = ConnectionSlots::new("HTTP", DescriptorBudget::current().http_connections(&admin.context.config));
+        #[cfg(feature = "tls")]
+        if let Some(acceptor) = self.https.as_ref().map(|https| https.acceptor.clone()) {
+            admin.spawn(async move {
+                loop {
+                    tokio::time::sleep(crate::server::monitor::certificates::CHECK_INTERVAL).await;
+                    acceptor.refresh().await;
+                }
+            });
+        }
         let this = Arc::new(self);
         loop {
             let (stream, remote) = match this.socket.accept().await {

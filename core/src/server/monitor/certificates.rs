@@ -1,4 +1,4 @@
-//! Exports the earliest expiry date of the server's certificates, and warns when it is near.
+//! Reloads the server's certificates on a timer, exports their earliest expiry date, and warns when it is near.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -7,21 +7,28 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::security::tls::{CertificateExpiry, CertificateExpiryTracker, ClientAuth, TlsConfig};
+use crate::server::quorum::QuorumTransport;
 use crate::server::{ServerConfig, ServerContext};
 
 /// Interval between checks for changed files.
-const CHECK_INTERVAL: Duration = Duration::from_secs(5);
+pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 const DAY_S: i64 = 24 * 60 * 60;
 /// How long before a certificate's expiry the warnings start, in seconds.
 const WARNING_PERIOD_S: i64 = 30 * DAY_S;
 
 /// Checks the certificates until the server stops. Returns at once if no port uses TLS.
-pub(crate) async fn watch_expiry(context: Arc<ServerContext>) {
+pub(crate) async fn watch(context: Arc<ServerContext>, quorum: Option<Arc<QuorumTransport>>) {
     let mut trackers: Vec<CertificateExpiryTracker> =
         configs_in_use(&context.config).iter().map(CertificateExpiryTracker::new).collect();
     // The certificates that were logged, each with the days that it had left, so that each is logged once a day.
     let mut logged = Vec::new();
     while !trackers.is_empty() {
+        if let Some(clients) = &context.tls {
+            clients.acceptor.refresh().await;
+        }
+        if let Some(quorum) = &quorum {
+            quorum.refresh_certificates().await;
+        }
         let read = tokio::task::spawn_blocking(move || {
             let expiries: Vec<CertificateExpiry> =
                 trackers.iter_mut().filter_map(CertificateExpiryTracker::earliest).collect();

@@ -163,6 +163,12 @@ impl QuorumTransport {
         Ok(quorum)
     }
 
+    /// Reloads the certificates for connections between members if their files have changed.
+    #[cfg(feature = "tls")]
+    pub(crate) async fn refresh_certificates(&self) {
+        self.shared.security.refresh().await;
+    }
+
     /// Returns a handle for exchanging diagnostic reports with the other members.
     pub(crate) fn reports(&self) -> PeerDiagnosticsExchange {
         PeerDiagnosticsExchange(Arc::clone(&self.shared))

@@ -88,6 +88,15 @@ impl PeerSecurity {
         Ok(PeerSecurity::Plain)
     }
 
+    /// Reloads the certificates if their files have changed.
+    #[cfg(feature = "tls")]
+    pub(super) async fn refresh(&self) {
+        if let PeerSecurity::Tls(tls) = self {
+            tls.acceptor.refresh().await;
+            tls.connector.refresh().await;
+        }
+    }
+
     /// Returns true if accepted connections need no handshake.
     pub(super) fn is_plain(&self) -> bool {
         matches!(self, PeerSecurity::Plain)

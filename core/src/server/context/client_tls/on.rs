@@ -25,7 +25,7 @@ pub(crate) const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// The TLS acceptor for client connections.
 pub(crate) struct ClientTlsAcceptor {
-    acceptor: ReloadingAcceptor,
+    pub(crate) acceptor: ReloadingAcceptor,
     handshakes: TlsHandshakeLimiter,
 }
 
