@@ -155,6 +155,17 @@ fn broken_key_store_is_reported_without_a_connection() {
     wait_for_lines(&log, "cannot reload changed TLS certificates", 4);
 }
 
+/// Regression test: a member whose own trust store rejected its quorum certificate started without a warning.
+#[test]
+fn member_warns_if_its_own_certificate_is_not_trusted() {
+    let [own, trusted, replacement] = [(); 3].map(|()| self_signed(Vec::new()));
+    let log = tempfile::NamedTempFile::new().unwrap();
+    let _service = SystemdServiceProcess::start_with_stderr(&tls_member(&own, &trusted), log.reopen().unwrap());
+    wait_for_lines(&log, "trust store rejects its own certificate", 1);
+    fs::rename(&replacement, &own).unwrap();
+    wait_for_lines(&log, "trust store rejects its own certificate", 2);
+}
+
 /// Returns the settings of a member that uses TLS. The other two members are unreachable.
 fn tls_member(own: &tempfile::NamedTempFile, trusted: &tempfile::NamedTempFile) -> String {
     let [quorum, election, clients] = [(); 3].map(|()| port::free().unwrap());

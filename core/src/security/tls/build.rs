@@ -98,7 +98,7 @@ fn identity(store: &CertificateStoreConfig, provider: &CryptoProvider) -> Result
     Ok(Arc::new(CertifiedKey::new(chain, key).into()))
 }
 
-fn trust(config: &TlsConfig) -> Result<TrustStore, TlsError> {
+pub(super) fn trust(config: &TlsConfig) -> Result<TrustStore, TlsError> {
     let store = located(config.trust_store.as_ref()).ok_or_else(|| TlsError::Setting(NO_TRUST.to_owned()))?;
     let contents = store::read(store)?;
     let revoked = config.revoked.as_deref().map(store::revocations).transpose()?.unwrap_or_default();

@@ -29,6 +29,8 @@ mod failure;
 #[doc(hidden)]
 pub mod fuzzing;
 #[cfg(feature = "tls")]
+mod own_certificate;
+#[cfg(feature = "tls")]
 mod provider;
 #[cfg(feature = "tls")]
 mod reload;
@@ -52,6 +54,8 @@ pub use settings::{CertificateStoreConfig, CertificateStoreSource, ClientAuth, T
 pub(crate) use expiry::{CertificateExpiry, CertificateExpiryTracker};
 #[cfg(feature = "tls")]
 pub use failure::TlsHandshakeFailureReason;
+#[cfg(feature = "tls")]
+pub(crate) use own_certificate::OwnCertificateChecker;
 #[cfg(feature = "tls")]
 pub(crate) use socket::TlsSocket;
 #[cfg(feature = "tls")]

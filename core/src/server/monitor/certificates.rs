@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::security::tls::{CertificateExpiry, CertificateExpiryTracker, ClientAuth, TlsConfig};
+use crate::security::tls::{CertificateExpiry, CertificateExpiryTracker, ClientAuth, OwnCertificateChecker, TlsConfig};
 use crate::server::quorum::QuorumTransport;
 use crate::server::{ServerConfig, ServerContext};
 
@@ -20,6 +20,7 @@ const WARNING_PERIOD_S: i64 = 30 * DAY_S;
 pub(crate) async fn watch(context: Arc<ServerContext>, quorum: Option<Arc<QuorumTransport>>) {
     let mut trackers: Vec<CertificateExpiryTracker> =
         configs_in_use(&context.config).iter().map(CertificateExpiryTracker::new).collect();
+    let mut own = has_quorum_tls(&context.config).then(|| OwnCertificateChecker::new(&context.config.tls.members));
     // The certificates that were logged, each with the days that it had left, so that each is logged once a day.
     let mut logged = Vec::new();
     while !trackers.is_empty() {
@@ -30,12 +31,15 @@ pub(crate) async fn watch(context: Arc<ServerContext>, quorum: Option<Arc<Quorum
             quorum.refresh_certificates().await;
         }
         let read = tokio::task::spawn_blocking(move || {
+            if let Some(own) = &mut own {
+                own.check();
+            }
             let expiries: Vec<CertificateExpiry> =
                 trackers.iter_mut().filter_map(CertificateExpiryTracker::earliest).collect();
-            (trackers, expiries)
+            ((trackers, own), expiries)
         });
         let Ok((returned, expiries)) = read.await else { return };
-        trackers = returned;
+        (trackers, own) = returned;
         if let Some(earliest) = expiries.iter().min() {
             context.metrics.certificate_expiry_s.store(earliest.not_after_s.max(1) as u64, Ordering::Relaxed);
         }
@@ -60,13 +64,17 @@ fn configs_in_use(config: &ServerConfig) -> Vec<TlsConfig> {
     if tls.accepts_client_tls() {
         configs.push(tls.clients.clone());
     }
-    if config.is_distributed() && tls.accepts_quorum_tls() {
+    if has_quorum_tls(config) {
         configs.push(tls.members.clone());
     } else if admin.address.is_some() && (admin.force_https || admin.port_unification) {
         let client_auth = if admin.need_client_auth { ClientAuth::Need } else { ClientAuth::None };
         configs.push(TlsConfig { client_auth, ..tls.members.clone() });
     }
     configs
+}
+
+fn has_quorum_tls(config: &ServerConfig) -> bool {
+    config.is_distributed() && config.tls.accepts_quorum_tls()
 }
 
 fn log(expiry: &CertificateExpiry, days_left: i64) {
