@@ -98,3 +98,30 @@ fn apply_fails_if_the_file_describes_no_member() {
         assert!(output.stdout.is_empty(), "{output:?}");
     }
 }
+
+/// Regression test: the checks did not open the TLS stores, so a store that Menagerie cannot read was found only after
+/// the member had been stopped.
+#[test]
+fn unusable_tls_store_is_reported_before_the_migration() {
+    let home = tempfile::tempdir().unwrap();
+    let (file, store) = (home.path().join("zoo.cfg"), home.path().join("broken.p12"));
+    fs::write(&store, "not a key store").unwrap();
+    fs::write(home.path().join("myid"), "1").unwrap();
+    for (switch, prefix) in
+        [("secureClientPort=8", "ssl"), ("sslQuorum=true", "ssl.quorum"), ("admin.forceHttps=true", "ssl.quorum")]
+    {
+        let settings = format!(
+            "dataDir={}\ninitLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:1:2;127.0.0.1:7\nserver.2=127.0.0.1:3:4\n\
+             server.3=127.0.0.1:5:6\nadmin.serverPort=9\n{switch}\n{prefix}.keyStore.location={}\n",
+            home.path().display(),
+            store.display()
+        );
+        fs::write(&file, settings).unwrap();
+        let reports_store = |options: &[&str]| {
+            let output = menagerie().args(["migrate", "--json"]).arg(&file).args(options).output().unwrap();
+            String::from_utf8_lossy(&output.stdout).contains("broken.p12")
+        };
+        assert!(reports_store(&[]), "{switch}");
+        assert!(!reports_store(&["--back"]), "{switch}: ZooKeeper may be able to read the store");
+    }
+}

@@ -154,7 +154,8 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
     let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
     let id = config.server_id.unwrap_or(0);
     let disk = disk_usage(&config);
-    Ok((id, LocalMemberInfo { file, config, keys, disk }))
+    let tls_error = config.check_tls_stores().err().map(|error| error.to_string());
+    Ok((id, LocalMemberInfo { file, config, keys, disk, tls_error }))
 }
 
 fn disk_usage(config: &ServerConfig) -> DataDirCheckResult {
@@ -203,7 +204,8 @@ mod tests {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
         let file = PathBuf::from("zoo.cfg");
-        BTreeMap::from([(id, LocalMemberInfo { file, config, keys: Vec::new(), disk: DataDirCheckResult::default() })])
+        let disk = DataDirCheckResult::default();
+        BTreeMap::from([(id, LocalMemberInfo { file, config, keys: Vec::new(), disk, tls_error: None })])
     }
 
     /// Regression test: three members on one machine were all assigned the client port of the one whose file was given.

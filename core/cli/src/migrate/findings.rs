@@ -318,6 +318,10 @@ impl FindingCollector {
         if goal == ServerImplementation::Apache {
             return;
         }
+        if let Some(error) = &local.tls_error {
+            let remedy = "correct the store or its settings in zoo.cfg; Menagerie reads PEM, PKCS#12 and JKS files";
+            self.add_blocker(Some(id), format!("Menagerie would not start with these TLS settings: {error}"), remedy);
+        }
         for (severity, key, description, remedy) in features::find_incompatible(&local.keys) {
             self.add(severity, Some(id), format!("{key}: {description}"), remedy);
         }

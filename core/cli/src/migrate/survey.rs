@@ -47,6 +47,8 @@ pub(super) struct LocalMemberInfo {
     pub(super) keys: Vec<(String, String)>,
     /// The state of the member's data directories.
     pub(super) disk: DataDirCheckResult,
+    /// The reason why Menagerie cannot load the TLS key and trust stores, if it cannot.
+    pub(super) tls_error: Option<String>,
 }
 
 /// The unreadable files, the free space and the largest snapshot in a member's data directories.

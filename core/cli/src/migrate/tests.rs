@@ -63,7 +63,13 @@ fn healthy() -> EnsembleSurvey {
         ..ServerConfig::default()
     };
     let disk = DataDirCheckResult { free_bytes: Some(1 << 40), ..DataDirCheckResult::default() };
-    let local = LocalMemberInfo { file: PathBuf::from("/etc/zookeeper/zoo.cfg"), config, keys: Vec::new(), disk };
+    let local = LocalMemberInfo {
+        file: PathBuf::from("/etc/zookeeper/zoo.cfg"),
+        config,
+        keys: Vec::new(),
+        disk,
+        tls_error: None,
+    };
     let local = BTreeMap::from([(1, local)]);
     EnsembleSurvey { ensemble, members, unidentified: Vec::new(), local, invalid_files: Vec::new() }
 }

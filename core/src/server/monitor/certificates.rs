@@ -6,9 +6,12 @@ use std::time::Duration;
 
 use jiff::Timestamp;
 
-use crate::security::tls::{CertificateExpiry, CertificateExpiryTracker, ClientAuth, OwnCertificateChecker, TlsConfig};
+use crate::security::tls::{
+    CertificateExpiry, CertificateExpiryTracker, ClientAuth, OwnCertificateChecker, ReloadingAcceptor,
+    ReloadingConnector, TlsConfig,
+};
 use crate::server::quorum::QuorumTransport;
-use crate::server::{ServerConfig, ServerContext};
+use crate::server::{ServerConfig, ServerContext, ServerError};
 
 /// Interval between checks for changed files.
 pub(crate) const CHECK_INTERVAL: Duration = Duration::from_secs(5);
@@ -19,7 +22,7 @@ const WARNING_PERIOD_S: i64 = 30 * DAY_S;
 /// Checks the certificates until the server stops. Returns at once if no port uses TLS.
 pub(crate) async fn watch(context: Arc<ServerContext>, quorum: Option<Arc<QuorumTransport>>) {
     let mut trackers: Vec<CertificateExpiryTracker> =
-        configs_in_use(&context.config).iter().map(CertificateExpiryTracker::new).collect();
+        configs_in_use(&context.config).iter().map(|(_, config)| CertificateExpiryTracker::new(config)).collect();
     let mut own = has_quorum_tls(&context.config).then(|| OwnCertificateChecker::new(&context.config.tls.members));
     // The certificates that were logged, each with the days that it had left, so that each is logged once a day.
     let mut logged = Vec::new();
@@ -58,17 +61,36 @@ pub(crate) async fn watch(context: Arc<ServerContext>, quorum: Option<Arc<Quorum
     }
 }
 
-fn configs_in_use(config: &ServerConfig) -> Vec<TlsConfig> {
+impl ServerConfig {
+    /// Loads the TLS key and trust stores that the server would load at startup. Blocks on file I/O.
+    ///
+    /// # Errors
+    /// [`ServerError::Tls`] for the first store or TLS setting that is unusable.
+    #[doc(hidden)]
+    pub fn check_tls_stores(&self) -> Result<(), ServerError> {
+        for (prefix, config) in configs_in_use(self) {
+            ReloadingAcceptor::new(&config).map_err(|error| ServerError::Tls { prefix, error })?;
+        }
+        if has_quorum_tls(self) {
+            ReloadingConnector::new(&self.tls.members)
+                .map_err(|error| ServerError::Tls { prefix: "ssl.quorum", error })?;
+        }
+        Ok(())
+    }
+}
+
+/// Returns the TLS settings with which the server accepts connections, each with the prefix of its keys.
+fn configs_in_use(config: &ServerConfig) -> Vec<(&'static str, TlsConfig)> {
     let (tls, admin) = (&config.tls, &config.admin);
     let mut configs = Vec::new();
     if tls.accepts_client_tls() {
-        configs.push(tls.clients.clone());
+        configs.push(("ssl", tls.clients.clone()));
     }
     if has_quorum_tls(config) {
-        configs.push(tls.members.clone());
+        configs.push(("ssl.quorum", tls.members.clone()));
     } else if admin.address.is_some() && (admin.force_https || admin.port_unification) {
         let client_auth = if admin.need_client_auth { ClientAuth::Need } else { ClientAuth::None };
-        configs.push(TlsConfig { client_auth, ..tls.members.clone() });
+        configs.push(("HTTPS by ssl.quorum", TlsConfig { client_auth, ..tls.members.clone() }));
     }
     configs
 }
