@@ -72,9 +72,12 @@ impl StatusTimeoutOptions {
 }
 
 /// Prints all members. Returns the exit code: like `zkServer.sh status`, 0 if the named servers are serving and 1
-/// otherwise. The other members do not count, so that a script can check one member during a rolling restart.
+/// otherwise. The other members need not serve, so that a script can check one member during a rolling restart. A named
+/// server also fails if it is not in the same ensemble as another one.
 pub(crate) async fn status(options: &StatusOptions) -> u8 {
-    let passes = |members: &Vec<MemberStatus>| members.iter().all(|member| !member.is_named || member.is_serving());
+    let passes = |members: &Vec<MemberStatus>| {
+        members.iter().filter(|it| it.is_named).all(|it| it.is_serving() && it.conflict.is_none())
+    };
     // Load the options again for each attempt, because a starting container may not have written zoo.cfg yet.
     let attempt = async |timeout: Duration| -> Result<Vec<MemberStatus>, Box<dyn Error>> {
         let mut poller = options.ensemble.poller()?;
@@ -97,6 +100,9 @@ pub(crate) async fn status(options: &StatusOptions) -> u8 {
         if let Some(problem) = &member.problem {
             note!("{}: {}", escape(&member.name()), escape(problem));
         }
+    }
+    for conflict in members::conflicts(&members) {
+        note!("separate ensembles: {} {}", escape(conflict), members::CONFLICT_ADVICE);
     }
     u8::from(!passes(&members))
 }

@@ -5,15 +5,15 @@ use std::fs;
 use std::io::Write;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixDatagram, UnixStream};
-use std::process::{Child, Stdio};
+use std::process::{Child, Output, Stdio};
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::Client;
-use menagerie_core::embedded::port;
+use menagerie_core::embedded::{Ensemble, Server, port};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::program::{menagerie, read_until, send_signal, stderr_lines};
+use crate::program::{menagerie, read_until, send_signal, stderr, stderr_lines};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 
@@ -120,6 +120,33 @@ async fn server_with_a_full_disk_is_unhealthy_and_can_be_stopped() {
     service.assert_command("health", 1, "almost full");
     assert!(!client.state().is_connected());
     service.stop();
+}
+
+fn query(command: &str, servers: &str) -> Output {
+    menagerie().args([command, "--timeout", "60000", "--server", servers]).output().unwrap()
+}
+
+/// Regression test: `status` and `top` found no problem if unrelated standalone servers were listed together.
+#[tokio::test(flavor = "multi_thread")]
+async fn status_reports_standalone_servers_that_are_listed_together() {
+    let (first, second) = (Server::start().await.unwrap(), Server::start().await.unwrap());
+    let both = format!("{},{}", first.address(), second.address());
+    let status = query("status", &both);
+    assert!(status.status.code() == Some(1) && stderr(&status).contains("is standalone"), "{status:?}");
+    let top = query("top", &both);
+    assert!(top.stdout.starts_with(b"Separate ensembles: "), "{top:?}");
+    let aliases = query("status", &format!("{},localhost:{}", first.address(), first.address().port()));
+    assert!(aliases.status.success(), "{aliases:?}");
+}
+
+/// Regression test: `status` took two servers with the same id for one, and showed only the first.
+#[tokio::test(flavor = "multi_thread")]
+async fn status_reports_two_servers_with_the_same_id() {
+    let (first, second) = (Ensemble::start(3).await.unwrap(), Ensemble::start(3).await.unwrap());
+    first.ready().await;
+    second.ready().await;
+    let status = query("status", &format!("{},{}", first.address(1).unwrap(), second.address(1).unwrap()));
+    assert!(status.status.code() == Some(1) && stderr(&status).contains("both have the id 1"), "{status:?}");
 }
 
 #[test]

@@ -22,6 +22,8 @@ pub const STUCK_LOCK_MS: u64 = 5000;
 pub struct MemberReport {
     /// The member's server id. `None` for a standalone server.
     pub id: Option<i64>,
+    /// A random number that the server draws at each start. It shows whether two addresses lead to the same server.
+    pub instance: Option<u32>,
     /// `leader`, `follower`, `observer`, `standalone`, `read-only` or `looking`.
     pub role: String,
     /// The server id of the leader, if this member of an ensemble has one.

@@ -68,6 +68,8 @@ pub enum MemberQueryOutcome<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiagnosticFindingKind {
+    /// The servers are not one ensemble. Only `menagerie top` reports this, because it can take a second query.
+    SeparateEnsembles,
     /// No member that answered has a leader.
     NoLeader,
     /// A member has paused writes for lack of space.
@@ -96,6 +98,7 @@ impl DiagnosticFindingKind {
     /// Returns a heading of a few words.
     pub fn title(self) -> &'static str {
         match self {
+            Self::SeparateEnsembles => "Separate ensembles",
             Self::NoLeader => "No leader",
             Self::DiskFull => "Disk full",
             Self::MemberDown => "Member down",
@@ -110,7 +113,7 @@ impl DiagnosticFindingKind {
         }
     }
 
-    /// Returns whether the finding concerns availability: there is no leader, a disk is full, or a member is down.
+    /// Returns whether the finding is critical: separate ensembles, no leader, a full disk, or a member that is down.
     pub fn is_critical(self) -> bool {
         self <= Self::MemberDown
     }

@@ -202,11 +202,10 @@ fn assemble(
     let (audit, audit_thread) = open_audit(&config)?;
     let sink = ConnectionEventSink::new(&registry, &config.auth, &metrics, &audit);
     let (replica, shared, writer) = open_replica(&config, member, recovered, sink, clock, &metrics, &events)?;
-    let snapshotter = Arc::clone(&writer.snapshotter);
     let restart_requested = writer.restart_requested.clone().unwrap_or_default();
     let ((role, roles), read_only) = (watch::channel(replica.role()), Arc::default());
     let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(ZabNetworkDriver::quorum);
-    let (scrubbing, stop_scrubbing) = mpsc::channel();
+    let (snapshotter, (scrubbing, stop_scrubbing)) = (Arc::clone(&writer.snapshotter), mpsc::channel());
     let event_loop = EventLoop {
         replica,
         shared: Arc::clone(&shared),
@@ -238,6 +237,7 @@ fn assemble(
         registry,
         metrics,
         clock,
+        instance: fastrand::u32(..),
         events,
         roles,
         read_only,

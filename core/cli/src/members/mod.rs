@@ -3,6 +3,7 @@
 mod layout;
 mod options;
 mod poller;
+mod split;
 mod srvr;
 
 use menagerie_core::inspect::activity::{LearnerLag, MemberReport};
@@ -13,6 +14,7 @@ use crate::text::hex;
 pub(crate) use layout::{Column, TextTable, bytes, number};
 pub(crate) use options::{EnsembleConnectOptions, TargetServerOptions};
 pub(crate) use poller::EnsemblePoller;
+pub(crate) use split::{CONFLICT_ADVICE, conflicts};
 pub(crate) use srvr::SrvrSummary;
 
 /// The role of a member that gave no valid answer to `srvr`.
@@ -21,6 +23,8 @@ pub(crate) const DOWN: &str = "down";
 pub(crate) const LOOKING: &str = "looking";
 /// The role of a member that was not queried, because its client address is not known.
 pub(crate) const UNKNOWN: &str = "unknown";
+/// The role of a server that is not part of an ensemble.
+const STANDALONE: &str = "standalone";
 
 /// The latest state of one member. A field is `None` if the member did not supply it.
 #[derive(Debug, Clone, Default, Serialize)]
@@ -31,6 +35,8 @@ pub(crate) struct MemberStatus {
     pub(crate) role: String,
     /// The reason why the member is not serving, or sent no report.
     pub(crate) problem: Option<String>,
+    /// One sentence that shows that this server and another one are not in the same ensemble.
+    pub(crate) conflict: Option<String>,
     pub(crate) version: Option<String>,
     /// The member's last zxid. In hexadecimal, because many JSON parsers round 64-bit numbers.
     pub(crate) zxid: Option<String>,

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::srvr::{SrvrFailure, SrvrSummary};
-use super::{DOWN, LOOKING, MemberStatus, UNKNOWN};
+use super::{DOWN, LOOKING, MemberStatus, UNKNOWN, split};
 use crate::text::hex;
 
 /// How long a connected member has to send its report before `srvr` is tried as well.
@@ -35,6 +35,8 @@ pub(crate) struct EnsemblePoller {
     membership: Vec<MemberClientAddresses>,
     /// The time at which the members' load history is fetched next. `None` if no history is wanted.
     history_due: Option<Instant>,
+    /// The disagreements between members that a second query, over new sessions, has confirmed.
+    confirmed: Vec<String>,
 }
 
 /// A client address, and the session on it.
@@ -65,7 +67,14 @@ impl EnsemblePoller {
             endpoint.client.as_ref().map_err(Error::clone)?;
             endpoints.push(endpoint);
         }
-        Ok(EnsemblePoller { builder, uses_tls, endpoints, membership: Vec::new(), history_due: None })
+        Ok(EnsemblePoller {
+            builder,
+            uses_tls,
+            endpoints,
+            membership: Vec::new(),
+            history_due: None,
+            confirmed: Vec::new(),
+        })
     }
 
     /// Sets the id of the named server and the membership from its configuration file, which needs no quorum.
@@ -82,7 +91,7 @@ impl EnsemblePoller {
     }
 
     /// Returns the state of every member, by ascending id. Takes up to `limit` for the known members, and as long again
-    /// if they list new ones.
+    /// if they list new ones, and again if they disagree about their leader or their voters.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -94,7 +103,19 @@ impl EnsemblePoller {
         self.query_from(0, limit, with_history).await;
         let known = self.apply_membership();
         self.query_from(known, limit, self.history_due.is_some()).await;
-        self.statuses()
+        let mut members = self.statuses();
+        let suspected = split::suspected(&members);
+        if !suspected.is_empty() && suspected != self.confirmed {
+            // Opening a session needs a quorum, so a deposed leader and its followers cannot repeat their answers.
+            for endpoint in &mut self.endpoints {
+                endpoint.client = self.builder.clone().hosts(&endpoint.address).connect_lazily();
+            }
+            self.query_from(0, limit, with_history).await;
+            members = self.statuses();
+        }
+        self.confirmed = split::suspected(&members).into_iter().filter(|it| suspected.contains(it)).collect();
+        split::mark(&mut members, &self.confirmed);
+        members
     }
 
     /// Closes the sessions, so that they do not linger until they expire.
@@ -157,7 +178,12 @@ impl EnsemblePoller {
         for endpoint in &self.endpoints {
             let Some(status) = &endpoint.status else { continue };
             // Two addresses can lead to one member, whose load must not be counted twice.
-            let is_same = |other: &MemberStatus| other.id.is_some() && other.id == endpoint.id && other.is_serving();
+            let is_same = |other: &MemberStatus| {
+                other.id.is_some()
+                    && other.id == endpoint.id
+                    && other.is_serving()
+                    && !split::are_distinct(other, status)
+            };
             if !(status.is_serving() && members.iter().any(is_same)) {
                 members.push(MemberStatus { id: endpoint.id, ..status.clone() });
             }

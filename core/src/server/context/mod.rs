@@ -43,6 +43,8 @@ pub(crate) struct ServerContext {
     pub(super) registry: Arc<ConnectionRegistry>,
     pub(super) metrics: Arc<ServerMetrics>,
     pub(super) clock: UptimeClock,
+    /// A random number that identifies this run of the server in its reports.
+    pub(super) instance: u32,
     pub(super) events: LoopEventSender,
     /// This member's current role.
     pub(super) roles: watch::Receiver<ZabRole>,

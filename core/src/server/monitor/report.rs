@@ -34,6 +34,7 @@ pub(crate) fn build(context: &ServerContext, tree: &DataTree, ids: &[Id], with_h
     let watches = context.shared.watches().len() as u64;
     let mut report = MemberReport {
         id,
+        instance: Some(context.instance),
         role: context.mode().unwrap_or("looking").to_owned(),
         leader,
         version: env!("CARGO_PKG_VERSION").to_owned(),

@@ -52,6 +52,7 @@ pub(in crate::server::frontend) fn context(
         registry: Arc::new(ConnectionRegistry::default()),
         metrics: Arc::new(ServerMetrics::default()),
         clock: UptimeClock::start(),
+        instance: 0,
         events,
         outstanding: Arc::default(),
         write_throttle: WriteThrottle::new(throttle),
