@@ -217,6 +217,31 @@ fn wait_for_lines(log: &tempfile::NamedTempFile, needle: &str, count: usize) {
     }
 }
 
+/// Regression test: with TLS settings, `health` still chose the plaintext port of `zoo.cfg`. It also reported a failed
+/// handshake as a server that is not running.
+#[test]
+fn health_uses_the_secure_port_and_explains_a_failed_handshake() {
+    let (own, other) = (self_signed(Vec::new()), self_signed(Vec::new()));
+    let (secure, own_path) = (port::free().unwrap(), own.path().display());
+    let service = SystemdServiceProcess::start(&format!(
+        "{}secureClientPortAddress=127.0.0.1\nsecureClientPort={secure}\nssl.keyStore.location={own_path}\n\
+         ssl.trustStore.location={own_path}\nssl.clientAuth=none",
+        client_port(port::free().unwrap())
+    ));
+    let health = |trusted: &tempfile::NamedTempFile| {
+        let (file, trusted) = (service.home.path().join("client.properties"), trusted.path().display());
+        let tls = "zookeeper.client.secure=true\nzookeeper.ssl.hostnameVerification=false";
+        fs::write(&file, format!("{tls}\nzookeeper.ssl.trustStore.location={trusted}")).unwrap();
+        let mut command = menagerie();
+        command.args(["health", "--timeout", "60000", "--client-configuration"]).arg(file);
+        command.arg(service.home.path().join("zoo.cfg")).output().unwrap()
+    };
+    let output = health(&own);
+    assert!(output.stdout.starts_with(format!("127.0.0.1:{secure}: healthy").as_bytes()), "{output:?}");
+    let message = stderr(&health(&other));
+    assert!(message.contains("TLS handshake failed") && !message.contains("is it running"), "{message}");
+}
+
 /// Returns a PEM file with a self-signed certificate and its key.
 fn self_signed(purposes: Vec<rcgen::ExtendedKeyUsagePurpose>) -> tempfile::NamedTempFile {
     let mut params = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap();

@@ -62,6 +62,8 @@ pub enum MemberQueryOutcome<'a> {
     NotServing,
     /// The member did not answer, for this reason.
     Unreachable(&'a str),
+    /// The member accepted the connection but not the query, for this reason.
+    Rejected(&'a str),
 }
 
 /// The type of a finding. The most urgent type is first.
@@ -193,7 +195,7 @@ fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport])
     let is_serving = |member: &MemberDiagnosisInput<'_>| match member.state {
         MemberQueryOutcome::Reported(report) => !matches!(report.role.as_str(), "looking" | "read-only"),
         MemberQueryOutcome::Serving => true,
-        MemberQueryOutcome::NotServing | MemberQueryOutcome::Unreachable(_) => false,
+        MemberQueryOutcome::NotServing | MemberQueryOutcome::Unreachable(_) | MemberQueryOutcome::Rejected(_) => false,
     };
     let has_leader = members.iter().any(is_serving);
     let (mut findings, mut answered) = (Vec::new(), 0);
@@ -208,6 +210,10 @@ fn availability(members: &[MemberDiagnosisInput<'_>], reports: &[&MemberReport])
             MemberQueryOutcome::Unreachable(reason) => {
                 (format!("{name} does not answer: {reason}."), "Check that it is running, then read its log.")
             }
+            MemberQueryOutcome::Rejected(reason) => (
+                format!("{name} accepts connections, but could not be checked: {reason}."),
+                "Check the port and the TLS settings, then read its log.",
+            ),
             _ if has_leader => (
                 format!("{name} is running but has not joined the leader."),
                 "Read its log. It may be loading a snapshot, or be unable to reach the leader's quorum port.",

@@ -28,6 +28,7 @@ const STANDALONE: &str = "standalone";
 
 /// The latest state of one member. A field is `None` if the member did not supply it.
 #[derive(Debug, Clone, Default, Serialize)]
+#[allow(clippy::struct_excessive_bools, reason = "independent facts about the member")]
 pub(crate) struct MemberStatus {
     pub(crate) id: Option<i64>,
     pub(crate) address: Option<String>,
@@ -52,6 +53,9 @@ pub(crate) struct MemberStatus {
     /// Whether `srvr` gives lost data or a conflicting history as the reason why the member is not serving.
     #[serde(skip)]
     pub(crate) reports_damage: bool,
+    /// Whether the member accepted the connection, but not the query.
+    #[serde(skip)]
+    pub(crate) rejects_query: bool,
     #[serde(flatten, serialize_with = "serialize_load")]
     pub(crate) report: Option<MemberReport>,
 }

@@ -50,19 +50,20 @@ impl TargetServerOptions {
     /// Returns a client builder with the addresses and TLS settings of the selected servers, and the server's
     /// configuration if a file selected it.
     pub(crate) fn client(&self) -> Result<(ClientBuilder, Option<ServerConfig>), Box<dyn Error>> {
+        let tls = self.client_configuration.as_ref().map(TlsConfig::from_properties).transpose()?.flatten();
         let (builder, config) = match (&self.server, self.config.clone().or_else(image::existing_config_file)) {
             (Some(hosts), _) => (Client::builder().hosts(hosts), None),
             (None, Some(file)) => {
                 let config = ServerConfig::from_args_and_flags(&[file.display().to_string()], &image::jvm_flags())?;
-                (local_server(&config)?, Some(config))
+                (local_server(&config, tls.is_some())?, Some(config))
             }
             (None, None) => {
                 (Client::builder().hosts(std::env::var(CONNECT_VARIABLE).as_deref().unwrap_or(DEFAULT_HOSTS)), None)
             }
         };
-        match &self.client_configuration {
+        match tls {
             None => Ok((builder, config)),
-            Some(file) => Ok((builder.tls(TlsConfig::from_properties(file)?), config)),
+            Some(tls) => Ok((builder.tls(tls), config)),
         }
     }
 }
@@ -88,14 +89,15 @@ impl EnsembleConnectOptions {
     }
 }
 
-fn local_server(config: &ServerConfig) -> Result<ClientBuilder, ConfigError> {
-    let mut address: SocketAddr =
-        config.client_address.or(config.tls.client_address).ok_or(ConfigError::NoClientPort)?;
+fn local_server(config: &ServerConfig, prefers_tls: bool) -> Result<ClientBuilder, ConfigError> {
+    let (plain, secure) = (config.client_address, config.tls.client_address);
+    let preferred = if prefers_tls { secure.or(plain) } else { plain.or(secure) };
+    let mut address: SocketAddr = preferred.ok_or(ConfigError::NoClientPort)?;
     if address.ip().is_unspecified() {
         address.set_ip(Ipv4Addr::LOCALHOST.into());
     }
     let builder = Client::builder().hosts(address.to_string());
-    if config.client_address.is_none() {
+    if plain.is_none() {
         return Ok(builder.tls(local_client_tls(config.tls.clients.clone())));
     }
     Ok(builder)

@@ -14,7 +14,7 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::srvr::{SrvrFailure, SrvrSummary};
-use super::{DOWN, LOOKING, MemberStatus, UNKNOWN, split};
+use super::{DOWN, LOOKING, MemberStatus, STANDALONE, UNKNOWN, split};
 use crate::text::hex;
 
 /// How long a connected member has to send its report before `srvr` is tried as well.
@@ -193,7 +193,8 @@ impl EnsemblePoller {
         if members.iter().all(|member| member.id.is_some()) {
             for id in self.membership.iter().map(|member| Some(member.id)) {
                 if members.iter().all(|member| member.id != id) {
-                    let problem = Some("its client address is not configured; list it in --server".to_owned());
+                    let problem =
+                        Some("could not check: its client address is not configured; list it in --server".to_owned());
                     members.push(MemberStatus { id, role: UNKNOWN.to_owned(), problem, ..MemberStatus::default() });
                 }
             }
@@ -233,7 +234,7 @@ async fn query(
     let mut srvr = pin!(async {
         sleep(if is_connected { FALLBACK_DELAY } else { Duration::ZERO }).await;
         let answer = server.query_srvr(limit).await.map_err(io::Error::other)?.pop();
-        SrvrSummary::parse(answer.ok_or(SrvrFailure::Invalid)?.1)
+        SrvrSummary::parse(answer.ok_or(SrvrFailure::Closed)?.1)
     });
     let (answer, summary) = tokio::select! {
         answer = &mut session => match answer {
@@ -249,18 +250,14 @@ async fn query(
     };
     match (answer, summary) {
         (Ok(MemberPollResponse::Menagerie(report)), _) => reported(*report),
-        (_, Err(failure)) => {
-            let role = if matches!(failure, SrvrFailure::NoAnswer(_) | SrvrFailure::Invalid) { DOWN } else { LOOKING };
-            let problem = Some(failure.to_string());
-            let reports_damage = matches!(failure, SrvrFailure::Damaged(_));
-            (MemberStatus { role: role.to_owned(), problem, reports_damage, ..MemberStatus::default() }, Vec::new())
-        }
+        (_, Err(failure)) => (failed(&failure), Vec::new()),
         (Ok(MemberPollResponse::ZooKeeper { id, members }), Ok(summary)) => {
-            (MemberStatus { id, ..summarized(summary) }, members)
+            with_members(MemberStatus { id, ..summarized(summary) }, members)
         }
-        (Err(reason), Ok(summary)) => {
-            (MemberStatus { problem: Some(format!("no report: {reason}")), ..summarized(summary) }, Vec::new())
-        }
+        (Err(reason), Ok(summary)) => (
+            MemberStatus { problem: Some(format!("could not check its load: {reason}")), ..summarized(summary) },
+            Vec::new(),
+        ),
     }
 }
 
@@ -287,7 +284,32 @@ async fn ask_session(client: &Client, with_history: bool) -> Result<MemberPollRe
 
 fn reported(report: MemberReport) -> (MemberStatus, Vec<MemberClientAddresses>) {
     let members = report.members.clone();
-    (MemberStatus::from_report(report), members)
+    with_members(MemberStatus::from_report(report), members)
+}
+
+/// Returns both arguments, after adding a problem to `status` if a member of an ensemble listed no members.
+fn with_members(
+    mut status: MemberStatus,
+    members: Vec<MemberClientAddresses>,
+) -> (MemberStatus, Vec<MemberClientAddresses>) {
+    if members.is_empty() && status.role != STANDALONE {
+        status.problem =
+            Some("could not check for other members: cannot read /zookeeper/config; use --login".to_owned());
+    }
+    (status, members)
+}
+
+fn failed(failure: &SrvrFailure) -> MemberStatus {
+    let rejects_query = matches!(failure, SrvrFailure::Tls(_) | SrvrFailure::Closed | SrvrFailure::Invalid(_));
+    let role = if rejects_query || matches!(failure, SrvrFailure::NoAnswer(_)) { DOWN } else { LOOKING };
+    MemberStatus {
+        role: role.to_owned(),
+        problem: Some(failure.to_string()),
+        is_disk_full: matches!(failure, SrvrFailure::DiskFull),
+        reports_damage: matches!(failure, SrvrFailure::Damaged(_)),
+        rejects_query,
+        ..MemberStatus::default()
+    }
 }
 
 fn summarized(summary: SrvrSummary) -> MemberStatus {

@@ -2,7 +2,11 @@
 
 use std::io;
 
+use menagerie_core::security::tls::TlsHandshakeFailureReason;
 use menagerie_core::server::{DAMAGE_NOTICE_PREFIX, DISK_FULL_NOTICE};
+
+/// The maximum number of characters of an unexpected answer that are shown.
+const MAX_QUOTED_CHARS: usize = 80;
 
 /// The state of a server that is serving.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -20,13 +24,34 @@ pub(crate) struct SrvrSummary {
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum SrvrFailure {
     #[error("no answer: {0}; is it running?")]
-    NoAnswer(#[from] io::Error),
-    #[error("no valid response to `srvr`; is this the client port? For TLS, pass --client-configuration")]
-    Invalid,
+    NoAnswer(io::Error),
+    #[error("the TLS handshake failed: {0}")]
+    Tls(String),
+    #[error(
+        "no answer: the server closed the connection; for a TLS port, pass --client-configuration, otherwise check \
+         maxClientCnxns and maxCnxns"
+    )]
+    Closed,
+    #[error("no valid response to `srvr`: {0:?}; is this the client port? For TLS, pass --client-configuration")]
+    Invalid(String),
+    #[error("running, but not serving: its disk is almost full; it resumes when you free some space")]
+    DiskFull,
     #[error("running, but without a leader; is a majority of the members up and reachable? If so, see its log")]
     NoLeader,
     #[error("running, but not serving: {0}")]
     Damaged(String),
+}
+
+impl From<io::Error> for SrvrFailure {
+    fn from(error: io::Error) -> Self {
+        if TlsHandshakeFailureReason::from_io_error(&error).is_some() {
+            SrvrFailure::Tls(TlsHandshakeFailureReason::describe(&error))
+        } else if matches!(error.kind(), io::ErrorKind::ConnectionReset | io::ErrorKind::BrokenPipe) {
+            SrvrFailure::Closed
+        } else {
+            SrvrFailure::NoAnswer(error)
+        }
+    }
 }
 
 impl SrvrSummary {
@@ -37,10 +62,11 @@ impl SrvrSummary {
             return Err(SrvrFailure::Damaged(reason.to_owned()));
         }
         let Some(mode) = field("Mode: ") else {
-            return Err(if answer.contains("not currently serving") {
-                SrvrFailure::NoLeader
-            } else {
-                SrvrFailure::Invalid
+            return Err(match answer.lines().next() {
+                None => SrvrFailure::Closed,
+                Some(_) if answer.contains(DISK_FULL_NOTICE) => SrvrFailure::DiskFull,
+                Some(_) if answer.contains("not currently serving") => SrvrFailure::NoLeader,
+                Some(line) => SrvrFailure::Invalid(line.chars().take(MAX_QUOTED_CHARS).collect()),
             });
         };
         let version = field("Zookeeper version: ").and_then(|line| line.split(',').next()).unwrap_or_default();
@@ -59,11 +85,11 @@ impl SrvrSummary {
 
     /// Fails with the reason if the server does not accept writes.
     pub(crate) fn check_writable(self) -> Result<Self, String> {
-        if self.mode == "read-only" {
-            return Err("in read-only mode, because it has no leader".to_owned());
-        }
         if self.is_disk_full {
             return Err("the disk is almost full; writes are paused until you free some space".to_owned());
+        }
+        if self.mode == "read-only" {
+            return Err("in read-only mode, because it has no leader".to_owned());
         }
         Ok(self)
     }
@@ -84,6 +110,24 @@ mod tests {
         ] {
             let summary = SrvrSummary::parse(Ok(answer.to_owned())).ok();
             assert_eq!(summary.map(|summary| summary.check_writable().is_ok()), expected, "{answer}");
+        }
+    }
+
+    /// Regression test: a refusal was not shown, and a member that had left the ensemble because its disk was full was
+    /// said to lack a majority.
+    #[test]
+    fn failure_names_its_cause() {
+        let not_serving = "This ZooKeeper instance is not currently serving requests";
+        for (answer, expected) in [
+            (Ok(format!("{not_serving}\n{DISK_FULL_NOTICE}")), "disk is almost full"),
+            (Ok(format!("Mode: read-only\n{DISK_FULL_NOTICE}")), "disk is almost full"),
+            (Ok("srvr is not executed because it is not in the whitelist.\n".to_owned()), "not in the whitelist"),
+            (Ok(String::new()), "maxClientCnxns"),
+            (Err(io::Error::from(io::ErrorKind::ConnectionReset)), "maxClientCnxns"),
+        ] {
+            let summary = SrvrSummary::parse(answer).map_err(|failure| failure.to_string());
+            let message = summary.and_then(SrvrSummary::check_writable).err().unwrap_or_default();
+            assert!(message.contains(expected), "{expected}: {message}");
         }
     }
 }

@@ -162,7 +162,8 @@ fn key_line() -> Line<'static> {
 
 fn finding_lines(snapshot: &EnsembleOverview<'_>, width: usize) -> Vec<Line<'static>> {
     if snapshot.findings.is_empty() {
-        return vec![Line::raw(NO_FINDINGS).green()];
+        let Some(summary) = snapshot.incomplete_check() else { return vec![Line::raw(NO_FINDINGS).green()] };
+        return vec![Line::raw(escape(&summary)).yellow()];
     }
     let mut lines = Vec::new();
     for finding in &snapshot.findings {
@@ -322,5 +323,17 @@ mod tests {
             }
         }
         assert!(render(&[], "", 80, 24)[0].contains("connecting"));
+    }
+
+    /// Regression test: `top` said only "No problems found" although it had no report from a member.
+    #[test]
+    fn member_without_a_report_is_not_shown_as_passing() {
+        let members = [MemberStatus { id: Some(1), role: "leader".to_owned(), ..MemberStatus::default() }];
+        for text in [
+            render(&members, "", 120, 40).join("\n"),
+            plain_text(&EnsembleOverview::new(&members, HeavyHittersWindow::Short)),
+        ] {
+            assert!(text.contains("Could not check everything on member 1"), "{text}");
+        }
     }
 }

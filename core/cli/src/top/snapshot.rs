@@ -77,6 +77,14 @@ impl<'a> EnsembleOverview<'a> {
             locks: diagnosis::merge_locks(&reports),
         }
     }
+
+    /// Returns the line that replaces "No problems found" if some rules could not be applied to some members.
+    pub(super) fn incomplete_check(&self) -> Option<String> {
+        let is_complete =
+            |it: &MemberStatus| it.problem.is_none() && it.report.as_ref().is_some_and(|report| report.is_tracking);
+        let names: Vec<String> = self.members.iter().filter(|it| !is_complete(it)).map(MemberStatus::name).collect();
+        (!names.is_empty()).then(|| format!("Could not check everything on {}; no other problems.", names.join(", ")))
+    }
 }
 
 /// Adds up the members' rates for each path, and sorts the paths by requests plus watch events. The other fields come
@@ -111,8 +119,9 @@ fn diagnose(members: &[MemberStatus]) -> Vec<DiagnosticFinding> {
     let details: Vec<_> = details.collect();
     let observations = details.iter().map(|(member, from_srvr, reason)| {
         let state = match member.role.as_str() {
+            DOWN if member.rejects_query => MemberQueryOutcome::Rejected(reason),
             DOWN => MemberQueryOutcome::Unreachable(reason),
-            LOOKING => MemberQueryOutcome::NotServing,
+            LOOKING if !member.is_disk_full => MemberQueryOutcome::NotServing,
             _ => MemberQueryOutcome::Reported(member.report.as_ref().unwrap_or(from_srvr)),
         };
         MemberDiagnosisInput { id: member.id, state, reports_damage: member.reports_damage }

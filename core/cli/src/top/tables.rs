@@ -96,7 +96,8 @@ impl TopViewTab {
 
 /// Returns the findings, the member table, the notes, and the first `PLAIN_ROWS` rows of each tab that has rows.
 pub(super) fn plain_text(snapshot: &EnsembleOverview<'_>) -> String {
-    let mut text = if snapshot.findings.is_empty() { format!("{NO_FINDINGS}\n") } else { String::new() };
+    let summary = escape(snapshot.incomplete_check().as_deref().unwrap_or(NO_FINDINGS));
+    let mut text = if snapshot.findings.is_empty() { summary + "\n" } else { String::new() };
     // Writing to a `String` cannot fail.
     for finding in &snapshot.findings {
         let _ =

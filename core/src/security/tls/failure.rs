@@ -35,13 +35,15 @@ pub enum TlsHandshakeFailureReason {
 
 impl TlsHandshakeFailureReason {
     /// Classifies an I/O error from a TLS stream. Returns `None` if it is not a TLS error.
-    pub(crate) fn from_io_error(error: &io::Error) -> Option<Self> {
+    #[doc(hidden)]
+    pub fn from_io_error(error: &io::Error) -> Option<Self> {
         let error = error.get_ref()?;
         error.downcast_ref::<Error>().map(Self::from_rustls_error).or_else(|| error.downcast_ref().copied())
     }
 
     /// Describes an I/O error from a TLS stream for an operator, with advice if the failure is recognised.
-    pub(crate) fn describe(error: &io::Error) -> String {
+    #[doc(hidden)]
+    pub fn describe(error: &io::Error) -> String {
         Self::from_io_error(error)
             .filter(|failure| *failure != Self::Other)
             .map_or_else(|| error.to_string(), |failure| failure.to_string())

@@ -12,7 +12,7 @@ pub(crate) mod watches;
 use std::sync::atomic::Ordering;
 
 use crate::server::context::registry::ConnectionHandle;
-use crate::server::{DAMAGE_NOTICE_PREFIX, ServerContext, monitor};
+use crate::server::{DAMAGE_NOTICE_PREFIX, DISK_FULL_NOTICE, ServerContext, monitor};
 
 #[cfg(feature = "admin")]
 pub(crate) use dump::format_date;
@@ -74,7 +74,9 @@ pub(crate) async fn answer(
     if !is_serving && !ANSWERED_ALWAYS.contains(&word) {
         let reason = context.damage_explanation().filter(|_| word == "srvr");
         let notice = reason.map(|reason| format!("{DAMAGE_NOTICE_PREFIX}{reason}\n")).unwrap_or_default();
-        return Some(format!("{NOT_SERVING}{notice}"));
+        let is_full = word == "srvr" && context.metrics.disk_is_full.load(Ordering::Relaxed);
+        let disk = if is_full { DISK_FULL_NOTICE } else { "" };
+        return Some(format!("{NOT_SERVING}{notice}{disk}"));
     }
     match handler {
         FourLetterHandler::Text(text) => Some(text(context)),
