@@ -22,7 +22,7 @@ pub struct PropertyEntry {
     pub before_hash: Option<String>,
 }
 
-/// A syntax error in a properties file. The only possible cause is an invalid `\u` escape.
+/// A syntax error in a properties file. The cause is an invalid `\u` escape, or UTF-16 text.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("line {line}: {message}")]
 pub struct PropertiesSyntaxError {
@@ -34,9 +34,16 @@ pub struct PropertiesSyntaxError {
 
 /// Parses ISO-8859-1 properties text into entries in file order. Duplicate keys are kept for the caller to resolve.
 ///
+/// A UTF-8 byte order mark is skipped. Java would make it part of the first key.
+///
 /// # Errors
-/// Fails if a `\u` is not followed by four hexadecimal digits, or encodes an unpaired surrogate.
+/// Fails if a `\u` is not followed by four hexadecimal digits or encodes an unpaired surrogate, or if the text starts
+/// with a UTF-16 byte order mark.
 pub fn parse(bytes: &[u8]) -> Result<Vec<PropertyEntry>, PropertiesSyntaxError> {
+    if matches!(bytes, [0xff, 0xfe, ..] | [0xfe, 0xff, ..]) {
+        return Err(PropertiesSyntaxError { line: 1, message: "the file is UTF-16; save it as ASCII".to_owned() });
+    }
+    let bytes = bytes.strip_prefix("\u{feff}".as_bytes()).unwrap_or(bytes);
     // ISO-8859-1 is the first 256 code points, so each byte is its own character.
     let text: String = bytes.iter().map(|&byte| char::from(byte)).collect();
     let mut properties = Vec::new();

@@ -151,6 +151,10 @@ impl TlsConfig {
             |line: usize, reason: String| TlsError::Content { origin: format!("{}:{line}", file.display()), reason };
         let properties = properties::parse(&bytes).map_err(|error| content_error(error.line, error.message))?;
         let secure = properties.iter().rfind(|property| property.key == CLIENT_SECURE_KEY);
+        if let Some(property) = secure.filter(|property| property.before_hash.is_some()) {
+            let reason = format!("the comment after {CLIENT_SECURE_KEY} would turn TLS off: put it on its own line");
+            return Err(content_error(property.line, reason));
+        }
         let mut config = TlsConfig::default();
         for property in &properties {
             let Some(name) = property.key.strip_prefix(CLIENT_PREFIX) else { continue };
@@ -250,5 +254,14 @@ mod tests {
             assert!(refused.contains(expected), "{name}={value}: {refused}");
         }
         assert_eq!(set(&mut TlsConfig::default(), "keystore.location", "/k"), Ok(TlsPropertyOutcome::Unknown));
+    }
+
+    /// Regression test: a comment after `zookeeper.client.secure=true` silently turned TLS off.
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "tests")]
+    fn comment_after_the_secure_switch_is_rejected() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, "zookeeper.client.secure=true # TLS").unwrap();
+        assert!(TlsConfig::from_properties(&file).is_err());
     }
 }

@@ -100,7 +100,7 @@ impl JaasConfig {
     /// # Errors
     /// [`JaasError::Syntax`], with the line number.
     pub fn parse(text: &str) -> Result<Self, JaasError> {
-        let mut tokens = JaasTokenizer::new(text);
+        let mut tokens = JaasTokenizer::new(text.trim_start_matches('\u{feff}'));
         let mut sections = BTreeMap::new();
         while let Some(name) = tokens.next()? {
             let line = tokens.last_line();

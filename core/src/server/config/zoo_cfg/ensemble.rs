@@ -29,6 +29,13 @@ impl ConfigDraft {
                 quorum.min_notification_ms, quorum.max_notification_ms
             )));
         }
+        if let Some(property) = self.misspelled_member.as_ref().filter(|_| !self.config.is_distributed()) {
+            return Err(self.contradiction(format!(
+                "`{}` is an unknown key with a member's address, and this server would start standalone: write the key \
+                 as server.N, or remove it",
+                property.key
+            )));
+        }
         let Some(ensemble) = &self.config.ensemble else { return Ok(()) };
         let (participants, observers) = (ensemble.participant_count(), ensemble.observer_count());
         if participants == 0 {

@@ -13,6 +13,12 @@ pub(super) fn is_member_key(key: &str) -> bool {
     ["server.", "group", "weight"].iter().any(|prefix| key.starts_with(prefix))
 }
 
+/// Returns true if the key ends in a number and the value is valid for `server.N`.
+pub(super) fn resembles_server_line(property: &PropertyEntry) -> bool {
+    property.key.ends_with(|c: char| c.is_ascii_digit())
+        && EnsembleConfig::default().set("server.1", &property.value).is_ok()
+}
+
 /// Parses a dynamic configuration file. Its version is the hexadecimal suffix of the file name.
 pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<EnsembleConfig, ConfigError> {
     let name = file.display().to_string();

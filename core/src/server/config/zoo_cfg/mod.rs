@@ -136,6 +136,8 @@ struct ConfigDraft {
     dynamic_config_file: Option<PathBuf>,
     /// The `server.N`, `group.N` and `weight.N` lines of the main file.
     members: Vec<PropertyEntry>,
+    /// The first ignored line that looks like a `server.N` line with a misspelled key.
+    misspelled_member: Option<PropertyEntry>,
 }
 
 impl ConfigDraft {
@@ -161,6 +163,7 @@ impl ConfigDraft {
             quorum_auth: QuorumAuthDraft::default(),
             dynamic_config_file: None,
             members: Vec::new(),
+            misspelled_member: None,
         };
         let mut properties = parse_properties(file, bytes)?;
         let in_flags = jvm_flags::settings(flags).into_iter();
@@ -207,7 +210,12 @@ impl ConfigDraft {
         self.admin.record(&property, matches!(outcome, Ok(ConfigKeyOutcome::Applied)));
         match outcome.map_err(|bad: InvalidConfigValue| bad.at(&origin, &property.key, &property.value))? {
             ConfigKeyOutcome::Applied => {}
-            ConfigKeyOutcome::Ignored(message) => self.warn(&property, message),
+            ConfigKeyOutcome::Ignored(message) => {
+                self.warn(&property, message);
+                if members::resembles_server_line(&property) {
+                    self.misspelled_member.get_or_insert(property);
+                }
+            }
         }
         Ok(())
     }
@@ -264,7 +272,7 @@ fn read_my_id(data_dir: &Path) -> Result<Option<i64>, ConfigError> {
         }
         Err(source) => return Err(ConfigError::Read { file, source }),
     };
-    let line = text.lines().next().unwrap_or_default().trim();
+    let line = text.trim_start_matches('\u{feff}').lines().next().unwrap_or_default().trim();
     match line.parse() {
         Ok(id) => Ok(Some(id)),
         Err(_) => Err(InvalidConfigValue::new("a number alone in the first line, such as 1").at(

@@ -84,11 +84,13 @@ impl ConfigDraft {
         let (keys, jaas) = (&self.quorum_auth, &self.sasl.jaas);
         let server = keys.server_section.as_deref().unwrap_or("QuorumServer");
         let learner = keys.learner_section.as_deref().unwrap_or("QuorumLearner");
+        let syntax_error =
+            |error: JaasError| ConfigError::Syntax { origin: file.display().to_string(), message: error.to_string() };
+        // Report a missing section first. Otherwise a valid Kerberos section would be blamed for having no passwords.
+        if let Some(missing) = [server, learner].into_iter().find(|section| !jaas.has_section(section)) {
+            jaas.login(missing).map_err(syntax_error)?;
+        }
         let Some((server, learner)) = self.kerberos(server)?.zip(self.kerberos(learner)?) else {
-            let syntax_error = |error: JaasError| ConfigError::Syntax {
-                origin: file.display().to_string(),
-                message: error.to_string(),
-            };
             return Ok(QuorumAuthMechanism::Passwords {
                 users: jaas.users(server).map_err(syntax_error)?,
                 login: jaas.login(learner).map_err(syntax_error)?,

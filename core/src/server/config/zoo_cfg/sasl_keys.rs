@@ -89,18 +89,23 @@ impl ConfigDraft {
         }
         self.config.sasl = self.build_sasl_config()?;
         let is_enforced = self.enforce_auth && self.config.auth.enforced_schemes.iter().any(|scheme| scheme == "sasl");
-        if is_enforced && self.config.sasl.is_none() {
-            return Err(self.contradiction(
-                "clients must authenticate with SASL, but there are no users: name the JAAS file that lists them, \
-                 such as java.security.auth.login.config=/etc/zookeeper/jaas.conf",
-            ));
-        }
-        if self.config.auth.sasl && self.config.sasl.is_none() {
-            self.warn_about_key(
-                "authProvider",
-                "no client can authenticate with SASL: java.security.auth.login.config does not name a file with a \
-                 `Server` section",
-            );
+        if self.config.sasl.is_none() {
+            let reason = match (&self.sasl.file, self.sasl.jaas.users(DEFAULT_SECTION)) {
+                (Some(file), Err(error)) => format!("{}: {error}", file.display()),
+                _ => "name the JAAS file that lists them, such as \
+                      java.security.auth.login.config=/etc/zookeeper/jaas.conf"
+                    .to_owned(),
+            };
+            if is_enforced {
+                let message = format!("clients must authenticate with SASL, but there are no users: {reason}");
+                return Err(self.contradiction(message));
+            }
+            let is_for_members = self.config.quorum.auth.is_some() || self.sasl.jaas.has_section("QuorumServer");
+            if self.config.auth.sasl || (self.sasl.file.is_some() && !is_for_members) {
+                let key = if self.config.auth.sasl { "authProvider" } else { "java.security.auth.login.config" };
+                let message = format!("no client can authenticate with SASL, because there are no users: {reason}");
+                self.warn_about_key(key, message);
+            }
         }
         if self.config.sasl.is_some() && !self.config.auth.sasl {
             self.warn_about_key(

@@ -414,6 +414,42 @@ fn unusable_jaas_file_is_reported() {
     assert!(for_members.sasl.is_none() && for_members.warnings.is_empty());
 }
 
+/// Regression test: a UTF-8 byte order mark became part of the first key or section name, which was then ignored.
+#[test]
+fn byte_order_mark_is_skipped() {
+    assert_eq!(read_text("\u{feff}tickTime=500\ndataDir=/d").unwrap().tick_time_ms, 500);
+    assert!(read_with_jaas(&format!("\u{feff}{JAAS}"), SASL).unwrap().sasl.is_some());
+    let dir = tempfile::tempdir().unwrap();
+    fs::write(dir.path().join("myid"), "\u{feff}2\r\n").unwrap();
+    assert_eq!(read_my_id(dir.path()).unwrap(), Some(2));
+    assert!(parse_properties("zoo.cfg", b"\xff\xfea\0").unwrap_err().to_string().contains("UTF-16"));
+}
+
+/// Regression test: a JAAS file without the expected section caused no warning, or an error about something else.
+#[test]
+fn missing_jaas_section_is_named() {
+    let (misspelled, expected) =
+        (JAAS.replace("Server", "server"), "there is no section `Server`; the file has server");
+    for lines in ["", SASL] {
+        let warnings = read_with_jaas(&misspelled, lines).unwrap().warnings;
+        assert!(warnings.len() == 1 && warnings[0].message.contains(expected), "{lines}: {warnings:?}");
+    }
+    let error = |jaas: &str, lines: &str| read_with_jaas(jaas, lines).unwrap_err().to_string();
+    assert!(error(&misspelled, "sessionRequireClientSASLAuth=true").contains(expected));
+    let message = error("QuorumServer { Krb5LoginModule required; };", "quorum.auth.enableSasl=true");
+    assert!(message.contains("there is no section `QuorumLearner`"), "{message}");
+}
+
+/// Regression test: with most misspellings of `server.N`, a member started standalone with only a warning.
+#[test]
+fn misspelled_server_lines_do_not_start_a_standalone_server() {
+    for key in ["sever.", "servers.", "zookeeper.server."] {
+        let result = read_as(1, &format!("dataDir=/d\n{LIMITS}{key}1=a:1:2\n{key}2=b:1:2;2181"));
+        assert!(result.unwrap_err().to_string().contains("would start standalone"), "{key}");
+    }
+    assert!(read_as(1, &format!("dataDir=/d\n{LIMITS}server.1=a:1:2\nserver.2=b:1:2\nold.3=c:1:2")).is_ok());
+}
+
 /// ZooKeeper accepts these server lists, with the same warnings.
 #[test]
 fn inadvisable_server_lists_cause_warnings() {
