@@ -9,7 +9,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::members::{self, EnsembleConnectOptions, MemberStatus, SrvrSummary, TargetServerOptions};
-use crate::text::escape;
+use crate::text::{escape, positive};
 
 /// Delay between attempts with `--wait`.
 const RETRY_INTERVAL: Duration = Duration::from_millis(100);
@@ -49,7 +49,7 @@ pub(crate) struct HealthOptions {
 #[derive(Debug, Clone, Copy, clap::Args)]
 struct StatusTimeoutOptions {
     /// Time limit for a server's response, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 5000)]
+    #[arg(long, value_name = "MS", default_value_t = 5000, value_parser = positive::<u64>)]
     timeout: u64,
 
     /// Keep retrying for up to this many seconds until all servers pass

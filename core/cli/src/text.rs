@@ -1,4 +1,7 @@
-//! Formatting that several commands share.
+//! Formatting and parsing that several commands share.
+
+use std::num::ParseIntError;
+use std::str::FromStr;
 
 use jiff::Timestamp;
 use jiff::tz::TimeZone;
@@ -21,6 +24,12 @@ pub(crate) fn count(number: u64, noun: &str) -> String {
 /// Formats a zxid, session id or digest as `0x…`.
 pub(crate) fn hex(number: i64) -> String {
     format!("0x{number:x}")
+}
+
+/// Parses the value of an option for which 0 makes no sense, such as a timeout.
+pub(crate) fn positive<T: FromStr<Err = ParseIntError> + PartialOrd + From<u8>>(text: &str) -> Result<T, String> {
+    let number: T = text.parse().map_err(|error: ParseIntError| error.to_string())?;
+    if number >= T::from(1_u8) { Ok(number) } else { Err("expected at least 1".to_owned()) }
 }
 
 /// Escapes the characters with which text from a peer could control a terminal or reorder a line.

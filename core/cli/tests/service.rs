@@ -126,6 +126,24 @@ fn query(command: &str, servers: &str) -> Output {
     menagerie().args([command, "--timeout", "60000", "--server", servers]).output().unwrap()
 }
 
+/// Regression test: a timeout of 0 was accepted, and made every server look unreachable.
+#[test]
+fn options_reject_a_meaningless_zero() {
+    for args in [
+        "status --timeout 0",
+        "health --timeout 0",
+        "top --timeout 0",
+        "cli --timeout 0",
+        "backup --timeout 0",
+        "restore --epochs-ahead 0",
+        "bench --znodes 0",
+        "log dump --max-buffer 0",
+    ] {
+        let output = menagerie().args(args.split(' ')).env("MENAGERIE_CONNECT", "127.0.0.1:1").output().unwrap();
+        assert!(output.status.code() == Some(2) && stderr(&output).contains("at least 1"), "{args}: {output:?}");
+    }
+}
+
 /// Regression test: `status` and `top` found no problem if unrelated standalone servers were listed together.
 #[tokio::test(flavor = "multi_thread")]
 async fn status_reports_standalone_servers_that_are_listed_together() {

@@ -15,6 +15,7 @@ use tokio::time::timeout;
 use super::error::BackupCommandError;
 use super::http::{self, AdminHttpClientOptions};
 use super::{describe, read_backup};
+use crate::text::positive;
 
 /// The arguments of `menagerie backup`.
 #[derive(Debug, clap::Args)]
@@ -31,7 +32,7 @@ pub struct BackupOptions {
     #[command(flatten)]
     http: AdminHttpClientOptions,
     /// Give up if the server sends nothing for this long
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = positive::<u64>)]
     timeout: u64,
     /// Accept a fuzzy snapshot, which Apache ZooKeeper sends if clients write during the backup
     #[arg(long)]

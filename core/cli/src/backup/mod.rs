@@ -15,6 +15,7 @@ use error::BackupCommandError;
 use menagerie_core::storage::{Backup, RealDisk};
 
 use crate::signals::SignalReceiver;
+use crate::text::positive;
 
 pub use download::BackupOptions;
 pub use restore::RestoreCommandOptions;
@@ -58,6 +59,7 @@ struct RestoredStateOptions {
     without_ephemerals: bool,
     /// Start N epochs after the backup; N must exceed the number of elections since, so that no zxid repeats
     #[arg(long, value_name = "N", default_value_t = menagerie_core::storage::RestoreOptions::default().epochs_ahead)]
+    #[arg(value_parser = positive::<u32>)]
     epochs_ahead: u32,
     /// Accept a fuzzy snapshot, which may contain partly applied transactions
     #[arg(long)]

@@ -23,6 +23,7 @@ use super::error::BackupCommandError;
 use super::http::{self, AdminHttpClientOptions, HttpClientConnectionGuard};
 use super::{RestoredStateOptions, describe, read_backup};
 use crate::signals::SignalReceiver;
+use crate::text::positive;
 
 /// Timeout for the restore steps that do not upload the backup: `status`, `commit` and `abort`.
 const STEP_TIMEOUT: Duration = Duration::from_secs(20);
@@ -41,7 +42,7 @@ pub(super) struct OnlineRestoreOptions {
     #[arg(long, requires = "server")]
     allow_missing_members: bool,
     /// Give up if one upload, or the restart, takes this long
-    #[arg(long, value_name = "SECONDS", default_value_t = 600)]
+    #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = positive::<u64>)]
     timeout: u64,
 }
 

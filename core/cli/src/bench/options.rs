@@ -11,6 +11,7 @@ use tokio::sync::Notify;
 
 use super::BenchError;
 use super::process::MonitoredProcesses;
+use crate::text::positive;
 
 /// Session timeout of the benchmark's clients. If a server stalls for this long, the measurement is useless anyway.
 pub(super) const SESSION_TIMEOUT: Duration = Duration::from_secs(30);
@@ -60,7 +61,7 @@ pub struct BenchOptions {
     pub size: usize,
 
     /// Duration of the measurement, in seconds
-    #[arg(long, value_name = "N", default_value_t = 10, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 10, value_parser = positive::<u64>)]
     pub seconds: u64,
 
     /// Duration of the warm-up before the measurement
@@ -68,7 +69,7 @@ pub struct BenchOptions {
     pub warmup: u64,
 
     /// Number of znodes that get and set choose from
-    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = clap::value_parser!(u32).range(1..))]
+    #[arg(long, value_name = "N", default_value_t = 1000, value_parser = positive::<u32>)]
     pub keys: u32,
 
     /// Ratio of gets to sets in `mixed`, such as 9:1 [default: 8:2]
@@ -84,6 +85,7 @@ pub struct BenchOptions {
     #[arg(
         long,
         value_name = "N",
+        value_parser = positive::<u64>,
         conflicts_with_all = ["workload", "keys", "ratio", "read_percent", "rate", "seconds", "warmup"]
     )]
     pub znodes: Option<u64>,

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use menagerie_core::wire::HostPort;
 
 use super::commands::MemberStartStopCommands;
+use crate::text::positive;
 
 /// The arguments of `menagerie migrate`.
 #[derive(Debug, Clone, clap::Args)]
@@ -41,7 +42,7 @@ pub struct MigrateOptions {
     pub without_digests: bool,
 
     /// Time limit for a member to stop, and for its replacement to start and catch up
-    #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = clap::value_parser!(u64).range(1..))]
+    #[arg(long, value_name = "SECONDS", default_value_t = 120, value_parser = positive::<u64>)]
     pub timeout: u64,
 
     /// Print JSON: the plan as one object, or with --apply one line per event

@@ -5,6 +5,8 @@ use std::path::PathBuf;
 use menagerie_core::storage::DEFAULT_MAX_ENTRY_BYTES;
 use menagerie_core::wire::Zxid;
 
+use crate::text::positive;
+
 /// The subcommands of `menagerie log`.
 #[derive(Debug, Clone, clap::Subcommand)]
 pub enum LogCommand {
@@ -228,7 +230,7 @@ pub struct SnapshotSummaryOptions {
 #[derive(Debug, Clone, clap::Args)]
 pub struct RecordSizeLimitOptions {
     /// Maximum size of a record or value; use at least twice the servers' jute.maxbuffer
-    #[arg(long, value_name = "BYTES", default_value_t = DEFAULT_MAX_ENTRY_BYTES)]
+    #[arg(long, value_name = "BYTES", default_value_t = DEFAULT_MAX_ENTRY_BYTES, value_parser = positive::<usize>)]
     pub max_buffer: usize,
 }
 

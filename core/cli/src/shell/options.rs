@@ -11,6 +11,7 @@ use menagerie_core::security::kerberos::KerberosEnvironment;
 use super::error::ShellError;
 use super::help;
 use super::login::LoginOptions;
+use crate::text::positive;
 
 /// Command-line options of the shell.
 #[derive(Debug, Clone, clap::Args)]
@@ -23,7 +24,7 @@ pub struct ShellOptions {
     pub server: String,
 
     /// Session timeout to request, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 30_000)]
+    #[arg(long, value_name = "MS", default_value_t = 30_000, value_parser = positive::<u64>)]
     pub timeout: u64,
 
     /// The user to log in as, and the source of the password

@@ -14,6 +14,7 @@ use tokio::time::{Interval, MissedTickBehavior};
 
 use crate::members::{DOWN, EnsembleConnectOptions, EnsemblePoller, MemberStatus};
 use crate::signals::SignalReceiver;
+use crate::text::positive;
 use screen::TopViewState;
 use snapshot::{EnsembleOverview, HeavyHittersWindow};
 
@@ -39,7 +40,7 @@ pub(crate) struct TopOptions {
     pub(crate) ensemble: EnsembleConnectOptions,
 
     /// Time limit for a server's response, in milliseconds
-    #[arg(long, value_name = "MS", default_value_t = 2000)]
+    #[arg(long, value_name = "MS", default_value_t = 2000, value_parser = positive::<u64>)]
     timeout: u64,
 
     /// Rank clients, identities and paths over this period
