@@ -265,3 +265,20 @@ async fn diff_hint_names_the_option_of_the_second_address() {
     let message = stderr(&checked_output(&server, home.path(), "diff -to 127.0.0.1:1 /", 3));
     assert!(message.contains("use -to for another address") && !message.contains("--server"), "{message}");
 }
+
+/// Regression test: `import` printed protocol error names, and neither `import` nor `cp` suggested `addauth`.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_and_copy_explain_a_missing_permission() {
+    let (server, home) = start_with_protected_znode().await;
+    for args in ["create /open", "export /open open.jsonl"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    for (args, expected) in [
+        ("import open.jsonl /a/b", "failed: Insufficient permission : /a/b"),
+        ("import -p open.jsonl /a/b/c", "Insufficient permission : /a/b"),
+        ("cp /open /a/b", "the ACL of /a forbids creating children"),
+    ] {
+        let message = stderr(&checked_output(&server, home.path(), args, 1));
+        assert!(message.contains(expected) && message.contains("`addauth` adds credentials"), "{args}: {message}");
+    }
+}

@@ -8,6 +8,9 @@ use menagerie_core::wire::{ErrorCode, path};
 use super::command::ShellCommand;
 use super::parser::CommandParseError;
 
+/// The hint for a missing permission in a command that works on many znodes.
+pub(super) const PERMISSION_HINT: &str = "`getAcl` shows the ACL of a znode or its parent; `addauth` adds credentials";
+
 /// An error of a shell command. Its `Display` text may include details and a hint on further lines.
 #[derive(Debug, thiserror::Error)]
 #[error(transparent)]
@@ -144,7 +147,7 @@ fn hint_line(hint: Option<String>) -> String {
 }
 
 /// Returns the error message. Uses the wording of `zkCli.sh` where it has one, because users and scripts rely on it.
-fn describe(error: &Error, path: &str) -> String {
+pub(super) fn describe(error: &Error, path: &str) -> String {
     match error.code() {
         Some(ErrorCode::NoNode) => format!("Node does not exist: {path}"),
         Some(ErrorCode::NodeExists) => format!("Node already exists: {path}"),
@@ -198,6 +201,11 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
         }
         ErrorCode::NoAuth if matches!(command, ShellCommand::Reconfig(_)) => {
             return Some("you need write permission on /zookeeper/config; `addauth` adds credentials".to_owned());
+        }
+        ErrorCode::NoAuth
+            if matches!(command, ShellCommand::Import(_) | ShellCommand::Copy { .. } | ShellCommand::Move { .. }) =>
+        {
+            return Some(PERMISSION_HINT.to_owned());
         }
         ErrorCode::BadArguments if matches!(command, ShellCommand::Reconfig(_)) => {
             return Some("the leader logs the reason: search its log for `reconfig request rejected`".to_owned());

@@ -8,9 +8,11 @@
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
 use menagerie_core::wire::{ErrorCode, Stat, path};
 
-use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest, is_system};
+use super::super::contents::{
+    ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest, is_denied, is_system,
+};
 use super::ShellExecutionError;
-use crate::shell::error::ShellError;
+use crate::shell::error::{PERMISSION_HINT, ShellError, describe};
 
 /// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`. A larger znode is
 /// created in a transaction of its own.
@@ -65,7 +67,9 @@ impl CopyJob<'_> {
         while let Some(item) = walk.next().await? {
             let znode = match item {
                 ZnodeWalkItem::Znode(znode) => znode,
-                ZnodeWalkItem::Denied(path) => return Err(self.refused(&format!("this session may not read {path}"))),
+                ZnodeWalkItem::Denied(path) => {
+                    return Err(self.refused(&format!("this session may not read {path}\n  hint: {PERMISSION_HINT}")));
+                }
             };
             let ZnodeContents { path, stat, acl, .. } = &znode;
             bytes += self.size(ZnodeCopyOp::Create(&znode)) + size_of::<ZnodeContents>();
@@ -185,9 +189,12 @@ impl CopyJob<'_> {
             Some((ZnodeCopyOp::Finish(znode), ErrorCode::NoAuth)) if self.is_move => {
                 format!("the ACL of {} forbids deleting children", path::parent(&znode.path))
             }
-            _ => error.to_string(),
+            Some((ZnodeCopyOp::Create(znode), _)) => describe(error, &self.target(znode)),
+            Some((ZnodeCopyOp::Finish(znode), _)) => describe(error, &znode.path),
+            None => describe(error, error.path().unwrap_or(self.from)),
         };
-        self.refused(&format!("{cause}\n  {progress}"))
+        let hint = if is_denied(error) { format!("\n  hint: {PERMISSION_HINT}") } else { String::new() };
+        self.refused(&format!("{cause}\n  {progress}{hint}"))
     }
 
     fn refused(&self, reason: &str) -> ShellExecutionError {

@@ -96,7 +96,7 @@ impl ImportJob<'_> {
                     inflight.push_back(PendingZnodeImport { index, path, data, request });
                     return Ok(0);
                 }
-                Err(error) => self.record_failure(index, error)?,
+                Err(error) => self.record_failure(index, &path, error)?,
             },
             InFlightZnodeImport::Compare(call, create_error) => match (call.await, create_error) {
                 (Ok((existing, stat)), _) => self.compare(index, &path, data, &existing, &stat).await?,
@@ -105,8 +105,10 @@ impl ImportJob<'_> {
                     self.record_missing_parent(index, path);
                 }
                 (Err(error), None) if error.is_no_node() => self.count_created(index, length),
-                (Err(error), Some(create_error)) if error.is_no_node() => self.record_failure(index, create_error)?,
-                (Err(error), _) => self.record_failure(index, error)?,
+                (Err(error), Some(create_error)) if error.is_no_node() => {
+                    self.record_failure(index, &path, create_error)?;
+                }
+                (Err(error), _) => self.record_failure(index, &path, error)?,
             },
             InFlightZnodeImport::CompareMasked(call) => match call.await {
                 Ok((existing, stat)) => self.compare(index, &path, data, &existing, &stat).await?,
@@ -114,7 +116,7 @@ impl ImportJob<'_> {
                     self.record_masked_digest(index, &path);
                     self.uncreatable.insert(path);
                 }
-                Err(error) => self.record_failure(index, error)?,
+                Err(error) => self.record_failure(index, &path, error)?,
             },
         }
         Ok(length)
@@ -145,7 +147,7 @@ impl ImportJob<'_> {
         if !self.options.dry_run
             && let Err(error) = self.client.set_data(path, data, Version::Is(stat.version)).await
         {
-            return self.record_failure(index, error);
+            return self.record_failure(index, path, error);
         }
         self.count(index, ImportOutcome::Updated);
         Ok(())

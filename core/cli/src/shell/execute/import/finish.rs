@@ -51,11 +51,11 @@ impl ImportJob<'_> {
             Ok(answer) => answer,
             // The znode is missing because its create failed, or because this is a dry run.
             Err(error) if error.is_no_node() => return Ok(()),
-            Err(error) => return self.record_failure(index, error),
+            Err(error) => return self.record_failure(index, &path, error),
         };
         let target = if self.options.counters { record.counter } else { 0 };
         if let Err(error) = self.advance_counter(&path, &stat, target).await {
-            self.record_failure(index, error)?;
+            self.record_failure(index, &path, error)?;
         }
         let wanted = record.acl().map_err(ShellError::refused)?;
         if is_same_acl(&existing, &wanted) {
@@ -83,7 +83,7 @@ impl ImportJob<'_> {
                 self.unverified_acls += 1;
                 return Ok(());
             }
-            return self.record_failure(index, error);
+            return self.record_failure(index, &path, error);
         }
         self.count(index, ImportOutcome::Updated);
         Ok(())

@@ -15,9 +15,11 @@ use menagerie_core::wire::{Acl, Perms, path};
 use serde_json::json;
 
 use super::super::command::ImportArgs;
+use super::super::contents::is_denied;
 use super::super::progress::amount;
 use super::super::record::{ExportedZnode, ExportedZnodeKind};
 use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
+use crate::shell::error::{PERMISSION_HINT, describe};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 use file::{ExportFileReader, ValidatedExportFile};
 
@@ -38,6 +40,8 @@ struct ImportJob<'a> {
     uncreatable: BTreeSet<String>,
     /// Number of existing ACLs that match the export except for digests that the server masked.
     unverified_acls: u64,
+    /// Whether a znode failed because the session lacks a permission.
+    was_denied: bool,
 }
 
 /// The result of importing one znode. If the data and the ACL have different results, the greater one applies.
@@ -93,6 +97,7 @@ impl ShellCommandRunner<'_> {
             outcomes: Vec::new(),
             uncreatable: BTreeSet::new(),
             unverified_acls: 0,
+            was_denied: false,
         };
         match job.run().await {
             Ok(()) => self.print_imported(&job, out)?,
@@ -110,9 +115,12 @@ impl ShellCommandRunner<'_> {
                 job.unverified_acls
             );
         }
+        let hint = if job.was_denied { format!("\n  hint: {PERMISSION_HINT}") } else { String::new() };
         match job.totals.conflicts + job.totals.failed {
             0 => Ok(()),
-            mismatched => Err(ShellExecutionError::Refused(format!("{mismatched} znode(s) do not match the export"))),
+            mismatched => {
+                Err(ShellExecutionError::Refused(format!("{mismatched} znode(s) do not match the export{hint}")))
+            }
         }
     }
 
@@ -224,13 +232,14 @@ impl ImportJob<'_> {
 
     /// Counts and reports a znode that could not be imported. A retryable error, such as a connection loss, or the end
     /// of the session is returned instead, which aborts the import.
-    fn record_failure(&mut self, index: usize, error: Error) -> Result<(), ShellExecutionError> {
+    fn record_failure(&mut self, index: usize, path: &str, error: Error) -> Result<(), ShellExecutionError> {
         if error.is_retryable() || error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
             return Err(error.into());
         }
         self.count(index, ImportOutcome::Failed);
+        self.was_denied |= is_denied(&error);
         if self.totals.failed <= MAX_REPORTED {
-            note!("failed: {error}");
+            note!("failed: {}", describe(&error, path));
         }
         Ok(())
     }
