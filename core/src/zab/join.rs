@@ -113,9 +113,11 @@ impl ZabPeer {
                 leader.track_quorum(&self.core, now_ms);
                 let Some((link, donor)) = leader.history_donor(&self.core) else { return };
                 tracing::warn!(donor, "a learner has a more recent history but cannot lead; copying its history");
+                let is_static = leader.ignores_reconfig(link);
                 let others = leader.links().filter(|other| *other != link);
                 self.core.outputs.extend(others.map(|link| ZabOutput::Disconnect { link }));
-                self.state = RoleState::Learning(Box::new(Learner::copying(&mut self.core, now_ms, donor, link)));
+                let learner = Learner::copying(&mut self.core, now_ms, donor, link, is_static);
+                self.state = RoleState::Learning(Box::new(learner));
             }
             RoleState::Learning(learner) => {
                 let Some((link, last)) = learner.history_request() else { return };

@@ -99,6 +99,8 @@ scenarios! {
     snapshot_with_pending_config_requires_the_active_config
     static_learner_keeps_its_configured_members
     static_learner_refuses_a_change_of_voters
+    static_observer_accepts_a_change_of_voters
+    static_winner_copies_a_history_with_outdated_members
     superseded_learner_leaves_a_silent_winner
     superseded_learner_stays_with_a_confirmed_winner
     sync_limit_rejects_observers_but_not_voters

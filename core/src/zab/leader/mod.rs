@@ -268,6 +268,11 @@ impl Leader {
         self.learners.values().any(|learner| learner.id == id && learner.is_synced())
     }
 
+    /// Returns whether the learner on `link` has reported that it does not apply reconfigurations.
+    pub(super) fn ignores_reconfig(&self, link: LinkId) -> bool {
+        self.learners.get(&link).is_some_and(|learner| learner.ignores_reconfig)
+    }
+
     /// Returns the id of a connected learner that does not apply reconfigurations.
     pub(super) fn learner_ignoring_reconfig(&self) -> Option<ServerId> {
         self.learners.values().find(|learner| learner.ignores_reconfig).map(|learner| learner.id)

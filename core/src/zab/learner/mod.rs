@@ -121,13 +121,13 @@ impl Learner {
         Learner { transfer, waits_for_turn: vote.is_fallback(), ..Self::unconnected(core, now_ms, leader) }
     }
 
-    /// Requests the history of `donor`, which has offered it on `link`. The request is an ACKEPOCH.
-    pub(super) fn copying(core: &mut ZabPeerCore, now_ms: u64, donor: ServerId, link: LinkId) -> Self {
+    /// Requests the history of `donor`, which has offered it on `link`. The request is an ACKEPOCH. `is_static`
+    /// means that the donor does not apply reconfigurations, so those in its history may be outdated.
+    pub(super) fn copying(core: &mut ZabPeerCore, now_ms: u64, donor: ServerId, link: LinkId, is_static: bool) -> Self {
         let mut learner = Self::unconnected(core, now_ms, donor);
         (learner.link, learner.epoch) = (Some(link), core.epochs.accepted());
         learner.transfer = HistoryTransferState::Copying { from: (core.epochs.current(), core.log.last()) };
-        // A donor sends no LEADERINFO, and this member is about to lead with its history.
-        learner.checks_history_for_reconfigs = true;
+        learner.checks_history_for_reconfigs = !is_static;
         learner.send_ack_epoch(core, false);
         learner
     }
