@@ -122,7 +122,7 @@ impl Learner {
     }
 
     /// Requests the history of `donor`, which has offered it on `link`. The request is an ACKEPOCH. `is_static`
-    /// means that the donor does not apply reconfigurations, so those in its history may be outdated.
+    /// means that the donor does not apply reconfigurations, so its stored member lists may be outdated.
     pub(super) fn copying(core: &mut ZabPeerCore, now_ms: u64, donor: ServerId, link: LinkId, is_static: bool) -> Self {
         let mut learner = Self::unconnected(core, now_ms, donor);
         (learner.link, learner.epoch) = (Some(link), core.epochs.accepted());
