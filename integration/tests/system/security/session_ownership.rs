@@ -172,6 +172,35 @@ async fn sasl_client_keeps_its_session_across_a_restart() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a peer with the password took over a read-only session without the required authentication.
+#[test]
+fn read_only_session_is_not_resumed_where_authentication_is_required() -> TestResult {
+    let settings = [
+        ("enforce.auth.enabled", "true"),
+        ("enforce.auth.schemes", "digest"),
+        ("readonlymode.enabled", "true"),
+        LONG_SESSIONS,
+    ];
+    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&settings).start()?;
+    ensemble.kill_members(&[2, 3])?;
+    ensemble.wait("no read-only mode", |it| it.member(1).health().filter(|health| health.mode == "read-only"))?;
+    let port = ensemble.member(1).spec().client;
+    let connect = |request: ConnectRequest| -> TestResult<(RawConnection, ConnectResponse)> {
+        let mut connection = RawConnection::open(port)?;
+        connection.send_bytes(&frame::encode(&ConnectRequest { read_only: Some(true), ..request }))?;
+        let response = ConnectResponse::from_bytes(&connection.receive()?)?;
+        Ok((connection, response))
+    };
+    let (mut owner, opened) = connect(connect_request(TIMEOUT_MS))?;
+    log_in(&mut owner, "ann:secret")?;
+    let (session_id, known) = credentials(opened);
+    let (_other, answer) =
+        connect(ConnectRequest { session_id, password: Some(known), ..connect_request(TIMEOUT_MS) })?;
+    assert_eq!(answer.timeout_ms, 0);
+    assert!(is_served(&mut owner));
+    Ok(())
+}
+
 /// Regression test: a member that had not yet applied the creation of a session resumed it for any user.
 #[test]
 fn lagging_member_catches_up_before_it_resumes_a_session() -> TestResult {

@@ -79,8 +79,13 @@ fn may_lack_record(context: &ServerContext, request: &ConnectRequest) -> bool {
     if HashedSessionIdentity::recorded(&context.shared, session).is_some() {
         return !context.shared.accepts_password(request);
     }
+    requires_identity(context)
+}
+
+/// Returns whether clients must authenticate, or present a certificate on the TLS port.
+fn requires_identity(context: &ServerContext) -> bool {
     !context.auth.enforced_schemes.is_empty()
-        || (context.tls.is_some() && config.tls.clients.client_auth == ClientAuth::Need)
+        || (context.tls.is_some() && context.config.tls.clients.client_auth == ClientAuth::Need)
 }
 
 /// Decides how to handle the connect request of a client that has the identities `ids` so far. May clear or replace the
@@ -93,6 +98,10 @@ pub(crate) fn check_resume(
     let (session, config) = (request.session_id, &context.config);
     // The replica rejects a wrong password or an ended session, without any effect.
     if session == 0 || !context.shared.has_session(session) {
+        // A read-only session has no record of its owner's identity, so have the replica report it as expired.
+        if context.is_read_only() && requires_identity(context) {
+            request.password = None;
+        }
         return ResumeIdentityDecision::Proceed;
     }
     if !context.shared.accepts_password(request) {
