@@ -4,6 +4,7 @@
 
 use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddr};
+use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
@@ -302,6 +303,26 @@ async fn graceful_stop_writes_a_snapshot_if_the_open_log_was_deleted() {
     let (server, client) = start(config).await;
     assert!(client.exists("/acknowledged").await.unwrap().is_some());
     server.stop().await;
+}
+
+/// After a lazy unmount, `dataDir` is an empty mount point. Files recreated there would be hidden by the next mount, and
+/// the server would then start from the volume's older files without noticing a loss.
+#[tokio::test]
+async fn files_are_not_recreated_on_another_file_system() {
+    let (home, device) = (tempfile::tempdir().unwrap(), |path: &Path| path.metadata().unwrap().dev());
+    let Some(other) = tempfile::tempdir_in("/dev/shm").ok().filter(|dir| device(dir.path()) != device(home.path()))
+    else {
+        eprintln!("skipped: /dev/shm is not a separate, writable file system");
+        return;
+    };
+    let [data, next, volume] = ["data", "next", "volume"].map(|name| home.path().join(name));
+    std::fs::create_dir(&volume).unwrap();
+    symlink(&volume, &data).unwrap();
+    let server = Server::start(config(&data)).await.unwrap();
+    symlink(other.path(), &next).unwrap();
+    std::fs::rename(&next, &data).unwrap();
+    server.stop().await;
+    assert!(!other.path().join("version-2").exists());
 }
 
 /// Calls `delete` with the `version-2` of a running server, and keeps writing until the server has written a new

@@ -4,8 +4,9 @@
 //! The disk thread recreates the directories, the watermarks and the epoch files. Logs and snapshots are replaced with
 //! a new snapshot, by the scrub thread or at a graceful stop.
 
-use std::io::ErrorKind;
-use std::path::PathBuf;
+use std::io::{self, ErrorKind};
+use std::os::unix::fs::MetadataExt;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
@@ -40,14 +41,18 @@ impl MissingFileStatus {
 /// The disk thread's check for missing files.
 pub(crate) struct MissingFileCheck {
     status: Arc<MissingFileStatus>,
-    /// The snapshot directory and the log directory, each with its new lock if it has been recreated.
-    dirs: [(PathBuf, Option<DirLock>); 2],
+    /// The snapshot directory and the log directory, each with its device at startup, and with its new lock if it has
+    /// been recreated.
+    dirs: [(PathBuf, Option<u64>, Option<DirLock>); 2],
     next_check: Instant,
 }
 
 impl MissingFileCheck {
     pub(crate) fn new(config: &ServerConfig, status: Arc<MissingFileStatus>) -> Self {
-        let dirs = [(version_dir(&config.data_dir), None), (version_dir(&config.data_log_dir), None)];
+        let dirs = [version_dir(&config.data_dir), version_dir(&config.data_log_dir)].map(|dir| {
+            let device = device_of(&dir).ok();
+            (dir, device, None)
+        });
         MissingFileCheck { status, dirs, next_check: Instant::now() + CHECK_INTERVAL }
     }
 
@@ -78,14 +83,25 @@ impl MissingFileCheck {
     }
 
     /// Creates and locks each missing `version-2`. Returns whether there was one.
+    ///
+    /// Fails if `dataDir` or `dataLogDir` is missing or on another device now. Its volume may be unmounted, and the
+    /// next mount would hide everything written meanwhile.
     fn recreate_dirs(&mut self) -> Result<bool, Error> {
         let (disk, mut has_new_dir) = (disk(), false);
-        for (dir, lock) in &mut self.dirs {
+        for (dir, original_device, lock) in &mut self.dirs {
             let dir = dir.as_path();
-            if disk.len(dir).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
-                // A missing `dataDir` or `dataLogDir` is left to the operator, because it may be an unmounted volume.
-                let parent = dir.parent().unwrap_or(dir);
-                disk.len(parent).map_err(Error::io("find", parent))?;
+            let (parent, found) = (dir.parent().unwrap_or(dir), device_of(dir));
+            let is_missing = found.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+            let device = if is_missing {
+                device_of(parent).map_err(Error::io("find", parent))?
+            } else {
+                found.map_err(Error::io("find", dir))?
+            };
+            if original_device.is_some_and(|original| original != device) {
+                let cause = io::Error::other("its file system has changed; mount the original volume again");
+                return Err(Error::io("use", dir)(cause));
+            }
+            if is_missing {
                 disk.create_dir_all(dir).map_err(Error::io("create", dir))?;
                 *lock = Some(storage::lock(disk.as_ref(), dir)?);
                 has_new_dir = true;
@@ -93,4 +109,9 @@ impl MissingFileCheck {
         }
         Ok(has_new_dir)
     }
+}
+
+/// Returns the ID of the device that contains `path`.
+fn device_of(path: &Path) -> io::Result<u64> {
+    Ok(path.metadata()?.dev())
 }
