@@ -224,10 +224,13 @@ impl DiskWorker {
                     batches.clear();
                     self.roll_if_due()?;
                     let installed = self.perform(operation)?;
+                    if reload {
+                        // Block snapshots until the event loop has installed the reloaded state. This comes first, so
+                        // that it also blocks the final snapshot if the event loop has exited.
+                        self.snapshotter.suspend();
+                    }
                     self.notify(LoopEvent::Persisted(seq))?;
                     if reload {
-                        // Block snapshots until the event loop has installed the reloaded state.
-                        self.snapshotter.suspend();
                         let (tree, sessions) = installed.map_or_else(|| self.reload(), Ok)?;
                         self.notify(LoopEvent::Reloaded { through: seq, tree: Box::new(tree), sessions })?;
                     }
