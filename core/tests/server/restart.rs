@@ -305,8 +305,8 @@ async fn graceful_stop_writes_a_snapshot_if_the_open_log_was_deleted() {
     server.stop().await;
 }
 
-/// After a lazy unmount, `dataDir` is an empty mount point. Files recreated there would be hidden by the next mount, and
-/// the server would then start from the volume's older files without noticing a loss.
+/// After a lazy unmount, `dataDir` is an empty mount point. Files recreated there would be hidden by the next mount,
+/// and the server would then start from the volume's older files without noticing a loss.
 #[tokio::test]
 async fn files_are_not_recreated_on_another_file_system() {
     let (home, device) = (tempfile::tempdir().unwrap(), |path: &Path| path.metadata().unwrap().dev());
