@@ -281,3 +281,20 @@ async fn refused_start_keeps_the_existing_znode() -> TestResult {
     assert_eq!(data(&other, &path).await?.as_deref(), Some("old"));
     Ok(())
 }
+
+/// Regression test: a refused delete of the `touch` child was retried in the background. Once the ACL was repaired, it
+/// deleted the child although the next owner had adopted it.
+#[tokio::test]
+async fn refused_removal_keeps_the_touch_child_of_the_next_owner() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (path, kind) = (service.path("kept"), || PersistentNodeKind::Ttl(Duration::from_hours(1)));
+    let first = PersistentNode::start(&path, kind(), "here").on(&client).await?;
+    service.set_permissions(&path, "crwa").await?;
+    assert!(soon("the removal returns", first.remove()).await?.is_err());
+    let _next = PersistentNode::start(&path, kind(), "here").on(&client).await?;
+    service.set_permissions(&path, "cdrwa").await?;
+    // A slow machine retries less often in this time, so it cannot make the test fail.
+    tokio::time::sleep(Duration::from_millis(500)).await;
+    assert_eq!(service.children(&path).await?, ["touch"]);
+    Ok(())
+}

@@ -363,9 +363,13 @@ async fn run_cleanup(
             debug!(target = ?request.target, "session ended; cleanup not needed");
         }
         Err(error) => {
-            // Another owner may adopt a non-ephemeral znode at a shared path, so it must not be deleted much later.
-            let may_retry = is_denied(error) && !matches!(request.target, CleanupTarget::NonEphemeral { .. });
-            if may_retry && let Ok(_permit) = denied_permits.try_acquire() {
+            // This holds for a non-ephemeral persistent node and its `touch` child. Another owner may adopt them, so
+            // they must not be deleted much later.
+            let is_adoptable = request.retry_after_expiry && request.session.is_some();
+            if is_denied(error)
+                && !is_adoptable
+                && let Ok(_permit) = denied_permits.try_acquire()
+            {
                 warn!(target = ?request.target, %error, "cannot delete znode; retrying until the ACL is repaired");
                 request.done.send_replace(Some(Err(error.clone())));
                 return retry_denied(request, &listings).await;
