@@ -56,6 +56,9 @@ pub(crate) struct MemberStatus {
     /// Whether the member accepted the connection, but not the query.
     #[serde(skip)]
     pub(crate) rejects_query: bool,
+    /// Whether the member list, read over this member's session, gives `address` as its client address.
+    #[serde(skip)]
+    pub(crate) has_listed_address: bool,
     #[serde(flatten, serialize_with = "serialize_load")]
     pub(crate) report: Option<MemberReport>,
 }

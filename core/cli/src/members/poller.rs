@@ -141,6 +141,9 @@ impl EnsemblePoller {
             endpoint.id = status.id.or(endpoint.id);
             (status.id, status.is_named) = (endpoint.id, endpoint.is_named);
             status.address = Some(endpoint.address.clone());
+            status.has_listed_address = members.iter().any(|it| {
+                Some(it.id) == status.id && (it.client == status.address || it.secure_client == status.address)
+            });
             match &mut status.report {
                 Some(report) if with_history => endpoint.history.clone_from(&report.history),
                 Some(report) => report.history.clone_from(&endpoint.history),

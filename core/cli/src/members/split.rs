@@ -68,10 +68,12 @@ fn disagreement(a: &MemberStatus, b: &MemberStatus) -> Option<String> {
 }
 
 /// Returns the leader of a member on which a session was opened. `srvr` alone may come from a deposed leader.
+///
+/// ZooKeeper gives its id and its role on two connections, which a load balancer may send to different members.
 fn leader(member: &MemberStatus) -> Option<i64> {
     match &member.report {
         Some(report) => report.leader,
-        None => member.id.filter(|_| member.role == "leader" && member.problem.is_none()),
+        None => member.id.filter(|_| member.role == "leader" && member.has_listed_address),
     }
 }
 
@@ -120,5 +122,13 @@ mod tests {
             mark(&mut members, &confirmed);
             assert_eq!(conflicts(&members), expected.as_slice());
         }
+    }
+
+    /// Regression test: a load balancer sent the session to ZooKeeper's member 2 and `srvr` to the leader, so member 2
+    /// was taken for a second leader.
+    #[test]
+    fn zookeeper_behind_a_load_balancer_is_not_a_second_leader() {
+        let balanced = MemberStatus { id: Some(2), role: "leader".to_owned(), ..MemberStatus::default() };
+        assert!(suspected(&[follower(1, 3, &[1, 2, 3]), balanced]).is_empty());
     }
 }
