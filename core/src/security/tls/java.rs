@@ -151,7 +151,9 @@ impl TlsConfig {
             |line: usize, reason: String| TlsError::Content { origin: format!("{}:{line}", file.display()), reason };
         let properties = properties::parse(&bytes).map_err(|error| content_error(error.line, error.message))?;
         let secure = properties.iter().rfind(|property| property.key == CLIENT_SECURE_KEY);
-        if let Some(property) = secure.filter(|property| property.before_hash.is_some()) {
+        if let Some(property) = secure
+            && property.before_hash.as_ref().is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
+        {
             let reason = format!("the comment after {CLIENT_SECURE_KEY} would turn TLS off: put it on its own line");
             return Err(content_error(property.line, reason));
         }
@@ -263,5 +265,7 @@ mod tests {
         let file = tempfile::NamedTempFile::new().unwrap();
         fs::write(&file, "zookeeper.client.secure=true # TLS").unwrap();
         assert!(TlsConfig::from_properties(&file).is_err());
+        fs::write(&file, "zookeeper.client.secure=false # no TLS").unwrap();
+        assert!(matches!(TlsConfig::from_properties(&file), Ok(None)));
     }
 }
