@@ -1,6 +1,10 @@
 //! Checks an [`EnsembleSurvey`] for problems that affect a rolling migration, and suggests a remedy for each. Performs
 //! no I/O.
 
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::zab::QuorumVerifier;
+
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
 use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, LocalMemberInfo, MemberStatus};
@@ -48,6 +52,7 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<M
     list.check_membership(survey);
     if survey.members.len() > 1 {
         list.check_members(survey, goal);
+        list.check_reconfig_enabled(survey, goal);
         list.check_leader(survey);
         list.check_digests(survey);
     }
@@ -95,6 +100,14 @@ pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<MigrationFind
 /// Returns whether the server reports standalone mode.
 fn is_standalone(state: &FourLetterQueryResult) -> bool {
     matches!(state, FourLetterQueryResult::Serving(info) if info.mode == "standalone")
+}
+
+/// Returns whether Menagerie member `id`, with the list `own` and without `reconfigEnabled`, refuses a leader that has
+/// the list `running`. This must match `check_ignored_members` in the core's `zab` module.
+fn would_refuse_leader(id: i64, own: &EnsembleConfig, running: &EnsembleConfig) -> bool {
+    let is_newer_reconfig = Zxid(running.version).counter() != 0 && running.version > own.version;
+    let (old, new) = (QuorumVerifier::of(own), QuorumVerifier::of(running));
+    is_newer_reconfig && old != new && (old.voters().contains(&id) || new.voters().contains(&id))
 }
 
 struct FindingCollector(Vec<MigrationFinding>);
@@ -254,6 +267,31 @@ impl FindingCollector {
                 self.add_warning(id, description, "rehearse the migration on a copy of the ensemble first");
             }
             _ => self.add_blocker(id, format!("runs unsupported Apache {version}"), "move the ensemble to 3.8 first"),
+        }
+    }
+
+    /// Reports members that lack `reconfigEnabled` while others have it. No four-letter word shows the setting, but
+    /// only a member that has it adopts a newer version of the member list.
+    fn check_reconfig_enabled(&mut self, survey: &EnsembleSurvey, goal: ServerImplementation) {
+        let is_set_on_this_host = survey.local.values().any(|local| local.config.reconfig_enabled);
+        let remedy = "set reconfigEnabled=true in its zoo.cfg, and restart it";
+        for (id, member) in &survey.members {
+            let local = survey.local.get(id);
+            let (list, cause) = match local {
+                Some(local) if local.config.reconfig_enabled => continue,
+                Some(local) => (local.config.ensemble.as_ref(), "its zoo.cfg lacks reconfigEnabled=true"),
+                None => (
+                    member.info().and_then(|info| info.conf.as_ref()?.ensemble.as_ref()),
+                    "its member list has an old version, so it probably lacks reconfigEnabled=true",
+                ),
+            };
+            let Some(list) = list else { continue };
+            if goal == ServerImplementation::Menagerie && would_refuse_leader(*id, list, &survey.ensemble) {
+                let description = format!("{cause}; a reconfig has changed the quorums, so Menagerie would not serve");
+                self.add_blocker(Some(*id), description, remedy);
+            } else if list.version < survey.ensemble.version || (local.is_some() && is_set_on_this_host) {
+                self.add_warning(Some(*id), format!("{cause}; other members appear to have it"), remedy);
+            }
         }
     }
 

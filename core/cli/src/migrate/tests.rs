@@ -180,6 +180,37 @@ fn each_problem_yields_exactly_one_blocker() {
     }
 }
 
+/// Regression test: the checks ignored `reconfigEnabled`, so a member without it refused the leader after its swap.
+#[test]
+fn missing_reconfig_enabled_is_reported() {
+    use FindingSeverity::{Blocker, Warning};
+    let reported = |survey: &EnsembleSurvey| {
+        let mut found = findings::find(survey, ServerImplementation::Menagerie);
+        found.retain(|finding| finding.description.contains("reconfigEnabled"));
+        found.iter().map(|finding| (finding.severity, finding.member.unwrap())).collect::<Vec<_>>()
+    };
+    let reconfigure = |survey: &mut EnsembleSurvey, list: &str| {
+        survey.ensemble = list.parse().unwrap();
+        for id in [2, 3] {
+            server_info_mut(survey, id).conf.as_mut().unwrap().ensemble = Some(list.parse().unwrap());
+        }
+    };
+    let mut survey = healthy();
+    assert_eq!(reported(&survey), []);
+    let mut other = survey.local[&1].clone();
+    other.config.reconfig_enabled = true;
+    survey.local.insert(2, other);
+    assert_eq!(reported(&survey), [(Warning, 1)]);
+    survey.local.remove(&2);
+    reconfigure(&mut survey, &MEMBERS.replace("version=0", "version=100000005"));
+    assert_eq!(reported(&survey), [(Warning, 1), (Warning, 4)]);
+    // The members stay the same, but the quorums change. An observer accepts that.
+    reconfigure(&mut survey, &MEMBERS.replace("version=0", "group.1=1:2:3\nweight.1=3\nversion=100000006"));
+    assert_eq!(reported(&survey), [(Blocker, 1), (Warning, 4)]);
+    survey.local.get_mut(&1).unwrap().config.reconfig_enabled = true;
+    assert_eq!(reported(&survey), [(Warning, 4)]);
+}
+
 /// Regression test: with only the followers listed, the tool advised waiting for an election.
 #[test]
 fn unqueried_leader_is_not_mistaken_for_an_election() {
