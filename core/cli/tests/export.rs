@@ -244,6 +244,30 @@ async fn import_resumes_without_admin_permission() {
     assert!(message.contains("its ACL differs"), "{message}");
 }
 
+/// Regression test: `import -n -o` predicted that it would overwrite ACLs whose masked digests show that the session
+/// lacks admin permission. It also reported the temporary ACL of an interrupted import as a conflict.
+#[tokio::test(flavor = "multi_thread")]
+async fn dry_run_treats_existing_acls_like_a_real_import() {
+    let (server, home) = start_with_protected_znode().await;
+    for args in [
+        "--auth-file bob export /a a.jsonl",
+        "--auth-file bob create /other old auth::cdrwa,world:anyone:rw",
+        "create /interrupted old ip:127.0.0.1:cdrwa",
+    ] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    for (args, code, expected) in [
+        ("-o a.jsonl", 0, "bytes\n1 unchanged\n"),
+        ("-o a.jsonl /other", 1, "bytes\n1 failed\n"),
+        ("a.jsonl /interrupted", 0, "bytes\n1 overwritten\n"),
+    ] {
+        for command in ["import -n", "import"] {
+            let output = checked_output(&server, home.path(), &format!("{command} {args}"), code);
+            assert!(output.stdout.ends_with(expected.as_bytes()), "{command} {args}: {output:?}");
+        }
+    }
+}
+
 /// Regression test: `diff -to` reported equal ACLs as different if the server masked the digests on only one side.
 #[tokio::test(flavor = "multi_thread")]
 async fn diff_cannot_compare_a_digest_that_is_masked_on_one_side() {

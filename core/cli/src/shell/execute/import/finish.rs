@@ -66,13 +66,19 @@ impl ImportJob<'_> {
             return Ok(());
         }
         let may_match = may_differ_only_in_masked_digests(&existing, &wanted);
-        if may_match && !self.options.overwrite {
+        // The server masks digests only for a session without admin permission, which `setACL` requires.
+        let would_be_denied = self.options.dry_run && has_masked_digest(&existing);
+        if may_match && (would_be_denied || !self.options.overwrite) {
             self.unverified_acls += 1;
             return Ok(());
         }
         let is_interim = self.interim_acl.as_deref().is_some_and(|interim| is_same_acl(interim, &existing));
         if !is_interim && !self.options.overwrite {
             self.record_conflict(index, &path, "ACL");
+            return Ok(());
+        }
+        if would_be_denied {
+            self.record_missing_admin_permission(index, &path);
             return Ok(());
         }
         if !self.options.dry_run

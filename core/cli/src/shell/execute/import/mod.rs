@@ -154,13 +154,11 @@ impl ImportJob<'_> {
         if !self.options.parents {
             self.check_parent_exists().await?;
         }
-        if !self.options.dry_run {
-            if self.options.parents {
-                self.create_parents().await?;
-            }
-            if self.file.has_acls {
-                self.interim_acl = interim_acl(self.client).await?;
-            }
+        if self.options.parents && !self.options.dry_run {
+            self.create_parents().await?;
+        }
+        if self.file.has_acls {
+            self.interim_acl = interim_acl(self.client).await?;
         }
         self.create_all().await?;
         self.finish_all().await
@@ -267,6 +265,15 @@ impl ImportJob<'_> {
             note!("failed: the parent of {path} would not be created");
         }
         self.uncreatable.insert(path);
+    }
+
+    /// Counts and reports a znode whose ACL a real run would fail to set.
+    fn record_missing_admin_permission(&mut self, index: usize, path: &str) {
+        self.count(index, ImportOutcome::Failed);
+        self.was_denied = true;
+        if self.totals.failed <= MAX_REPORTED {
+            note!("failed: the ACL of {path} cannot be overwritten without admin permission");
+        }
     }
 
     /// Records that an existing znode differs from the export in `attribute` (its data or its ACL).
