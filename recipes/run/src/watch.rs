@@ -3,7 +3,8 @@
 use std::process::Stdio;
 
 use futures_util::FutureExt;
-use menagerie_recipes::cache::{CacheBuilder, CacheSnapshot};
+use menagerie_core::wire::ErrorCode;
+use menagerie_recipes::cache::{CacheBuilder, CacheEvent, CacheSnapshot};
 use menagerie_recipes::codec::Raw;
 use menagerie_recipes::{Bytes, Error};
 
@@ -41,7 +42,7 @@ pub(crate) async fn watch(
     loop {
         // One run covers all changes so far.
         while let Some(Some(event)) = events.next().now_or_never() {
-            event?;
+            check_event(event, &options.path)?;
         }
         let snapshot = cache.snapshot();
         if let Some((_, error)) = snapshot.unreadable().find(|(path, _)| *path == options.path) {
@@ -49,13 +50,25 @@ pub(crate) async fn watch(
         }
         let state = Some(snapshot.iter().map(|node| (node.path.clone(), node.stat.mzxid)).collect::<Vec<_>>());
         if state == handled {
-            signals.unless_interrupted(events.next()).await?.ok_or(Error::SessionExpired)??;
+            let event = signals.unless_interrupted(events.next()).await?.ok_or(Error::SessionExpired)?;
+            check_event(event, &options.path)?;
             continue;
         }
         handled = state;
         if let Some(code) = run_once(options, &snapshot, signals).await? {
             return Ok(code);
         }
+    }
+}
+
+/// Fails if `event` is an error, except for a denied read of a znode below `root`, which is only reported.
+fn check_event(event: Result<CacheEvent<Bytes>, Error>, root: &str) -> Result<(), Error> {
+    match event {
+        Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth) && error.path() != Some(root) => {
+            note!("skipping an unreadable znode: {error}");
+            Ok(())
+        }
+        event => event.map(drop),
     }
 }
 

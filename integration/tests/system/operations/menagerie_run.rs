@@ -216,6 +216,21 @@ kill $runner "$(cat daemon)" && echo continued"#;
     check(script, "continued\n")
 }
 
+/// Regression test: `watch -R` exited if one znode in the subtree was unreadable.
+#[test]
+fn recursive_watch_skips_an_unreadable_descendant() -> TestResult {
+    let script = r"
+        menagerie cli create /a >/dev/null
+        menagerie cli create /a/closed data world:anyone:a >/dev/null
+        menagerie-run watch -R /a -- sh -c 'touch version$MENAGERIE_VERSION' 2>log & runner=$!
+        ran() { until [ -e $1 ] || ! kill -0 $runner; do sleep 0.05; done; }
+        ran version0; menagerie cli set /a new >/dev/null; ran version1
+        ls version*; grep -q /a/closed log && echo reported
+        kill $runner; wait
+        menagerie-run watch -R /a/closed -- true || echo refused";
+    check(script, "version0\nversion1\nreported\nrefused\n")
+}
+
 #[test]
 fn sigint_aborts_the_calling_script() -> TestResult {
     // Regression test: `menagerie-run` exited with 130 instead of dying of SIGINT, so bash continued the script.
