@@ -294,3 +294,25 @@ async fn list_reports_a_bad_status_only_for_its_own_task() -> TestResult {
     assert_eq!(statuses[2], "waiting");
     Ok(())
 }
+
+/// Regression test: one unreadable znode made `dead_letters` and `has_worker` fail.
+#[tokio::test]
+async fn unreadable_dead_letter_or_worker_does_not_hide_the_others() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let client = cluster.service.client().await?;
+    let tasks = cluster.tasks_on(&client);
+    fill_backlog(&tasks, 1).await?;
+    for (directory, data) in [("dead", "resize cat.png"), ("workers", "kinds=resize")] {
+        if client.exists(&cluster.path(directory)).await?.is_none() {
+            client.create(&cluster.path(directory), "", CreateMode::Persistent).await?;
+        }
+        for name in ["closed", "open"] {
+            client.create(&cluster.path(&format!("{directory}/{name}")), data, CreateMode::Persistent).await?;
+        }
+        cluster.set_permissions(&format!("{directory}/closed"), "cdwa").await?;
+    }
+    let names: Vec<_> = tasks.dead_letters().await?.into_iter().map(|letter| letter.task).collect();
+    assert_eq!(names, ["open"]);
+    assert_eq!((tasks.has_worker("resize").await?, tasks.has_worker("crop").await?), (true, false));
+    Ok(())
+}

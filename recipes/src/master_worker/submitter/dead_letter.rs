@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
+use tracing::warn;
 
 use crate::common::error::Error;
 use crate::common::retry::children_or_empty;
@@ -67,13 +68,14 @@ pub(super) fn check_kind(task: &str, actual: &str, expected: &str) -> Result<(),
     Err(Error::Invalid(format!("the dead letter of {task} has the kind {actual:?}, not {expected:?}")))
 }
 
-/// Reads all dead letters, oldest first.
+/// Reads all readable dead letters, oldest first.
 pub(super) async fn list(client: &Client, paths: &MasterWorkerPaths) -> Result<Vec<DeadLetter>, Error> {
     let tasks = children_or_empty(client, &paths.dead).await?;
     let letter_paths: Vec<_> = tasks.iter().map(|task| paths.dead_letter(task)).collect();
     let mut letters = Vec::new();
     for (task, read) in tasks.into_iter().zip(ZnodeBatchReader::new().read_all(client, &letter_paths).await?) {
-        let Some((data, stat)) = read? else { continue };
+        let read = read.inspect_err(|error| warn!(%task, %error, "cannot read dead letter; skipping it"));
+        let Ok(Some((data, stat))) = read else { continue };
         let TaskRecord { kind, payload, history, .. } = TaskRecord::decode(&data);
         let (attempts, failed_at) = (history.attempts(), created_at(&stat));
         let (worker, error) = (history.worker.unwrap_or_default(), history.error.unwrap_or_default());

@@ -154,12 +154,16 @@ impl TaskClient {
     }
 
     /// Returns `true` if a registered worker handles tasks of this `kind`. Reads every worker's registration.
+    ///
+    /// A registration that this client cannot read does not count.
     pub async fn has_worker(&self, kind: &str) -> Result<bool, Error> {
         let driver = self.driver().await?;
         status::has_worker(&driver.client, &driver.paths, kind).await
     }
 
     /// Returns all dead letters with their inputs, oldest first.
+    ///
+    /// A dead letter that this client cannot read is logged and skipped.
     pub async fn dead_letters(&self) -> Result<Vec<DeadLetter>, Error> {
         let driver = self.driver().await?;
         dead_letter::list(&driver.client, &driver.paths).await

@@ -124,13 +124,8 @@ impl fmt::Display for TaskStatus {
 pub(super) async fn has_worker(client: &Client, paths: &MasterWorkerPaths, kind: &str) -> Result<bool, Error> {
     let names = children_or_empty(client, &paths.workers).await?;
     let workers: Vec<_> = names.iter().map(|name| paths.worker(name)).collect();
-    let mut reader = ZnodeBatchReader::new();
-    for read in reader.read_all(client, &workers).await? {
-        if read?.is_some_and(|(data, _)| WorkerRecord::decode(&data).kinds.is_none_or(|kinds| kinds.contains(kind))) {
-            return Ok(true);
-        }
-    }
-    Ok(false)
+    let reads = ZnodeBatchReader::new().read_all(client, &workers).await?;
+    Ok(reads.iter().flatten().flatten().any(|(data, _)| WorkerRecord::decode(data).supports(kind)))
 }
 
 /// Returns the name, kind and status of every task, in submission order. An unreadable task comes first, with an empty
