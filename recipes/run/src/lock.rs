@@ -48,7 +48,7 @@ pub(crate) struct LockCliOptions {
     mutex: bool,
 
     #[command(flatten)]
-    command: ChildCommandLine,
+    pub(crate) command: ChildCommandLine,
 }
 
 /// The options of `leader`.

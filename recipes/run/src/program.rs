@@ -192,6 +192,7 @@ async fn connect_and_serve(
 ) -> SubcommandResult {
     // These subcommands may not start their command for days, so report a mistyped one now.
     match command {
+        LongRunningSubcommand::Lock(options) => options.command.check_executable()?,
         LongRunningSubcommand::Leader(options) => options.command.check_executable()?,
         LongRunningSubcommand::Cron(options) => options.command.check_executable()?,
         LongRunningSubcommand::Worker(options) => options.command.check_executable()?,

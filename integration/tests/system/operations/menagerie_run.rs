@@ -129,6 +129,13 @@ fn cron_and_leader_check_their_command_at_startup() -> TestResult {
     check_script("127.0.0.1:1", script, "127\n127\n126\n126\n")
 }
 
+/// Regression test: `lock` noticed a mistyped command only after it had waited for the lock.
+#[test]
+fn lock_checks_its_command_before_it_connects() -> TestResult {
+    let script = "for program in no-such-program /; do menagerie-run lock /x -- $program; echo $?; done";
+    check_script("127.0.0.1:1", script, "127\n126\n")
+}
+
 #[test]
 fn lock_modes_exclude_the_right_contenders() -> TestResult {
     let script = r"
