@@ -275,3 +275,18 @@ async fn set_recreates_a_deleted_znode_once_despite_a_lost_reply() -> TestResult
     assert!(!proxy.is_armed(), "the reply to the multi was not dropped");
     Ok(())
 }
+
+/// Regression test: without receipts, `set` still wrote the value again after the reply to its create was lost.
+#[tokio::test]
+async fn set_without_receipts_does_not_repeat_a_create_whose_reply_was_lost() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("value");
+    let value = SharedValue::open(&path, 1).on(&client).without_receipts().await?;
+    client.delete(&path, Version::Any).await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
+    let outcome = soon("`set` returns", value.set(&2)).await?;
+    assert!(matches!(outcome, Err(Error::Indeterminate { .. })), "{outcome:?}");
+    assert_eq!(value.get().await?.value, 2);
+    assert_eq!(client.get_data(&path).await?.1.version, 0, "the znode must not be written after its creation");
+    Ok(())
+}

@@ -69,19 +69,20 @@ impl<'a> CasRegister<'a> {
         }
     }
 
-    /// Like [`CasRegister::create_if_missing`], but unless receipts are disabled, the result is exact even after a lost
-    /// reply.
+    /// Like [`CasRegister::create_if_missing`], but the result is exact even after a lost reply.
     ///
     /// # Errors
-    /// [`Error::Indeterminate`] if the session ends before the outcome is known.
+    /// [`Error::Indeterminate`] if the session ends before the outcome is known or, without receipts, if the reply is
+    /// lost.
     pub(crate) async fn create_once(&self, data: &Bytes) -> Result<bool, Error> {
-        if self.once.is_none() {
-            return self.create_if_missing(data).await;
-        }
         // A receipt covers one applied write, and `self.once` is needed for a later compare-and-set.
-        let mut once = ExactlyOnceWrite::new(self.client, self.path);
+        let mut once = self.once.is_some().then(|| ExactlyOnceWrite::new(self.client, self.path));
         loop {
-            match once.create_directory(data).await {
+            let created = match &mut once {
+                Some(once) => once.create_directory(data).await,
+                None => self.create_without_receipt(data).await,
+            };
+            match created {
                 Ok(()) => return Ok(true),
                 Err(Error::Client(error)) => {
                     if !self.prepare_create_retry(error).await? {
@@ -90,6 +91,23 @@ impl<'a> CasRegister<'a> {
                 }
                 Err(error) => return Err(error),
             }
+        }
+    }
+
+    /// Creates the znode, and retries only attempts that were certainly not applied. No read can show whether a lost
+    /// create was applied, because another client may have created or deleted the znode since.
+    async fn create_without_receipt(&self, data: &Bytes) -> Result<(), Error> {
+        let mut backoff = Backoff::new();
+        loop {
+            match self.client.create(self.path, data.clone(), CreateMode::Persistent).await {
+                Ok(_) => return Ok(()),
+                Err(source) if source.may_have_applied() => {
+                    return Err(Error::Indeterminate { detail: format!("creating {}", self.path), source });
+                }
+                Err(error) if error.is_retryable() => {}
+                Err(error) => return Err(error.into()),
+            }
+            backoff.pause().await;
         }
     }
 
