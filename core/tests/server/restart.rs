@@ -172,7 +172,7 @@ async fn data_log_dir_may_be_a_link_to_data_dir() {
     let home = tempfile::tempdir().unwrap();
     let (data, link) = (home.path().join("data"), home.path().join("link"));
     std::fs::create_dir(&data).unwrap();
-    std::os::unix::fs::symlink(&data, &link).unwrap();
+    symlink(&data, &link).unwrap();
     // The second start finds logs and snapshots under both paths, and must not report them as misplaced.
     for path in ["/first", "/second"] {
         let (server, client) = start(ServerConfig { data_log_dir: link.clone(), ..config(&data) }).await;

@@ -112,7 +112,7 @@ impl RecipeScenario for MasterWorkerScenario {
             }
             Ok(())
         };
-        first_of(run_master_with(actor, Master::new().result_ttl(Duration::ZERO)), drain).await
+        first_of(Box::pin(run_master_with(actor, Master::new().result_ttl(Duration::ZERO))), drain).await
     }
 
     /// Checks that task names are unique, that results match inputs, that no dead letter is requeued twice, and that no
