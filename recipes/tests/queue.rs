@@ -717,3 +717,18 @@ async fn partial_batch_is_never_visible() -> TestResult {
     assert_eq!(drain(&reader).await?, expected, "items must be delivered in FIFO order");
     Ok(())
 }
+
+/// Regression test: one unreadable znode made `dead_letters` fail.
+#[tokio::test]
+async fn unreadable_dead_letter_does_not_hide_the_others() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let jobs = queue(&client, &service.path("jobs"), QueueLayout::Native);
+    put(&jobs, &["closed", "open"]).await?;
+    for _ in 0..2 {
+        take(&jobs).await?.reject("no").await?;
+    }
+    let dead = jobs.dead_letters().await?;
+    service.set_permissions(&dead[0].path, "cdwa").await?;
+    assert_eq!(jobs.dead_letters().await?, dead[1..]);
+    Ok(())
+}

@@ -316,3 +316,19 @@ async fn unreadable_dead_letter_or_worker_does_not_hide_the_others() -> TestResu
     assert_eq!((tasks.has_worker("resize").await?, tasks.has_worker("crop").await?), (true, false));
     Ok(())
 }
+
+/// Regression test: one unreadable inbox made `list` fail.
+#[tokio::test]
+async fn unreadable_inbox_does_not_hide_the_tasks() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let tasks = cluster.tasks().await?;
+    tasks.submit_raw("echo", "").await?;
+    let client = cluster.service.client().await?;
+    if client.exists(&cluster.path("assign")).await?.is_none() {
+        client.create(&cluster.path("assign"), "", CreateMode::Persistent).await?;
+    }
+    client.create(&cluster.path("assign/closed"), "", CreateMode::Persistent).await?;
+    cluster.set_permissions("assign/closed", "cdwa").await?;
+    assert_eq!(tasks.list().await?.len(), 1);
+    Ok(())
+}

@@ -221,6 +221,9 @@ pub(super) async fn list<T>(
                 letters.push(DeadLetter { path, data, reason, attempts, payloads });
             }
             Err(error) if error.is_no_node() => {}
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                warn!(%error, "cannot read dead letter; skipping it")
+            }
             Err(error) => return Err(error.into()),
         }
     }

@@ -361,6 +361,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
     }
 
     /// Returns the dead letters: items that reached the delivery limit, could not be decoded or were rejected.
+    ///
+    /// A dead letter that this client cannot read is logged and skipped.
     pub async fn dead_letters(&self) -> Result<Vec<DeadLetter<T>>, Error> {
         dead_letter::list(&self.config().client().await?, self.config(), &self.consumer.codec).await
     }

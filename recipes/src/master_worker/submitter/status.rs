@@ -8,7 +8,8 @@ use std::task::Poll;
 
 use futures_util::{Stream, StreamExt, stream};
 use menagerie_core::client::{self, Client, OneshotWatch};
-use menagerie_core::wire::Zxid;
+use menagerie_core::wire::{ErrorCode, Zxid};
+use tracing::warn;
 
 use super::driver::TaskBatcherHandle;
 use crate::common::error::Error;
@@ -137,7 +138,13 @@ pub(super) async fn list(
     // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
     let (mut reader, mut placements) = (ZnodeBatchReader::new(), BTreeMap::new());
     for worker in children_or_empty(client, &paths.assign).await? {
-        let tasks = children_or_empty(client, &paths.inbox(&worker)).await?;
+        let tasks = match children_or_empty(client, &paths.inbox(&worker)).await {
+            Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+                warn!(%error, "cannot read a worker's inbox; listing its tasks as waiting");
+                continue;
+            }
+            tasks => tasks?,
+        };
         let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(&worker, task)).collect();
         for (task, read) in tasks.into_iter().zip(reader.read_all(client, &assignments).await?) {
             let progress = read.ok().flatten().and_then(|(data, _)| decode_progress(&data));
