@@ -144,3 +144,15 @@ async fn failed_connect_closes_the_session_of_a_script() {
         assert_eq!(output.stdout, b"Sync is OK\n", "a later `connect` must open a session: {output:?}");
     }
 }
+
+/// Regression test: `ls -R -w` watched only the children of the top znode. `zkCli.sh` watches the children of every
+/// znode, and the data of the top znode (`ZKUtil.visitSubTreeDFS`).
+#[tokio::test(flavor = "multi_thread")]
+async fn recursive_ls_watches_the_whole_subtree() {
+    let server = Server::start().await.unwrap();
+    let input = b"create /a\ncreate /a/b\ncreate /a/b/c\nls -R -w /a\nremovewatches /a/b/c -c\nremovewatches /a -d\n";
+    let output = run_with_input(cli(&server.connect_string()), input);
+    let printed = String::from_utf8_lossy(&output.stdout);
+    assert!(printed.contains("type:ChildWatchRemoved path:/a/b/c\n"), "{output:?}");
+    assert!(printed.contains("type:DataWatchRemoved path:/a\n"), "{output:?}");
+}

@@ -137,7 +137,10 @@ impl ShellWatches {
     }
 
     fn spawn_watch(&mut self, path: &str, target: WatchedChangeKind, events: impl WatchPollFn + 'static) {
-        self.remove_finished();
+        // `ls -R -w` adds one watch per znode, so a scan for each new watch would take quadratic time.
+        if self.active.len().is_power_of_two() {
+            self.remove_finished();
+        }
         let events: Arc<Mutex<dyn WatchPollFn>> = Arc::new(Mutex::new(events));
         let (own, print) = (Arc::clone(&events), self.printer());
         let task = self.tasks.spawn(poll_fn(move |context| print_pending(&own, context, &print)));

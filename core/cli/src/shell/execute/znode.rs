@@ -2,7 +2,8 @@
 
 use menagerie_core::client::{CreateOptions, Error, Version};
 use menagerie_core::inspect::text::hex_dump;
-use menagerie_core::wire::{Acl, Stat};
+use menagerie_core::wire::path::join;
+use menagerie_core::wire::{Acl, ErrorCode, Stat};
 use serde_json::json;
 
 use super::super::command::{ShellCommand, ZnodeDataFormat};
@@ -21,7 +22,7 @@ impl ShellCommandRunner<'_> {
         match command {
             ShellCommand::Ls { path, recursive: true, watch, .. } => {
                 if *watch {
-                    self.children(path, true).await?;
+                    self.watch_subtree(path).await?;
                 }
                 self.list_all(path, out).await
             }
@@ -146,6 +147,21 @@ impl ShellCommandRunner<'_> {
             ZnodeDataFormat::Base64 => (base64::engine::general_purpose::STANDARD.encode(data) + "\n").into_bytes(),
             ZnodeDataFormat::HexDump => hex_dump(data).into_bytes(),
         }
+    }
+
+    /// Watches the data of `root` and the children of every znode in its subtree, like `ZKUtil.visitSubTreeDFS`.
+    async fn watch_subtree(&mut self, root: &str) -> Result<(), Error> {
+        self.data(root, true).await?;
+        let mut pending = vec![root.to_owned()];
+        while let Some(parent) = pending.pop() {
+            match self.children(&parent, true).await {
+                Ok((names, _)) => pending.extend(names.iter().map(|name| join(&parent, name))),
+                // The listing that follows reports an unreadable znode.
+                Err(error) if matches!(error.code(), Some(ErrorCode::NoNode | ErrorCode::NoAuth)) => {}
+                Err(error) => return Err(error),
+            }
+        }
+        Ok(())
     }
 
     async fn list_all(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
