@@ -129,6 +129,26 @@ async fn late_result_is_rejected_after_the_key_is_reused() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a copy of a keyed task's data counted as finished and was not listed, and a task with an edited
+/// `id` field ran forever.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn task_whose_id_has_no_child_fails() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (operator, tasks) = (cluster.service.client().await?, cluster.tasks().await?);
+    let data = "id=00000000-0000-4000-8000-000000000001 square 5";
+    let edited = tasks.submit_raw("square", "5").key("k").await?;
+    operator.set_data(&cluster.path(&format!("tasks/{}", edited.name())), data, Version::Any).await?;
+    operator.create(&cluster.path("tasks/task-copy"), data, CreateMode::Persistent).await?;
+    assert_eq!(tasks.list().await?.len(), 2);
+    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    for task in [edited, tasks.attach_raw("task-copy").await?] {
+        let (_, message) = failure(&task).await?;
+        assert!(message.contains("no-matching-child"), "{message}");
+    }
+    assert_eq!((tasks.dead_letters().await?.len(), cluster.handler_calls()), (2, 0));
+    Ok(())
+}
+
 /// Regression test: a cancelled task expired, and a new task with its key went to the same worker. All paths and
 /// versions were the same again, so the old handler's fenced writes were accepted.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -149,6 +149,7 @@
 //!
 //! A task that reuses an idempotency key has the path of the earlier task, and its version starts at 0 again. So the
 //! steps that end an attempt, progress reports and fenced writes also check that the task's `id-<id>` child exists.
+//! If the field does not match the child, the master corrects it and keeps the wrong ID as an invalid field.
 //!
 //! After a lost reply, a submitter creates the same receipt again. Success means that the multi was not applied and no
 //! longer can be. Otherwise the receipt's czxid identifies the tasks, which are next to a sequence number that the

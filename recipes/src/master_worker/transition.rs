@@ -7,10 +7,11 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, Error, Version};
 use menagerie_core::wire::Stat;
 use tracing::{debug, warn};
+use uuid::Uuid;
 
-use super::batch::{MasterWorkerMultiOp, is_conflict, optional};
-use super::paths::{MasterWorkerPaths, ensure_directory, relative};
-use super::record::{TaskOutcomeRecord, TaskRecord};
+use super::batch::{MasterWorkerMultiOp, ZnodeReadResult, is_conflict, optional};
+use super::paths::{ID_PREFIX, MasterWorkerPaths, ensure_directory, relative};
+use super::record::{TaskOutcomeRecord, TaskRecord, is_keyed};
 use crate::common::metrics;
 use crate::common::retry::until_answered;
 use crate::execution::error::HandlerError;
@@ -30,7 +31,7 @@ const MAX_UNCOUNTED_DEATHS: u32 = 2 * MAX_SHARED_DEATHS;
 /// The status is a task's only child apart from its ID, so any further change of `cversion` implies one. A task whose
 /// status or ID is gone is being deleted by hand, and must not run again.
 pub(super) fn is_finished(task: &Stat, has_id: bool) -> bool {
-    task.cversion != i32::from(has_id)
+    task.cversion > i32::from(has_id)
 }
 
 /// A task that is assigned to a worker.
@@ -236,6 +237,41 @@ impl PreparedAssignmentEnd {
                 debug!(task, worker, "assignment removed");
             }
         }
+    }
+}
+
+/// Rewrites a task whose `id` field does not match its ID child, and returns the task's current data.
+///
+/// No attempt of such a task could end, and the task could not expire. The wrong ID remains as an invalid field, so a
+/// worker fails the task.
+pub(super) async fn repair_id(
+    client: &Client,
+    paths: &MasterWorkerPaths,
+    task: &str,
+    read: ZnodeReadResult,
+) -> ZnodeReadResult {
+    let Ok(Some((data, stat))) = &read else { return read };
+    let mut record = TaskRecord::decode(data);
+    if record.id.is_none() && !is_keyed(task) {
+        return read;
+    }
+    let path = paths.task(task);
+    let Some((children, current)) = optional(until_answered(|| client.get_children_with_stat(&path)).await)? else {
+        return read;
+    };
+    let id = children.iter().find_map(|child| Uuid::try_parse(child.strip_prefix(ID_PREFIX)?).ok());
+    let is_being_deleted = id.is_none() && is_finished(&current, true);
+    if id == record.id || current.mzxid != stat.mzxid || is_being_deleted {
+        return read;
+    }
+    warn!(task, "task's id field does not match its child znode; submit a copy of a task without that field");
+    record.invalid_fields.extend(record.id.map(|wrong| format!("id={wrong}:no-matching-child-znode")));
+    record.id = id;
+    let checked = id.map_or_else(|| path.clone(), |id| paths.task_id(task, id));
+    let rewrite = client.multi().check(&checked, Version::Any);
+    match rewrite.set_data(&path, record.encode(), Version::Is(stat.version)).commit().await {
+        Err(error) if !is_conflict(&error) => Err(error),
+        _ => optional(until_answered(|| client.get_data(&path)).await),
     }
 }
 

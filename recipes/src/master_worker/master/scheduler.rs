@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::future::join_all;
 use menagerie_core::client::{Error, EventKind, Version};
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::{Instant, timeout_at};
@@ -27,7 +28,7 @@ use crate::master_worker::batch::{
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
-use crate::master_worker::transition::{is_finished, is_obsolete, make_room_for_dead_letter};
+use crate::master_worker::transition::{is_finished, is_obsolete, make_room_for_dead_letter, repair_id};
 
 /// The interval between metric reports, and between retries of requests that an ACL or a quota has rejected. The
 /// retries need a timer, because no watch fires when an ACL or a quota changes.
@@ -248,6 +249,9 @@ impl<'a> MasterTaskScheduler<'a> {
             let tasks: Vec<_> = self.cluster.stale_tasks.iter().take(MAX_READ_ITEMS).cloned().collect();
             let task_paths: Vec<_> = tasks.iter().map(|task| paths.task(task)).collect();
             let reads = self.reader.read_some(client, &task_paths).await?;
+            let repairs: Vec<_> =
+                tasks.iter().zip(reads).map(|(task, read)| repair_id(client, paths, task, read)).collect();
+            let reads = join_all(repairs).await;
             let finished = tasks.iter().zip(&reads).filter(|(_, read)| has_finished(read));
             let status_paths: Vec<_> = finished.map(|(task, _)| paths.status(task)).collect();
             let mut statuses = self.reader.read_all(client, &status_paths).await?.into_iter();
