@@ -10,12 +10,11 @@ use std::sync::Arc;
 
 use super::base_snapshot::{base_snapshot, check_replay};
 use super::discarded::{DiscardedHistoryDir, DiscardedHistoryRetention, TRUNCATED};
-use super::disk::exists;
 use super::install::{self, ReceivedSnapshot};
 use super::watermarks::WatermarkFileWriter;
 use super::{
     Disk, EpochFile, Error, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions, commit_marker, damage,
-    recovery,
+    log_files, move_aside, recovery,
 };
 use crate::wire::Zxid;
 
@@ -124,14 +123,26 @@ impl DurableStore {
         self.log.file_bytes()
     }
 
-    /// Returns whether the open log file has been deleted or moved, so that a restart would not find its transactions.
+    /// Returns whether the open log file has been deleted, moved, replaced or shortened, so that a restart may not find
+    /// its transactions.
     pub fn is_log_missing(&self) -> bool {
-        self.log.open_path().is_some_and(|path| matches!(exists(self.disk.as_ref(), path), Ok(false)))
+        self.log.is_file_missing()
     }
 
-    /// Rewrites the watermarks from memory if they are missing. If `with_epochs` is set, also rewrites missing or
-    /// damaged epoch files; this is allowed only for an ensemble member whose history is intact. Returns whether
-    /// anything was written. All appended transactions must have been synced.
+    /// Closes the log and moves all its files into the subdirectory `name`. A snapshot must contain every transaction
+    /// that may have been acknowledged.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if a file operation fails.
+    pub fn move_logs_aside(&mut self, name: &str) -> Result<Option<PathBuf>, Error> {
+        self.roll()?;
+        let logs: Vec<_> = log_files(self.disk.as_ref(), &self.log_dir)?.into_iter().map(|(_, path)| path).collect();
+        move_aside(self.disk.as_ref(), &self.log_dir, name, &logs)
+    }
+
+    /// Rewrites the watermarks from memory if they are missing or replaced. If `with_epochs` is set, also rewrites
+    /// missing or damaged epoch files; this is allowed only for an ensemble member whose history is intact. Returns
+    /// whether anything was written. All appended transactions must have been synced.
     ///
     /// # Errors
     /// Returns [`Error::Io`] if a write fails. The store remains usable.

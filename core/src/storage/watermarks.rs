@@ -165,11 +165,11 @@ impl WatermarkFileWriter {
         Ok(())
     }
 
-    /// Writes the file again if it has been deleted. If `with_epochs` is set, also rewrites each epoch file that is
-    /// missing, damaged or lower than it was. Returns whether anything was written.
+    /// Writes the file again if it has been deleted or replaced. If `with_epochs` is set, also rewrites each epoch file
+    /// that is missing, damaged or lower than it was. Returns whether anything was written.
     pub(super) fn rewrite_missing(&mut self, snap_dir: &Path, with_epochs: bool) -> Result<bool, Error> {
         // The watermarks come first, so that a start after a crash detects the other missing files.
-        let mut is_rewritten = self.file.is_some() && matches!(disk::exists(self.disk.as_ref(), &self.path), Ok(false));
+        let mut is_rewritten = self.file.as_ref().is_some_and(|file| file.is_detached_from(&self.path));
         if is_rewritten {
             self.replace()?;
         }

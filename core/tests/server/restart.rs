@@ -294,15 +294,35 @@ async fn deleted_open_log_is_repaired_before_the_next_scrub_is_due() {
 /// Regression test: a graceful stop lost the acknowledged writes in a log file that had been deleted while it was open.
 #[tokio::test]
 async fn graceful_stop_writes_a_snapshot_if_the_open_log_was_deleted() {
-    let directory = tempfile::tempdir().unwrap();
-    let config = ServerConfig { scrub_interval: None, ..config(directory.path()) };
-    let (server, client) = start(config.clone()).await;
-    std::fs::remove_file(directory.path().join("version-2/log.1")).unwrap();
-    client.create("/acknowledged", "", CreateMode::Persistent).await.unwrap();
-    server.stop().await;
-    let (server, client) = start(config).await;
-    assert!(client.exists("/acknowledged").await.unwrap().is_some());
-    server.stop().await;
+    check_stop_after_change(|version| std::fs::remove_file(version.join("log.1")).unwrap()).await;
+}
+
+/// Regression test: only the name of the open log was checked, so the server kept writing to the unlinked original.
+#[tokio::test]
+async fn graceful_stop_loses_nothing_if_the_open_log_was_replaced_with_a_copy() {
+    for is_torn in [false, true] {
+        let replace = |version: &Path| {
+            let mut bytes = std::fs::read(version.join("log.1")).unwrap();
+            if is_torn {
+                bytes[40..].fill(0);
+            }
+            std::fs::write(version.join("copy"), bytes).unwrap();
+            std::fs::rename(version.join("copy"), version.join("log.1")).unwrap();
+        };
+        check_stop_after_change(replace).await;
+    }
+}
+
+/// Regression test: the server kept writing to an emptied log, and then refused to start because it had no header.
+#[tokio::test]
+async fn graceful_stop_loses_nothing_if_the_open_log_was_emptied() {
+    check_stop_after_change(|version| std::fs::write(version.join("log.1"), "").unwrap()).await;
+}
+
+/// Regression test: a graceful stop did not notice that no snapshot was left, and the server then refused to start.
+#[tokio::test]
+async fn graceful_stop_writes_a_snapshot_if_all_snapshots_were_deleted() {
+    check_stop_after_change(|version| std::fs::remove_file(version.join("snapshot.0")).unwrap()).await;
 }
 
 /// After a lazy unmount, `dataDir` is an empty mount point. Files recreated there would be hidden by the next mount,
@@ -323,6 +343,19 @@ async fn files_are_not_recreated_on_another_file_system() {
     std::fs::rename(&next, &data).unwrap();
     server.stop().await;
     assert!(!other.path().join("version-2").exists());
+}
+
+/// Calls `change` with the `version-2` of a running server. Then checks that a graceful stop keeps a later write.
+async fn check_stop_after_change(change: impl FnOnce(&Path)) {
+    let directory = tempfile::tempdir().unwrap();
+    let config = ServerConfig { scrub_interval: None, ..config(directory.path()) };
+    let (server, client) = start(config.clone()).await;
+    change(&directory.path().join("version-2"));
+    client.create("/acknowledged", "", CreateMode::Persistent).await.unwrap();
+    server.stop().await;
+    let (server, client) = start(config).await;
+    assert!(client.exists("/acknowledged").await.unwrap().is_some());
+    server.stop().await;
 }
 
 /// Calls `delete` with the `version-2` of a running server, and keeps writing until the server has written a new

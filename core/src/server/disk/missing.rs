@@ -1,5 +1,5 @@
-//! Detects data files that are deleted or moved while the server runs. Writes to an open file still succeed then, so
-//! the disk thread checks the paths.
+//! Detects data files that are deleted, moved or replaced while the server runs. Writes to an open file still succeed
+//! then, so the disk thread checks the paths.
 //!
 //! The disk thread recreates the directories, the watermarks and the epoch files. Logs and snapshots are replaced with
 //! a new snapshot, by the scrub thread or at a graceful stop.
@@ -58,6 +58,11 @@ impl MissingFileCheck {
 
     pub(super) fn is_due(&self) -> bool {
         Instant::now() >= self.next_check
+    }
+
+    /// Returns whether the snapshot directory is known to contain no snapshot.
+    pub(super) fn lacks_snapshot(&self) -> bool {
+        storage::snapshot_files(disk().as_ref(), &self.dirs[0].0).is_ok_and(|files| files.is_empty())
     }
 
     /// Recreates missing directories and metadata files, and closes the open log if it is missing. Returns false,

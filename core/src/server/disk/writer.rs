@@ -128,16 +128,31 @@ impl DiskWorker {
             return self.on_failure(error);
         }
         self.commits.record(self.snapshotter.durable_committed());
-        if self.snapshotter.missing.wants_final_check.load(Ordering::Acquire)
-            && self.commits.has_history
-            && self.check_files()?
-            && self.snapshotter.missing.is_unrepaired()
-            && let Some(last) = self.snapshotter.write_final()?
-            && !self.is_ensemble_member()
-        {
+        let wants_check = self.snapshotter.missing.wants_final_check.load(Ordering::Acquire);
+        if wants_check && self.commits.has_history && self.check_files()? {
+            self.replace_missing_files()?;
+        }
+        Ok(())
+    }
+
+    /// Writes a final snapshot if files were missing since the last scrub, or if no snapshot is left.
+    fn replace_missing_files(&mut self) -> Result<(), Error> {
+        let is_unrepaired = self.snapshotter.missing.is_unrepaired();
+        if !is_unrepaired && !self.missing.lacks_snapshot() {
+            return Ok(());
+        }
+        let Some(last) = self.snapshotter.write_final()? else { return Ok(()) };
+        if !self.is_ensemble_member() {
             // Logged transactions after `last` may be lost. A standalone server has not acknowledged them, because it
             // applies a transaction first. A member may have, so it must report the loss at its next start.
             self.store.lower_watermarks(last)?;
+        }
+        if is_unrepaired && (!self.is_ensemble_member() || last >= self.snapshotter.durable()) {
+            // Recovery reads the last log even if the snapshot covers it, and would refuse a damaged copy.
+            let name = format!("damaged.{:x}", last.0);
+            if let Some(directory) = self.snapshotter.with_files(|| self.store.move_logs_aside(&name))? {
+                tracing::warn!(?directory, "wrote a final snapshot; the old logs were moved aside");
+            }
         }
         Ok(())
     }

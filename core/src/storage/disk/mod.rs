@@ -92,6 +92,11 @@ pub trait WritableFile: Debug + Send {
     fn set_len(&mut self, len: u64) -> io::Result<()>;
     /// Makes all writes so far durable (`fdatasync`).
     fn sync_data(&mut self) -> io::Result<()>;
+    /// Returns whether `path` is known to name no file, or another file than this one. The default implementation
+    /// returns false.
+    fn is_detached_from(&self, _path: &Path) -> bool {
+        false
+    }
 }
 
 /// Atomically replaces the file at `path`: calls `write` on a temporary file, fsyncs and renames that file, then fsyncs

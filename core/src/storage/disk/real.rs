@@ -138,6 +138,13 @@ impl WritableFile for RealFileWriter {
     fn sync_data(&mut self) -> io::Result<()> {
         self.0.sync_data()
     }
+
+    fn is_detached_from(&self, path: &Path) -> bool {
+        match fs::metadata(path) {
+            Ok(named) => self.0.metadata().is_ok_and(|open| (open.dev(), open.ino()) != (named.dev(), named.ino())),
+            Err(error) => error.kind() == io::ErrorKind::NotFound,
+        }
+    }
 }
 
 #[cfg(test)]

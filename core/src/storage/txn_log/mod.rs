@@ -1,6 +1,7 @@
 //! Writes the transaction log. Entries are opaque bytes. They are buffered, and each sync makes the whole batch durable
 //! with one write and one `fdatasync`. `forceSync=no` skips the `fdatasync`, so a power failure can lose the batch.
 
+use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -197,9 +198,15 @@ impl TxnLog {
         self.file.as_ref().map_or(0, |file| file.position) + self.buffer.len() as u64
     }
 
-    /// Returns the path at which the open file was created, if a file is open.
-    pub(super) fn open_path(&self) -> Option<&Path> {
-        self.file.as_ref().map(|file| file.path.as_path())
+    /// Returns whether the open file has been deleted, moved, replaced or shortened.
+    pub(super) fn is_file_missing(&self) -> bool {
+        let Some(file) = &self.file else { return false };
+        // A write to an emptied file can restore its length, but leaves a hole in place of the header.
+        let mut magic = [0; 4];
+        file.writer.is_detached_from(&file.path)
+            || self.disk.len(&file.path).is_ok_and(|len| len < file.len)
+            || (self.disk.read_from(&file.path, 0).and_then(|mut start| start.read_exact(&mut magic)).is_ok()
+                && magic == [0; 4])
     }
 
     fn write_buffer(&mut self, first: Zxid) -> Result<(), Error> {
