@@ -12,7 +12,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::server::{Server, ServerConfig, ServerError};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
-use menagerie_core::storage::{RealDisk, snapshot_files};
+use menagerie_core::storage::{Disk, RealDisk, snapshot_files};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Zxid};
 
@@ -323,6 +323,24 @@ async fn graceful_stop_loses_nothing_if_the_open_log_was_emptied() {
 #[tokio::test]
 async fn graceful_stop_writes_a_snapshot_if_all_snapshots_were_deleted() {
     check_stop_after_change(|version| std::fs::remove_file(version.join("snapshot.0")).unwrap()).await;
+}
+
+/// Regression test: a directory that replaced `dataDir` or `version-2` was not locked, so a restore could write to it.
+#[tokio::test]
+async fn replaced_directories_are_locked_again() {
+    let home = tempfile::tempdir().unwrap();
+    let [data, next, old] = ["data", "next", "old"].map(|name| home.path().join(name));
+    let server = Server::start(config(&data)).await.unwrap();
+    std::fs::create_dir_all(next.join("version-2")).unwrap();
+    std::fs::rename(&data, old).unwrap();
+    std::fs::rename(next, &data).unwrap();
+    let deadline = Instant::now() + Duration::from_secs(30);
+    while !data.join("version-2/watermarks").exists() {
+        assert!(Instant::now() < deadline, "the watermarks were not rewritten");
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+    assert!(RealDisk.lock_dir(&data).is_err() && RealDisk.lock_dir(&data.join("version-2")).is_err());
+    server.stop().await;
 }
 
 /// After a lazy unmount, `dataDir` is an empty mount point. Files recreated there would be hidden by the next mount,

@@ -4,6 +4,7 @@
 //! The disk thread recreates the directories, the watermarks and the epoch files. Logs and snapshots are replaced with
 //! a new snapshot, by the scrub thread or at a graceful stop.
 
+use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
@@ -14,6 +15,7 @@ use std::time::{Duration, Instant};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
 use crate::storage::{self, DirLock, DurableStore, Error};
+use crate::wire::Zxid;
 
 /// The interval between two periodic checks.
 pub(super) const CHECK_INTERVAL: Duration = Duration::from_secs(1);
@@ -38,22 +40,29 @@ impl MissingFileStatus {
     }
 }
 
+/// The device and the inode of a directory.
+type DirId = (u64, u64);
+
 /// The disk thread's check for missing files.
 pub(crate) struct MissingFileCheck {
     status: Arc<MissingFileStatus>,
-    /// The snapshot directory and the log directory, each with its device at startup, and with its new lock if it has
-    /// been recreated.
-    dirs: [(PathBuf, Option<u64>, Option<DirLock>); 2],
+    /// `dataDir` and `dataLogDir`.
+    parents: [PathBuf; 2],
+    /// The IDs of each parent and its `version-2` at startup. These directories stay locked until the server stops.
+    original: [Option<DirId>; 4],
+    /// The same IDs at the last successful check. A lock keeps its directory open, so these inodes are not reused.
+    current: [Option<DirId>; 4],
+    /// The locks on the directories that have replaced the original ones.
+    locks: BTreeMap<DirId, DirLock>,
     next_check: Instant,
 }
 
 impl MissingFileCheck {
     pub(crate) fn new(config: &ServerConfig, status: Arc<MissingFileStatus>) -> Self {
-        let dirs = [version_dir(&config.data_dir), version_dir(&config.data_log_dir)].map(|dir| {
-            let device = device_of(&dir).ok();
-            (dir, device, None)
-        });
-        MissingFileCheck { status, dirs, next_check: Instant::now() + CHECK_INTERVAL }
+        let parents = [config.data_dir.clone(), config.data_log_dir.clone()];
+        let original = with_version_dirs(&parents).map(|dir| id_of(&dir).ok());
+        let next_check = Instant::now() + CHECK_INTERVAL;
+        MissingFileCheck { status, parents, original, current: original, locks: BTreeMap::new(), next_check }
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -62,18 +71,19 @@ impl MissingFileCheck {
 
     /// Returns whether the snapshot directory is known to contain no snapshot.
     pub(super) fn lacks_snapshot(&self) -> bool {
-        storage::snapshot_files(disk().as_ref(), &self.dirs[0].0).is_ok_and(|files| files.is_empty())
+        storage::snapshot_files(disk().as_ref(), &version_dir(&self.parents[0])).is_ok_and(|files| files.is_empty())
     }
 
     /// Recreates missing directories and metadata files, and closes the open log if it is missing. Returns false,
     /// without closing the log, if they cannot be recreated. For `with_epochs`, see [`DurableStore::rewrite_missing`].
+    /// `durable` is the last zxid in the log.
     ///
     /// # Errors
     /// Fails if closing the log fails.
-    pub(super) fn run(&mut self, store: &mut DurableStore, with_epochs: bool) -> Result<bool, Error> {
+    pub(super) fn run(&mut self, store: &mut DurableStore, with_epochs: bool, durable: Zxid) -> Result<bool, Error> {
         let is_log_missing = store.is_log_missing();
         let recreated =
-            self.recreate_dirs().and_then(|has_new_dir| Ok(store.rewrite_missing(with_epochs)? || has_new_dir));
+            self.recreate_dirs(durable).and_then(|has_new_dir| Ok(store.rewrite_missing(with_epochs)? || has_new_dir));
         self.next_check = Instant::now() + if recreated.is_ok() { CHECK_INTERVAL } else { RETRY_INTERVAL };
         match &recreated {
             Ok(false) if !is_log_missing => return Ok(true),
@@ -87,36 +97,49 @@ impl MissingFileCheck {
         Ok(recreated.is_ok())
     }
 
-    /// Creates and locks each missing `version-2`. Returns whether there was one.
+    /// Creates each missing `version-2`, and locks each new directory. Returns whether there was one.
     ///
     /// Fails if `dataDir` or `dataLogDir` is missing or on another device now. Its volume may be unmounted, and the
-    /// next mount would hide everything written meanwhile.
-    fn recreate_dirs(&mut self) -> Result<bool, Error> {
-        let (disk, mut has_new_dir) = (disk(), false);
-        for (dir, original_device, lock) in &mut self.dirs {
-            let dir = dir.as_path();
-            let (parent, found) = (dir.parent().unwrap_or(dir), device_of(dir));
-            let is_missing = found.as_ref().is_err_and(|error| error.kind() == ErrorKind::NotFound);
-            let device = if is_missing {
-                device_of(parent).map_err(Error::io("find", parent))?
-            } else {
-                found.map_err(Error::io("find", dir))?
-            };
-            if original_device.is_some_and(|original| original != device) {
+    /// next mount would hide everything written meanwhile. Also fails if a new directory has a snapshot after
+    /// `durable`, such as a restored one, because recovery would prefer it to any snapshot of this server.
+    fn recreate_dirs(&mut self, durable: Zxid) -> Result<bool, Error> {
+        let (disk, dirs, mut found) = (disk(), with_version_dirs(&self.parents), [None; 4]);
+        let mut has_new_dir = false;
+        for (index, dir) in dirs.iter().enumerate() {
+            let is_missing = id_of(dir).is_err_and(|error| error.kind() == ErrorKind::NotFound);
+            // For a missing `version-2`, check the device of its parent.
+            let existing = if is_missing { &self.parents[index / 2] } else { dir };
+            let (device, _) = id_of(existing).map_err(Error::io("find", existing))?;
+            if self.original[index].is_some_and(|(original, _)| original != device) {
                 let cause = io::Error::other("its file system has changed; mount the original volume again");
                 return Err(Error::io("use", dir)(cause));
             }
             if is_missing {
                 disk.create_dir_all(dir).map_err(Error::io("create", dir))?;
-                *lock = Some(storage::lock(disk.as_ref(), dir)?);
-                has_new_dir = true;
             }
+            let id = id_of(dir).map_err(Error::io("find", dir))?;
+            let is_locked = self.original.contains(&Some(id)) || self.locks.contains_key(&id);
+            if !is_locked {
+                self.locks.insert(id, storage::lock(disk.as_ref(), dir)?);
+            }
+            found[index] = Some(id);
+            has_new_dir |= is_missing || found[index] != self.current[index];
         }
+        self.locks.retain(|id, _| found.contains(&Some(*id)));
+        if has_new_dir && storage::snapshot_files(disk.as_ref(), &dirs[1])?.iter().any(|file| file.zxid > durable) {
+            let cause = io::Error::other("it has a snapshot that is newer than this server's data; move it away");
+            return Err(Error::io("use", &dirs[1])(cause));
+        }
+        self.current = found;
         Ok(has_new_dir)
     }
 }
 
-/// Returns the ID of the device that contains `path`.
-fn device_of(path: &Path) -> io::Result<u64> {
-    Ok(path.metadata()?.dev())
+/// Returns each of `parents`, followed by its `version-2`.
+fn with_version_dirs([data, log]: &[PathBuf; 2]) -> [PathBuf; 4] {
+    [data.clone(), version_dir(data), log.clone(), version_dir(log)]
+}
+
+fn id_of(dir: &Path) -> io::Result<DirId> {
+    dir.metadata().map(|found| (found.dev(), found.ino()))
 }

@@ -161,7 +161,7 @@ impl DiskWorker {
     /// lost data, because its files must then stay as they are.
     fn check_files(&mut self) -> Result<bool, Error> {
         let with_epochs = self.is_ensemble_member();
-        Ok(!self.commits.has_history || self.missing.run(&mut self.store, with_epochs)?)
+        Ok(!self.commits.has_history || self.missing.run(&mut self.store, with_epochs, self.snapshotter.durable())?)
     }
 
     /// Rolls the log. Checks the files first, because only an open log file is checked.
