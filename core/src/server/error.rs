@@ -107,6 +107,12 @@ pub enum ServerError {
          and restart"
     )]
     DiskFailed,
+    /// Data files were deleted or replaced while the server ran, and its stop could not write them again.
+    #[error(
+        "the data was not saved: data files were deleted or replaced, and could not be written again. See the log \
+         lines above for the cause. Before you restart a standalone server, put the files back or restore a backup"
+    )]
+    NotSaved,
 }
 
 const DAMAGE_ADVICE: &str = "Starting now could lose acknowledged writes. Put back any missing file, or restore a \
@@ -143,7 +149,8 @@ impl ServerError {
             | ServerError::Epochs(_)
             | ServerError::NoDirectory { .. }
             | ServerError::NoDatabase { .. }
-            | ServerError::DiskFailed => 3,
+            | ServerError::DiskFailed
+            | ServerError::NotSaved => 3,
             ServerError::Config(_) | ServerError::Tls { .. } | ServerError::Kerberos(_) => 2,
             ServerError::BindQuorum { .. } => 14,
             ServerError::Bind { .. }

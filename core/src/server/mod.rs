@@ -224,6 +224,7 @@ impl std::fmt::Debug for Server {
 ///
 /// # Errors
 /// Returns the errors of [`Server::start`], or [`ServerError::DiskFailed`] if the disk or a server thread fails later.
+/// Returns [`ServerError::NotSaved`] if the stop cannot replace missing data files.
 #[doc(hidden)]
 pub async fn run(
     mut config: ServerConfig,
@@ -256,8 +257,12 @@ pub async fn run(
             // none.
             config.ensemble = Some(server.context.members());
         }
+        let missing = Arc::clone(&server.context.snapshotter.missing);
         server.stop().await;
         if !failed {
+            if missing.is_unrepaired() {
+                return Err(ServerError::NotSaved);
+            }
             tracing::info!("stopped");
             return Ok(());
         }

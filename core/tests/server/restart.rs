@@ -343,6 +343,28 @@ async fn replaced_directories_are_locked_again() {
     server.stop().await;
 }
 
+/// Regression test: a stop reported success although `dataDir` was missing, or held a restored snapshot that would hide
+/// the server's data.
+#[tokio::test]
+async fn stop_fails_if_the_data_cannot_be_saved() {
+    for is_restored in [false, true] {
+        let (home, started) = (tempfile::tempdir().unwrap(), tokio::sync::Notify::new());
+        let [data, next, old] = ["data", "next", "old"].map(|name| home.path().join(name));
+        let shutdown = async {
+            started.notified().await;
+            std::fs::rename(&data, &old).unwrap();
+            if is_restored {
+                std::fs::create_dir_all(next.join("version-2")).unwrap();
+                std::fs::write(next.join("version-2/snapshot.100000000"), "").unwrap();
+                std::fs::rename(&next, &data).unwrap();
+            }
+        };
+        let run = menagerie_core::server::run(config(&data), || started.notify_one(), shutdown);
+        let message = Box::pin(run).await.unwrap_err().to_string();
+        assert!(message.contains("data was not saved"), "{message}");
+    }
+}
+
 /// After a lazy unmount, `dataDir` is an empty mount point. Files recreated there would be hidden by the next mount,
 /// and the server would then start from the volume's older files without noticing a loss.
 #[tokio::test]

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::{Duration, Instant};
 
 use crate::server::ServerConfig;
@@ -27,16 +27,23 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 pub(crate) struct MissingFileStatus {
     /// The number of checks that found something missing.
     pub(super) found: AtomicU64,
-    /// The value that `found` had at the start of the last scrub that ended with intact files.
+    /// The value that `found` had at the start of the last scrub or final snapshot that ended with intact files.
     pub(super) scrubbed: AtomicU64,
+    /// The error of the last check, if it could not recreate the files.
+    failure: Mutex<Option<String>>,
     /// Set by a graceful stop, to have the disk thread check the files once more before it exits.
     pub(crate) wants_final_check: AtomicBool,
 }
 
 impl MissingFileStatus {
-    /// Returns whether something was missing since the last successful scrub.
-    pub(super) fn is_unrepaired(&self) -> bool {
+    /// Returns whether something was missing since the last successful scrub or final snapshot.
+    pub(crate) fn is_unrepaired(&self) -> bool {
         self.found.load(Ordering::Acquire) > self.scrubbed.load(Ordering::Acquire)
+    }
+
+    /// Locks the error of the last check.
+    pub(super) fn failure(&self) -> MutexGuard<'_, Option<String>> {
+        self.failure.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -85,6 +92,7 @@ impl MissingFileCheck {
         let recreated =
             self.recreate_dirs(durable).and_then(|has_new_dir| Ok(store.rewrite_missing(with_epochs)? || has_new_dir));
         self.next_check = Instant::now() + if recreated.is_ok() { CHECK_INTERVAL } else { RETRY_INTERVAL };
+        *self.status.failure() = recreated.as_ref().err().map(ToString::to_string);
         match &recreated {
             Ok(false) if !is_log_missing => return Ok(true),
             Ok(_) => tracing::error!(is_log_missing, "data files were deleted, moved or changed while the server runs"),

@@ -58,6 +58,8 @@ pub(crate) struct Scrubber {
 enum ScrubRepairError {
     #[error("the server is not serving, or its tree may be wrong")]
     Interrupted,
+    #[error("{0}")]
+    NotRecreated(String),
     #[error("no snapshot was written; check the free disk space")]
     NoSnapshot,
     #[error(transparent)]
@@ -85,7 +87,7 @@ impl Scrubber {
                 continue;
             }
             if self.is_serving() && self.scrub() {
-                missing.scrubbed.store(found, Ordering::Release);
+                missing.scrubbed.fetch_max(found, Ordering::AcqRel);
                 (delay, seen) = (self.interval, found);
             } else {
                 // A failed repair has run the disk thread's check again, which must not start another pass at once.
@@ -163,7 +165,11 @@ impl Scrubber {
         let (done, rolled) = mpsc::channel();
         // A failed send means that the server is stopping. It drops `done`, so `recv` below fails.
         let _ = self.server.events.send(LoopEvent::Checkpoint(LogRollRequest { snapshot, done }));
-        rolled.recv().map_err(|_| ScrubRepairError::Interrupted)
+        rolled.recv().map_err(|_| {
+            // The disk thread also drops `done` if it cannot recreate missing files.
+            let failure = self.server.snapshotter.missing.failure().clone();
+            failure.map_or(ScrubRepairError::Interrupted, ScrubRepairError::NotRecreated)
+        })
     }
 
     /// Waits for `condition`. Fails if the server stops, has no leader, or has a tree that may be wrong, because a

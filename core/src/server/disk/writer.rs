@@ -141,7 +141,12 @@ impl DiskWorker {
         if !is_unrepaired && !self.missing.lacks_snapshot() {
             return Ok(());
         }
-        let Some(last) = self.snapshotter.write_final()? else { return Ok(()) };
+        // Until `scrubbed` reaches this count, the stop reports that the data was not saved.
+        let found = self.snapshotter.missing.found.fetch_add(1, Ordering::AcqRel) + 1;
+        let Some(last) = self.snapshotter.write_final()? else {
+            tracing::error!("cannot replace the missing data files, because the tree in memory may be wrong");
+            return Ok(());
+        };
         if !self.is_ensemble_member() {
             // Logged transactions after `last` may be lost. A standalone server has not acknowledged them, because it
             // applies a transaction first. A member may have, so it must report the loss at its next start.
@@ -154,6 +159,7 @@ impl DiskWorker {
                 tracing::warn!(?directory, "wrote a final snapshot; the old logs were moved aside");
             }
         }
+        self.snapshotter.missing.scrubbed.store(found, Ordering::Release);
         Ok(())
     }
 
