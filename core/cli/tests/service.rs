@@ -16,6 +16,7 @@ use tempfile::TempDir;
 use crate::program::{menagerie, read_until, send_signal, stderr, stderr_lines};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
+const LISTENING: &str = "listening for clients";
 
 /// A server process that has sent `READY=1`.
 struct SystemdServiceProcess {
@@ -55,6 +56,24 @@ impl SystemdServiceProcess {
         assert!(output.status.code() == Some(code) && text.contains(expected), "{output:?}");
     }
 
+    /// Starts the server again with other settings. Returns its log up to the start of listening, or up to its exit.
+    fn restart(&mut self, settings: &str) -> String {
+        // The process may have exited already.
+        let _ = self.process.kill();
+        self.process.wait().unwrap();
+        let file = self.home.path().join("zoo.cfg");
+        fs::write(&file, format!("dataDir={}\n{settings}", self.home.path().display())).unwrap();
+        self.process = menagerie().arg("server").arg(file).stderr(Stdio::piped()).spawn().unwrap();
+        let mut log = String::new();
+        for line in stderr_lines(&mut self.process) {
+            log.push_str(&line);
+            if line.contains(LISTENING) {
+                break;
+            }
+        }
+        log
+    }
+
     fn stop(&mut self) {
         send_signal(&self.process, Signal::TERM);
         assert_eq!(self.notification(), "STOPPING=1");
@@ -72,6 +91,12 @@ impl Drop for SystemdServiceProcess {
 
 fn client_port(port: u16) -> String {
     format!("clientPortAddress=127.0.0.1\nclientPort={port}\n")
+}
+
+/// Returns the line of voter `id`, with free ports and the client port `clients`.
+fn member_line(id: u8, clients: u16) -> String {
+    let [quorum, election] = [(); 2].map(|()| port::free().unwrap());
+    format!("server.{id}=127.0.0.1:{quorum}:{election};127.0.0.1:{clients}\n")
 }
 
 #[test]
@@ -107,6 +132,40 @@ fn a_member_without_a_quorum_is_ready_and_not_healthy() {
          server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"
     ));
     service.assert_command("health", 1, "without a leader");
+}
+
+/// Regression test: a member that restarted with an outdated list and without `reconfigEnabled` ignored the reconfig in
+/// its own data, so it could elect a second leader with the outdated voters.
+#[test]
+fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
+    let clients = port::free().unwrap();
+    let same = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
+    let other = format!("{same}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
+    let dynamic = format!("{same}reconfigEnabled=true\nskipACL=yes\n");
+    let mut service = SystemdServiceProcess::start(&dynamic);
+    let server = format!("127.0.0.1:{clients}");
+    let observer = "server.2=127.0.0.1:1:2:observer";
+    for args in [
+        ["health", "--server", &server, "--wait", "60"].as_slice(),
+        ["cli", "--server", &server, "reconfig", "-add", observer].as_slice(),
+    ] {
+        let output = menagerie().args(args).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    // A refusal must not remove the evidence for the next one.
+    for _ in 0..2 {
+        let log = service.restart(&other);
+        assert!(!log.contains(LISTENING) && log.contains("reconfigEnabled=true"), "{log}");
+        assert_eq!(service.process.wait().unwrap().code(), Some(2));
+    }
+    // After one start with the same voters, the list is static and may be changed by hand.
+    for settings in [&same, &other, &dynamic] {
+        let log = service.restart(settings);
+        assert!(log.contains(LISTENING), "{log}");
+    }
+    assert!(!service.restart(&other).contains(LISTENING));
+    fs::remove_file(service.home.path().join("version-2/dynamicMembership")).unwrap();
+    assert!(service.restart(&other).contains(LISTENING));
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -45,6 +45,18 @@ pub enum ServerError {
         /// The data directory.
         data_dir: PathBuf,
     },
+    /// `reconfigEnabled` was removed, and the configured voters differ from a reconfig in the member's data.
+    #[error(
+        "zoo.cfg lacks reconfigEnabled=true, and its voters differ from the last reconfig in this member's data \
+         ({members}). Starting could elect a second leader. Set reconfigEnabled=true, or list the same voters. Only if \
+         all members are changing to the list in this zoo.cfg, delete {} and start again", marker.display()
+    )]
+    IgnoredReconfig {
+        /// The member list of the reconfig, on one line.
+        members: String,
+        /// The file that records that the member last ran with `reconfigEnabled`.
+        marker: PathBuf,
+    },
     /// The client port could not be bound.
     #[error("cannot listen on {address}: {source}; {hint}", hint = bind_hint(source))]
     Bind {
@@ -151,7 +163,10 @@ impl ServerError {
             | ServerError::NoDatabase { .. }
             | ServerError::DiskFailed
             | ServerError::NotSaved => 3,
-            ServerError::Config(_) | ServerError::Tls { .. } | ServerError::Kerberos(_) => 2,
+            ServerError::Config(_)
+            | ServerError::IgnoredReconfig { .. }
+            | ServerError::Tls { .. }
+            | ServerError::Kerberos(_) => 2,
             ServerError::BindQuorum { .. } => 14,
             ServerError::Bind { .. }
             | ServerError::BindAdmin { .. }

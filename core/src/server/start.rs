@@ -45,8 +45,8 @@ use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError
 use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
-use crate::storage::{self, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
-use crate::wire::HostPort;
+use crate::storage::{self, MemberMarker, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
+use crate::wire::{HostPort, Zxid};
 use crate::zab;
 
 pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerError> {
@@ -74,7 +74,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     let metrics = Arc::new(ServerMetrics { activity, ..ServerMetrics::default() });
     let member = MemberSettings::from_config(&config);
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
-    let recovered = blocking(move || recover(&recovering.0, recovering.1.as_ref())).await?;
+    let recovered = blocking(move || recover_and_check_members(&recovering.0, recovering.1.as_ref())).await?;
     metrics.recovery_time.add(clock.monotonic_ms());
     if recovered.txns_replayed > 0 {
         metrics.recovered_txns.add(recovered.txns_replayed);
@@ -112,6 +112,39 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     server.context.tasks.spawn(super::monitor::activity::run(Arc::clone(&server.context), server.failed.clone()));
     server.admin_address = serve_http(&server.context, server.quorum.as_ref().map(|quorum| quorum.reports()));
     Ok(server)
+}
+
+/// Recovers the data. Fails if `reconfigEnabled` was removed since the last start, and the data holds a reconfig with
+/// other quorums than `zoo.cfg`. The member has acknowledged that reconfig, so its vote under the outdated list could
+/// elect a second leader.
+///
+/// The data alone does not show this mistake: `/zookeeper/config` keeps its last list after an ensemble has changed to
+/// static lists. A marker file therefore records that the last start had the key.
+fn recover_and_check_members(
+    config: &ServerConfig,
+    member: Option<&zab::ZabConfig>,
+) -> Result<RecoveredState, ServerError> {
+    let recovered = recover(config, member)?;
+    let Some(own) = member.map(|member| &member.ensemble) else { return Ok(recovered) };
+    let (marker, directory) = (MemberMarker::DynamicMembership, version_dir(&config.data_dir));
+    if config.reconfig_enabled {
+        marker.set(disk().as_ref(), &directory, true)?;
+    } else if marker.exists(disk().as_ref(), &directory)? {
+        // A version with counter 0 belongs to a list from `zoo.cfg`, not to a reconfig.
+        if let Some(stored) = stored_membership(&recovered.tree)
+            && Zxid(stored.version).counter() != 0
+            && stored.version > own.version
+            && zab::QuorumVerifier::of(&stored) != zab::QuorumVerifier::of(own)
+        {
+            let members = stored.to_string().replace('\n', " ");
+            return Err(ServerError::IgnoredReconfig { members, marker: marker.path(&directory) });
+        }
+        // After data loss the tree is empty, and `menagerie accept-loss` may bring the reconfig back.
+        if recovered.loss.is_none() {
+            marker.set(disk().as_ref(), &directory, false)?;
+        }
+    }
+    Ok(recovered)
 }
 
 /// Binds the HTTP ports. The returned closure starts serving them and returns the admin address.
@@ -383,7 +416,7 @@ fn make_replica(
     let settings = replica::ReplicaConfig { session_secret, ..replica_config(config) };
     let Some((member, history)) = member else { return Ok(Replica::new(settings, Arc::clone(shared), now)) };
     let mut zab = ensemble_settings(member.zab, config, shared);
-    zab.is_unconfirmed_copy = storage::has_copy_marker(disk().as_ref(), &version_dir(&config.data_dir))?;
+    zab.is_unconfirmed_copy = MemberMarker::UnconfirmedCopy.exists(disk().as_ref(), &version_dir(&config.data_dir))?;
     Ok(Replica::new_member(settings, zab, history, Arc::clone(shared), now)?)
 }
 
@@ -483,7 +516,6 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::wire::Zxid;
     use crate::wire::ensemble::EnsembleConfig;
     use crate::wire::quorum::{ServerState, VoteNotification};
 

@@ -119,7 +119,8 @@ impl ZabNetworkDriver {
                 self.quorum.disconnect(link);
             }
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
-                if let Err(error) = storage::set_copy_marker(disk().as_ref(), &self.received.snapshot_dir, is_copy) {
+                let marker = storage::MemberMarker::UnconfirmedCopy;
+                if let Err(error) = marker.set(disk().as_ref(), &self.received.snapshot_dir, is_copy) {
                     tracing::error!(%error, "cannot update the unconfirmedCopy file; stopping the server");
                     return Err(EventLoopStoppedError);
                 }

@@ -1,0 +1,50 @@
+//! Empty files in an ensemble member's snapshot directory, each of which records one fact across restarts.
+
+use std::io;
+use std::path::{Path, PathBuf};
+
+use super::{Disk, Error, disk};
+
+/// A marker file of an ensemble member.
+#[derive(Debug, Clone, Copy)]
+pub enum MemberMarker {
+    /// The tree comes from a leader's snapshot and has not been compared with other members' trees, so it is no
+    /// independent evidence about the leader's tree.
+    UnconfirmedCopy,
+    /// The member last ran with `reconfigEnabled`, so the member list in its data is current.
+    DynamicMembership,
+}
+
+impl MemberMarker {
+    /// Returns the path of the file in `snap_dir`.
+    pub fn path(self, snap_dir: &Path) -> PathBuf {
+        snap_dir.join(match self {
+            MemberMarker::UnconfirmedCopy => "unconfirmedCopy",
+            MemberMarker::DynamicMembership => "dynamicMembership",
+        })
+    }
+
+    /// Returns whether `snap_dir` contains the file.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if the directory cannot be read.
+    pub fn exists(self, disk: &dyn Disk, snap_dir: &Path) -> Result<bool, Error> {
+        disk::exists(disk, &self.path(snap_dir))
+    }
+
+    /// Durably creates the file in `snap_dir`, or removes it. A removal is not synced: if a crash undoes it, a check is
+    /// merely repeated.
+    ///
+    /// # Errors
+    /// Returns [`Error::Io`] if the file cannot be created or removed.
+    pub fn set(self, disk: &dyn Disk, snap_dir: &Path, is_set: bool) -> Result<(), Error> {
+        let path = self.path(snap_dir);
+        if is_set {
+            return disk::write_atomically(disk, &path, |_| Ok(()));
+        }
+        match disk.remove(&path) {
+            Err(error) if error.kind() != io::ErrorKind::NotFound => Err(Error::io("remove", &path)(error)),
+            _ => Ok(()),
+        }
+    }
+}
