@@ -27,12 +27,13 @@ struct SystemdServiceProcess {
 
 impl SystemdServiceProcess {
     fn start(settings: &str) -> Self {
-        Self::start_with_stderr(settings, Stdio::piped())
+        Self::start_as(1, settings, Stdio::piped())
     }
 
-    fn start_with_stderr(settings: &str, stderr: impl Into<Stdio>) -> Self {
+    fn start_as(id: u8, settings: &str, stderr: impl Into<Stdio>) -> Self {
         let home = tempfile::tempdir().unwrap();
         fs::write(home.path().join("zoo.cfg"), format!("dataDir={}\n{settings}", home.path().display())).unwrap();
+        fs::write(home.path().join("myid"), id.to_string()).unwrap();
         let socket = home.path().join("notify");
         let manager = UnixDatagram::bind(&socket).unwrap();
         manager.set_read_timeout(Some(TIMEOUT)).unwrap();
@@ -54,6 +55,19 @@ impl SystemdServiceProcess {
         let output = menagerie().args([command, "--timeout", "60000"]).arg(file).output().unwrap();
         let text = String::from_utf8_lossy(if code == 0 { &output.stdout } else { &output.stderr });
         assert!(output.status.code() == Some(code) && text.contains(expected), "{output:?}");
+    }
+
+    /// Waits until `health` gives `reason` for its failure.
+    fn wait_until_unhealthy(&self, reason: &str) {
+        let deadline = Instant::now() + TIMEOUT;
+        loop {
+            let output = menagerie().arg("health").arg(self.home.path().join("zoo.cfg")).output().unwrap();
+            if stderr(&output).contains(reason) {
+                return;
+            }
+            assert!(Instant::now() < deadline, "{output:?}");
+            std::thread::sleep(Duration::from_millis(100));
+        }
     }
 
     /// Starts the server again with other settings. Returns its log up to the start of listening, or up to its exit.
@@ -118,7 +132,7 @@ fn server_serves_and_stops_while_stderr_is_blocked() {
     while stderr.write_all(b"\n").is_ok() {}
     stderr.set_nonblocking(false).unwrap();
     let settings = client_port(port::free().unwrap()) + "audit.enable=true";
-    let mut service = SystemdServiceProcess::start_with_stderr(&settings, OwnedFd::from(stderr));
+    let mut service = SystemdServiceProcess::start_as(1, &settings, OwnedFd::from(stderr));
     service.assert_command("health", 0, "healthy, standalone");
     service.stop();
 }
@@ -166,6 +180,25 @@ fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
     assert!(!service.restart(&other).contains(LISTENING));
     fs::remove_file(service.home.path().join("version-2/dynamicMembership")).unwrap();
     assert!(service.restart(&other).contains(LISTENING));
+}
+
+/// Regression test: a member that refused its leader for lack of `reconfigEnabled` was said to lack a majority.
+#[test]
+fn status_names_a_missing_reconfig_enabled() {
+    let lines = [1, 2, 3].map(|id| member_line(id, port::free().unwrap()));
+    // The file's version has a counter, like that of a reconfig that removed member 1.
+    let directory = tempfile::tempdir().unwrap();
+    let _others = [2, 3].map(|id| {
+        let file = directory.path().join(format!("{id}.cfg.dynamic.100000005"));
+        fs::write(&file, lines[1..].concat()).unwrap();
+        let settings = format!("initLimit=10\nsyncLimit=5\nreconfigEnabled=true\ndynamicConfigFile={}", file.display());
+        SystemdServiceProcess::start_as(id, &settings, Stdio::null())
+    });
+    let mut service = SystemdServiceProcess::start(&format!("initLimit=10\nsyncLimit=5\n{}", lines.concat()));
+    let mut log = stderr_lines(&mut service.process);
+    read_until(&mut log, "refusing a leader whose membership change");
+    service.wait_until_unhealthy("reconfigEnabled=true");
+    service.assert_command("status", 1, "reconfigEnabled=true");
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -50,8 +50,10 @@ pub(super) enum RoleState {
 #[derive(Debug, Default)]
 pub(super) struct LeaderSyncRefusalCount {
     pub(super) count: u32,
-    /// Whether the last refusal was logged as an error.
+    /// Whether the last refusal was logged as an error about the leader's history.
     pub(super) is_reported: bool,
+    /// Whether the last refusal was for a reconfiguration that this member would ignore.
+    pub(super) is_for_reconfig: bool,
 }
 
 /// The Zab state machine of one ensemble member.

@@ -20,6 +20,12 @@ impl ZabPeer {
         self.refusals.is_reported
     }
 
+    /// Returns whether this member's last refusal since it served clients was for a reconfiguration that it would
+    /// ignore.
+    pub fn has_refused_reconfig(&self) -> bool {
+        self.refusals.is_for_reconfig
+    }
+
     /// Reports the refusal and starts the backoff, if the current role is about to end because of one.
     pub(super) fn note_refusal(&mut self, now_ms: u64, reason: RoleExitReason) {
         let RoleState::Learning(learner) = &self.state else { return };
@@ -35,8 +41,10 @@ impl ZabPeer {
         let max_backoff_ms = config.init_ms().saturating_mul(MAX_BACKOFF_FACTOR);
         let retry_ms = first_backoff_ms.saturating_mul(2_u64.saturating_pow(self.refusals.count)).min(max_backoff_ms);
         self.election.exclude(leader, now_ms.saturating_add(retry_ms));
-        self.refusals = LeaderSyncRefusalCount { count: self.refusals.count.saturating_add(1), is_reported };
-        if matches!(reason, RoleExitReason::IgnoredReconfig(_)) {
+        let is_for_reconfig = matches!(reason, RoleExitReason::IgnoredReconfig(_));
+        self.refusals =
+            LeaderSyncRefusalCount { count: self.refusals.count.saturating_add(1), is_reported, is_for_reconfig };
+        if is_for_reconfig {
             tracing::error!(
                 leader,
                 %reason,

@@ -19,6 +19,8 @@ const ACCEPT_LOSS_POLL_INTERVAL: Duration = Duration::from_millis(250);
 
 const REFUSAL_EXPLANATION: &str = "this member refuses the leader, whose history is unrelated to its own or older. It keeps \
                                    its data until you choose a history; its log says how";
+const RECONFIG_EXPLANATION: &str = "this member refuses the leader, whose membership change it would ignore. Set \
+                                    reconfigEnabled=true in its zoo.cfg and restart it";
 
 /// Possible data loss in the ensemble, as seen by a member without a leader. All fields are empty while the member
 /// serves.
@@ -64,8 +66,11 @@ impl DataLossReporter {
             format!("this member may have lost data, and waits for a snapshot from a leader: {}", self.reason)
         });
         let refusal = peer.has_refused_leader().then(|| REFUSAL_EXPLANATION.to_owned());
-        let parts: Vec<String> =
-            [own, refusal, peer.missing_votes().map(|votes| votes.to_string())].into_iter().flatten().collect();
+        let reconfig = peer.has_refused_reconfig().then(|| RECONFIG_EXPLANATION.to_owned());
+        let parts: Vec<String> = [own, refusal, reconfig, peer.missing_votes().map(|votes| votes.to_string())]
+            .into_iter()
+            .flatten()
+            .collect();
         let explanation = (!parts.is_empty()).then(|| parts.join(". "));
         DataLossStatus { is_history_lost, explanation, members: Some(peer.members().clone()) }
     }
