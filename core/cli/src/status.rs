@@ -8,7 +8,7 @@ use menagerie_core::client::ClientBuilder;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::members::{self, EnsembleConnectOptions, MemberStatus, SrvrSummary, TargetServerOptions};
+use crate::members::{self, EnsembleConnectOptions, MemberStatus, READ_ONLY, SrvrSummary, TargetServerOptions};
 use crate::text::{escape, positive};
 
 /// Delay between attempts with `--wait`.
@@ -73,10 +73,13 @@ impl StatusTimeoutOptions {
 
 /// Prints all members. Returns the exit code: like `zkServer.sh status`, 0 if the named servers are serving and 1
 /// otherwise. The other members need not serve, so that a script can check one member during a rolling restart. A named
-/// server also fails if it is not in the same ensemble as another one.
+/// server also fails if it is in read-only mode, or not in the same ensemble as another one.
 pub(crate) async fn status(options: &StatusOptions) -> u8 {
     let passes = |members: &Vec<MemberStatus>| {
-        members.iter().filter(|it| it.is_named).all(|it| it.is_serving() && it.conflict.is_none())
+        members
+            .iter()
+            .filter(|it| it.is_named)
+            .all(|it| it.is_serving() && it.role != READ_ONLY && it.conflict.is_none())
     };
     // Load the options again for each attempt, because a starting container may not have written zoo.cfg yet.
     let attempt = async |timeout: Duration| -> Result<Vec<MemberStatus>, Box<dyn Error>> {

@@ -201,6 +201,21 @@ fn status_names_a_missing_reconfig_enabled() {
     service.assert_command("status", 1, "reconfigEnabled=true");
 }
 
+/// Regression test: `status` exited with 0 for a member in read-only mode, so `--wait` did not wait for a quorum.
+#[test]
+fn status_fails_for_a_read_only_member() {
+    // Only a member that has served before enters read-only mode, so begin with an ensemble of one.
+    let clients = port::free().unwrap();
+    let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
+    let mut service = SystemdServiceProcess::start(&alone);
+    let output =
+        menagerie().args(["health", "--wait", "60"]).arg(service.home.path().join("zoo.cfg")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    service.restart(&format!("{alone}readonlymode.enabled=true\nserver.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"));
+    service.wait_until_unhealthy("read-only mode");
+    service.assert_command("status", 1, "read-only mode");
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn server_with_a_full_disk_is_unhealthy_and_can_be_stopped() {
     let port = port::free().unwrap();

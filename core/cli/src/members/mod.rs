@@ -23,6 +23,8 @@ pub(crate) const DOWN: &str = "down";
 pub(crate) const LOOKING: &str = "looking";
 /// The role of a member that was not queried, because its client address is not known.
 pub(crate) const UNKNOWN: &str = "unknown";
+/// The role of a member that has no leader and serves only read-only clients.
+pub(crate) const READ_ONLY: &str = "read-only";
 /// The role of a server that is not part of an ensemble.
 const STANDALONE: &str = "standalone";
 
