@@ -301,7 +301,7 @@ fn broken_key_store_is_reported_without_a_connection() {
          ssl.clientAuth=none\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}\nadmin.forceHttps=true",
         tls_member(&own, &own)
     );
-    let _service = SystemdServiceProcess::start_with_stderr(&settings, log.reopen().unwrap());
+    let _service = SystemdServiceProcess::start_as(1, &settings, log.reopen().unwrap());
     fs::remove_file(&own).unwrap();
     // The client port, the HTTP port, and both directions between members.
     wait_for_lines(&log, "cannot reload changed TLS certificates", 4);
@@ -312,7 +312,7 @@ fn broken_key_store_is_reported_without_a_connection() {
 fn member_warns_if_its_own_certificate_is_not_trusted() {
     let [own, trusted, replacement] = [(); 3].map(|()| self_signed(Vec::new()));
     let log = tempfile::NamedTempFile::new().unwrap();
-    let _service = SystemdServiceProcess::start_with_stderr(&tls_member(&own, &trusted), log.reopen().unwrap());
+    let _service = SystemdServiceProcess::start_as(1, &tls_member(&own, &trusted), log.reopen().unwrap());
     wait_for_lines(&log, "trust store rejects its own certificate", 1);
     fs::rename(&replacement, &own).unwrap();
     wait_for_lines(&log, "trust store rejects its own certificate", 2);
