@@ -128,7 +128,11 @@ fn recover_and_check_members(
     let Some(own) = member.map(|member| &member.ensemble) else { return Ok(recovered) };
     let (marker, directory) = (MemberMarker::DynamicMembership, version_dir(&config.data_dir));
     if config.reconfig_enabled {
-        marker.set(disk().as_ref(), &directory, true)?;
+        match marker.set(disk().as_ref(), &directory, true) {
+            // A server must be able to start on a full disk, so that it can purge. An existing marker stays.
+            Err(storage::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => {}
+            written => written?,
+        }
     } else if marker.exists(disk().as_ref(), &directory)? {
         // A version with counter 0 belongs to a list from `zoo.cfg`, not to a reconfig.
         if let Some(stored) = stored_membership(&recovered.tree)
