@@ -169,7 +169,7 @@ fn block_on(command: impl Future<Output = u8>) -> ExitCode {
 
 async fn serve(is_development: bool, config: ServerConfig, log_format: LogFormat) -> u8 {
     if let Err(error) = logging::start_queue(log_format) {
-        error!(%error, "cannot start the thread that writes the log; exiting");
+        error!(%error, "cannot start the thread that writes log messages; exiting");
         return EXIT_UNEXPECTED;
     }
     if is_development {

@@ -196,7 +196,7 @@ fn status_names_a_missing_reconfig_enabled() {
     });
     let mut service = SystemdServiceProcess::start(&format!("initLimit=10\nsyncLimit=5\n{}", lines.concat()));
     let mut log = stderr_lines(&mut service.process);
-    read_until(&mut log, "refusing a leader whose membership change");
+    read_until(&mut log, "refusing a leader that has changed the membership");
     service.wait_until_unhealthy("reconfigEnabled=true");
     service.assert_command("status", 1, "reconfigEnabled=true");
 }

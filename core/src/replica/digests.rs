@@ -120,7 +120,11 @@ impl Replica {
         }
         let znodes = self.shared.tree().missing_acl_count();
         if znodes > 0 {
-            tracing::warn!(znodes, "ACLs are missing, so their znodes deny all access; set them as the super user");
+            tracing::warn!(
+                znodes,
+                "the loaded data lacks the ACLs of some znodes, which now deny all access; log in as the super user \
+                 and run setAcl on each"
+            );
         }
         self.digests.awaits_verdict = false;
         if let Some(run) = &mut self.digests.mismatches {

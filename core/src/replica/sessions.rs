@@ -174,7 +174,8 @@ pub(super) struct SessionCloseQueue {
     order: VecDeque<i64>,
     in_order: BTreeSet<i64>,
     waiting: BTreeMap<i64, PendingSessionClose>,
-    /// The zxid and work of each close that is proposed but not yet applied.
+    /// The zxid and the cost of each session close that is proposed but not yet applied. The cost is about the number
+    /// of ephemeral znodes that it deletes.
     in_flight: VecDeque<(Zxid, u64)>,
     in_flight_work: u64,
 }

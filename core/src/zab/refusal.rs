@@ -49,8 +49,8 @@ impl ZabPeer {
                 leader,
                 %reason,
                 retry_ms,
-                "refusing a leader whose membership change this member would ignore; this member does not serve. Set \
-                 reconfigEnabled=true in its zoo.cfg and restart it"
+                "refusing a leader that has changed the membership, because reconfiguration is disabled here; not \
+                 serving clients. Set reconfigEnabled=true in this member's zoo.cfg and restart this member"
             );
         } else if is_reported {
             tracing::error!(

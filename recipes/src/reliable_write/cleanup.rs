@@ -370,7 +370,7 @@ async fn run_cleanup(
                 && !is_adoptable
                 && let Ok(_permit) = denied_permits.try_acquire()
             {
-                warn!(target = ?request.target, %error, "cannot delete znode; retrying until the ACL is repaired");
+                warn!(target = ?request.target, %error, "cannot delete znode; retrying until its parent's ACL allows it");
                 request.done.send_replace(Some(Err(error.clone())));
                 return retry_denied(request, &listings).await;
             }

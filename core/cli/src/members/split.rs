@@ -46,7 +46,7 @@ fn serving_pairs(members: &[MemberStatus]) -> impl Iterator<Item = (usize, usize
     pairs.filter(move |&(a, b)| members[a].is_serving() && members[b].is_serving())
 }
 
-/// Describes a state that two members of one ensemble are never in.
+/// Returns why `a` and `b` cannot belong to the same ensemble, or `None` if they can.
 fn contradiction(a: &MemberStatus, b: &MemberStatus) -> Option<String> {
     let (a, b) = if a.role == STANDALONE { (a, b) } else { (b, a) };
     if a.role == STANDALONE && (b.role != STANDALONE || are_distinct(a, b)) {

@@ -90,8 +90,8 @@ fn next_local_step(
     }
 }
 
-/// Fails unless every configuration file describes a member of the ensemble. Any other file gets no step in the plan,
-/// although its server has not been replaced.
+/// Fails unless every configuration file describes a member of the ensemble. Otherwise the plan would silently skip
+/// that file, and its server would not be migrated.
 fn check_local_members(survey: &EnsembleSurvey, goal: ServerImplementation) -> Result<(), EnsembleMigrationError> {
     let non_member = survey.local.iter().find(|(id, _)| !survey.members.contains_key(*id));
     if survey.invalid_files.is_empty() && non_member.is_none() {

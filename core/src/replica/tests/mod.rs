@@ -202,8 +202,8 @@ fn write_is_not_answered_before_it_is_durable() {
     assert!(member.shared.tree().node("/a").is_some());
 }
 
-/// Regression test: a negotiated timeout of 1 ms was logged as the marker of a partly closed session, so a new leader
-/// closed the session.
+/// Regression test: in the transaction log, a timeout of 1 ms marks a session whose close has begun. A negotiated
+/// timeout of 1 ms looked the same, so a new leader closed the session.
 #[test]
 fn new_leader_keeps_a_session_with_the_shortest_timeout() {
     let mut member = TestReplica::new();

@@ -195,10 +195,10 @@ fn range_returns_all_entries_or_fails() {
             assert_eq!(range(&disk, *after, *through), (true, both[index + 1..=end].to_vec(), true));
         }
     }
-    // The direct predecessor of the first logged zxid is a known start. An earlier zxid is not.
+    // The log can supply the transactions after the zxid just before its first entry, but not after an earlier zxid.
     assert_eq!(range(&disk, Zxid::new(1, 4), last), (true, both.clone(), true));
     assert_eq!(range(&disk, Zxid::new(1, 3), last), (false, vec![], false));
-    // A zxid from a divergent history is not a known start.
+    // It cannot supply the transactions after a zxid from a divergent history.
     assert_eq!(range(&disk, Zxid::new(1, 9), last), (false, vec![], false));
     assert_eq!(range(&disk, first, Zxid::new(2, 9)), (true, both[1..].to_vec(), false));
     let (_, gap) = disk_with(&[&old, &new], &[Zxid::new(2, 0)]);

@@ -176,7 +176,8 @@ pub(super) struct Leader {
     /// While the disk backlog is full: a proposal that is not durable locally, and the time since which it has been
     /// durable on a quorum of followers.
     disk_lag: Option<(Zxid, Option<u64>)>,
-    /// Whether LEADERINFO is withheld from learners that cannot check unguessable session passwords.
+    /// While set, the leader pauses the handshake, before LEADERINFO, of learners that do not support unguessable
+    /// session passwords, such as ZooKeeper servers.
     delays_unprotecting_learners: bool,
     phase_deadline_ms: u64,
     ping_at_ms: u64,

@@ -105,7 +105,8 @@ impl WriteTimeline {
     ) {
         let (mut state, log) = (self.lock(), peer.log());
         if state.role != Some(role) || role == ZabRole::Looking {
-            // The log may be truncated between roles, and the transactions of a sync can be arbitrarily old.
+            // Restart the timing. The log may have been truncated since the last role, and transactions received while
+            // syncing with the leader can be old enough to distort the latencies.
             let (proposed, committed) =
                 (WriteStageTimestamps::after(log.last()), WriteStageTimestamps::after(log.committed()));
             *state =
