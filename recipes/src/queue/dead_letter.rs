@@ -222,7 +222,7 @@ pub(super) async fn list<T>(
             }
             Err(error) if error.is_no_node() => {}
             Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
-                warn!(%error, "cannot read dead letter; skipping it")
+                warn!(%error, "cannot read dead letter; skipping it");
             }
             Err(error) => return Err(error.into()),
         }

@@ -97,7 +97,10 @@ impl MissingFileCheck {
             Ok(false) if !is_log_missing => return Ok(true),
             Ok(_) => tracing::error!(is_log_missing, "data files were deleted, moved or changed while the server runs"),
             Err(error) => {
-                tracing::error!(%error, "cannot recreate missing data files; fix the error first, because a restart would lose data")
+                tracing::error!(
+                    %error,
+                    "cannot recreate missing data files; fix the error first, because a restart would lose data"
+                );
             }
         }
         self.status.found.fetch_add(1, Ordering::AcqRel);
