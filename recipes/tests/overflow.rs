@@ -3,7 +3,7 @@
 
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use crate::support::{PreloadedZnode, ProxyFault, TestResult, soon, wait_for_fault};
+use crate::support::{PreloadedZnode, ProxyFault, TestResult, poll_once, soon, wait_for_fault};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::Version;
@@ -151,8 +151,7 @@ async fn waiter_sees_a_concurrent_downgrade_after_sequence_overflow() -> TestRes
     let writer = RwLock::write("/rw").on(&client).await?;
     let next = RwLock::write("/rw").on(&client).enqueue().await?;
     // The first poll sends the listing, so the server handles it before the downgrade.
-    let mut position = Box::pin(next.position());
-    assert!(futures_util::poll!(&mut position).is_pending());
+    let position = poll_once(next.position()).await;
     let reader = writer.downgrade().await?;
     assert_eq!(position.await?, 1, "the reader still holds the lock");
     reader.release().await?;

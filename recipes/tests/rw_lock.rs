@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy,
+    FaultProxy, ProxyFault, TestResult, TestService, eventually, poll_once, soon, start_with_client, start_with_proxy,
     wait_for_children, wait_for_fault,
 };
 use menagerie_core::client::Version;
@@ -325,8 +325,7 @@ async fn slow_downgrade_does_not_extend_the_lease() -> TestResult {
     let (service, client) = start_with_client().await?;
     let writer = RwLock::write(service.path("lock")).on(&client).lease(LEASE).await?;
     let clock = PausedClockGuard::stop()?;
-    let mut downgrade = Box::pin(writer.downgrade());
-    assert!(futures_util::poll!(&mut downgrade).is_pending());
+    let downgrade = poll_once(writer.downgrade()).await;
     clock.advance(STEP).await;
     let reader = downgrade.await?;
     assert!(reader.is_valid());

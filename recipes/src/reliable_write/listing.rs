@@ -108,8 +108,11 @@ mod tests {
         other.create("/queue", "", CreateMode::Persistent).await?;
         let (listings, weak) = (SharedChildListings::default(), client.downgrade());
 
+        // Delay the `sync`, because the client's thread could otherwise finish the whole listing during one poll.
+        ensemble.mute(leader, follower);
         let mut first = pin!(listings.find(&weak, "/queue", "a-"));
         assert!(poll!(&mut first).is_pending());
+        ensemble.heal();
         // Replies arrive in order, so the `sync` has completed once this returns.
         client.exists("/").await?;
         ensemble.mute(leader, follower);

@@ -9,8 +9,10 @@ pub(crate) mod task_cluster;
 
 use std::ops::ControlFlow;
 use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::task::Poll;
 use std::time::Duration;
 
+use futures_util::future::Either;
 use menagerie_core::client::{Client, State};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::election::LeaderContext;
@@ -104,4 +106,14 @@ pub(crate) fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 pub(crate) async fn lead_until_lost(lead: LeaderContext) -> ControlFlow<()> {
     lead.lost().await;
     ControlFlow::Continue(())
+}
+
+/// Polls `future` once, and returns a future for its output. The client has a thread of its own, so even an operation
+/// that waits for replies can complete during that poll.
+pub(crate) async fn poll_once<F: Future>(future: F) -> impl Future<Output = F::Output> {
+    let mut future = Box::pin(future);
+    match futures_util::poll!(&mut future) {
+        Poll::Ready(output) => Either::Left(std::future::ready(output)),
+        Poll::Pending => Either::Right(future),
+    }
 }
