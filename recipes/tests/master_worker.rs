@@ -9,6 +9,7 @@ use crate::support::task_cluster::{MasterWorkerFixture, completed, failure};
 use crate::support::{
     LONG_SESSION_TIMEOUT, ProxyFault, TestResult, eventually, soon, wait_for_fault, wait_for_requests,
 };
+use futures_util::TryStreamExt;
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
@@ -167,6 +168,23 @@ async fn old_handler_is_fenced_after_the_key_is_reused() -> TestResult {
     let late = first.fenced().create(&report, "", CreateMode::Persistent).commit().await;
     assert!(matches!(late, Err(Error::Lost { .. })), "{late:?}");
     assert_eq!(second.fenced().create(&report, "", CreateMode::Persistent).commit().await?.len(), 1);
+    Ok(())
+}
+
+/// Regression test: a handle that had already returned its task's outcome cancelled a new task with the same key, and
+/// reported the status of that task.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn handle_with_an_outcome_ignores_a_new_task_with_its_key() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let tasks = cluster.tasks().await?;
+    let old = tasks.submit_raw("echo", "old").key("k").await?;
+    assert!(old.cancel().await?);
+    assert!(matches!(old.result().await, Err(Error::TaskCancelled { .. })));
+    delete_all(&cluster, &format!("tasks/{}", old.name())).await?;
+    let new = tasks.submit_raw("echo", "new").key("k").await?;
+    assert!(old.cancel().await?);
+    assert_eq!(tasks.list().await?, [(new.name().to_owned(), WAITING)]);
+    assert_eq!(old.status().try_next().await?, Some(TaskStatus::Cancelled));
     Ok(())
 }
 

@@ -26,6 +26,9 @@ pub(super) const DECODE_RAW: TaskOutputDecodeFn<Bytes> = |output| Ok(output.clon
 /// Dropping the handle does not cancel the task. Its outcome stays available through
 /// [`TaskClient::attach`](super::TaskClient::attach) until it is collected or expires.
 ///
+/// Until [`TaskHandle::result`] has read the outcome, the handle refers to its task by name. If the task expires before
+/// then and its [idempotency key](super::SubmitTaskBuilder::key) is reused, the handle refers to the new task.
+///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
 /// use menagerie_recipes::{Error, master_worker::TaskClient};
@@ -133,6 +136,10 @@ impl<O> TaskHandle<O> {
     /// # Cancel safety
     /// If the future is dropped, the task may or may not be cancelled.
     pub async fn cancel(&self) -> Result<bool, Error> {
+        // The name may now belong to a new task with the same idempotency key.
+        if let Some(outcome) = self.outcome.get() {
+            return Ok(*outcome == TaskOutcomeRecord::Cancelled);
+        }
         let (client, path) = (&self.driver.client, self.driver.paths.status(&self.name));
         let cancelled = TaskOutcomeRecord::Cancelled.encode();
         let status = match until_answered(|| client.create(&path, cancelled.clone(), CreateMode::Persistent)).await {

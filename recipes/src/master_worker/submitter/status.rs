@@ -230,7 +230,9 @@ impl TaskStatusWatcher {
             }
             // Keep the old watches until the new ones are set, so that the server's watches are not removed in between.
             let _old_watches = std::mem::take(&mut self.watches);
-            let status = match self.read().await? {
+            // Once the outcome is known, the name may belong to a new task with the same idempotency key.
+            let read = if self.outcome.get().is_some() { None } else { self.read().await? };
+            let status = match read {
                 Some(status) => status,
                 None => match self.outcome.get() {
                     Some(record) => TaskStatus::finished(record.clone()),
