@@ -188,6 +188,28 @@ async fn handle_with_an_outcome_ignores_a_new_task_with_its_key() -> TestResult 
     Ok(())
 }
 
+/// Regression test: a dead worker's task was deleted and its key was reused while no master ran. The next master
+/// counted the death against the new task, which failed without ever running.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn worker_death_does_not_count_against_a_new_task_with_the_same_key() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let tasks = cluster.tasks().await?;
+    let (master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let old = tasks.submit_raw("square", "5").key("k").await?;
+    worker.started().await?;
+    master.shut_down().await?;
+    worker.crash(&cluster.service).await?;
+    cluster.wait_for_children("workers", 0).await?;
+    delete_all(&cluster, &format!("tasks/{}", old.name())).await?;
+    let new = tasks.submit_raw("square", "6").key("k").max_attempts(1).await?;
+    cluster.allow_completions(2);
+    let (_master, _worker) = (cluster.master("m2").await?, cluster.worker("w2").await?);
+    let done = completed(&new).await?;
+    assert_eq!(done.output, "36");
+    assert_eq!(done.attempts, 1);
+    Ok(())
+}
+
 /// A master that assigns a task and dequeues it in two steps can crash in between, and its successor then assigns the
 /// task again. The assignment must be atomic, even if its reply is lost.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::EventKind;
-use menagerie_core::wire::Stat;
+use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::Instant;
 
 use super::ready::{
@@ -78,9 +78,12 @@ pub(super) struct WorkerEntry {
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) enum TaskAssignmentState {
     Live,
-    /// The worker that received the assignment has died. `was_alone` is whether it had no other task.
+    /// The worker that received the assignment has died.
     Orphaned {
+        /// Whether the worker had no other task.
         was_alone: bool,
+        /// The czxid of the assignment znode.
+        czxid: Zxid,
     },
 }
 
@@ -288,7 +291,7 @@ impl MasterSchedulingState {
                 let children = [status.map(|_| self.paths.status(task)), id.map(|id| self.paths.task_id(task, id))];
                 self.expire_after(task, remaining, children, now);
             }
-            (false, false) => self.recover(task, &holders, stat.version, record),
+            (false, false) => self.recover(task, &holders, &stat, record),
             (false, true) if age < delay => self.set_timer(task, now + delay.saturating_sub(age)),
             (false, true) => self.make_ready(task),
         }
@@ -317,16 +320,20 @@ impl MasterSchedulingState {
     }
 
     /// Queues the write that takes an unfinished task back, if one of its `holders` has died.
-    fn recover(&mut self, task: &SharedTaskName, holders: &[SharedWorkerName], version: i32, record: TaskRecord) {
+    fn recover(&mut self, task: &SharedTaskName, holders: &[SharedWorkerName], stat: &Stat, record: TaskRecord) {
         let orphaned = holders.iter().find_map(|worker| match self.workers.get(worker)?.assigned.get(task)? {
-            TaskAssignmentState::Orphaned { was_alone } => Some((worker, *was_alone)),
+            TaskAssignmentState::Orphaned { was_alone, czxid } => Some((worker, *was_alone, *czxid)),
             TaskAssignmentState::Live => None,
         });
-        if let Some((worker, was_alone)) = orphaned {
-            let assignment = TaskAssignment { worker: worker.to_string(), task: task.to_string(), version, record };
-            let transition = assignment.after_death(&self.paths, was_alone);
-            self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
-        }
+        let Some((worker, was_alone, czxid)) = orphaned else { return };
+        // An assignment that is older than the task was made for an earlier task with the same idempotency key.
+        let transition = if czxid < stat.czxid {
+            PreparedAssignmentEnd::unassign(&self.paths, worker, task)
+        } else {
+            TaskAssignment { worker: worker.to_string(), task: task.to_string(), version: stat.version, record }
+                .after_death(&self.paths, was_alone)
+        };
+        self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
     }
 
     /// Applies a read of a worker. `inbox` is `None` if the worker has no inbox.

@@ -237,7 +237,11 @@ impl<'a> MasterTaskScheduler<'a> {
         let orphans = created.iter().filter(|(_, czxid)| is_orphaned(*czxid)).count();
         let holding = |czxid: Zxid| {
             let was_alone = orphans == 1 && inbox.mzxid <= czxid;
-            if is_orphaned(czxid) { TaskAssignmentState::Orphaned { was_alone } } else { TaskAssignmentState::Live }
+            if is_orphaned(czxid) {
+                TaskAssignmentState::Orphaned { was_alone, czxid }
+            } else {
+                TaskAssignmentState::Live
+            }
         };
         Ok(Some(created.into_iter().map(|(task, czxid)| (task, holding(czxid))).collect()))
     }
