@@ -132,8 +132,9 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         for request in self.pending.drain_queued() {
             self.complete(request.responder, Err(cause.clone()));
         }
-        let auths = std::mem::take(&mut self.auths);
-        for responder in auths.into_iter().flat_map(|auth| auth.responders) {
+        // Keep the credentials, because a server may require them for a close in the background.
+        let auth_calls: Vec<_> = self.auths.iter_mut().flat_map(|auth| std::mem::take(&mut auth.responders)).collect();
+        for responder in auth_calls {
             self.complete(Some(responder), Err(cause.clone()));
         }
         let kind = EventKind::from_final_state(state);

@@ -70,11 +70,25 @@ fn close_is_retried_in_the_background() {
     harness.log();
     let connect_request = harness.accept();
     assert_eq!(connect_request.session_id, ID);
-    assert_eq!(harness.ops(), [OpCode::CloseSession], "no watches, no credentials");
+    assert_eq!(harness.ops(), [OpCode::CloseSession], "no watches are restored");
     assert!(!harness.session.is_ended());
     harness.reply(2, 2, 0);
     assert!(harness.session.is_ended());
     assert_eq!(harness.log(), ["disconnect"], "the Closed state was already published");
+}
+
+/// Regression test: the client discarded its credentials when the close moved to the background. A server that requires
+/// authentication then refused the close, and kept the ephemeral znodes until the session expired.
+#[test]
+fn background_close_sends_the_credentials() {
+    let mut harness = SessionHarness::with(1, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    harness.accept();
+    harness.fail_connection();
+    let close = harness.close();
+    harness.fail_connection();
+    assert!(close.is_connection_loss());
+    harness.accept();
+    assert_eq!(harness.ops(), [OpCode::Auth, OpCode::CloseSession]);
 }
 
 #[test]
