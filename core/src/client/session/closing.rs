@@ -12,7 +12,7 @@ use bytes::{Bytes, BytesMut};
 use super::request::{
     CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind, UnsentRequest, WatchSink,
 };
-use super::{ClientSession, ConnectionState};
+use super::{ClientSession, ConnectionState, SessionOrigin};
 use crate::client::State;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
@@ -101,7 +101,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 
     /// Returns whether the client is resuming a session and has not connected yet.
     fn is_resume_pending(&self) -> bool {
-        self.id != 0 && self.connections == 0
+        self.origin == SessionOrigin::Resumed && self.connections == 0
     }
 
     /// Returns whether the ensemble may still hold the session. A session created on a read-only server ends with its

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use super::harness::SessionHarness;
 use crate::client::net::login::SaslExchange;
+use crate::client::session::request::SessionCommand;
 use crate::client::{ConnectFailure, State};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{ReplyHeader, SaslToken};
@@ -115,4 +116,16 @@ fn a_session_that_is_closed_during_the_login_is_still_closed() {
     assert_eq!(harness.ops(), [OpCode::CloseSession]);
     harness.reply(1, 1, 0);
     assert!(closed.is_ok() && harness.state() == State::Closed);
+}
+
+/// Regression test: a client that was dropped during its first login took its new session for one that it was resuming,
+/// and left it to expire.
+#[test]
+fn drop_during_the_first_login_closes_the_session() {
+    let mut harness = harness(1);
+    harness.accept();
+    harness.command(SessionCommand::Close(None));
+    assert!(!harness.session.is_ended());
+    log_in(&mut harness);
+    assert_eq!(harness.ops(), [OpCode::CloseSession]);
 }
