@@ -11,8 +11,8 @@ use super::request::{CallResponder, ClientSessionElapsedTime, SessionControlRequ
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
-    ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingReservedXidRequests, SessionOutput, backoff,
-    rewatch,
+    ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingReservedXidRequests, SessionOrigin, SessionOutput,
+    backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
 use crate::client::event::EventKind;
@@ -232,8 +232,9 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteServerSearch::begin(now));
         self.set_state(if read_only { State::ConnectedReadOnly } else { State::Connected });
         // A server that requires authentication renews the session only once it has the credentials. So after a
-        // reconnect with credentials, the auth reply extends `valid_until`, and the handshake does not.
-        if self.can_extend_validity() && (!is_reconnect || self.auths.is_empty()) {
+        // reconnect or a resume with credentials, the auth reply extends `valid_until`, and the handshake does not.
+        let is_new = !is_reconnect && self.origin == SessionOrigin::New;
+        if self.can_extend_validity() && (is_new || self.auths.is_empty()) {
             self.valid_until = Some(sent_at + self.timeout);
         }
         self.restore_auth_and_watches(now);

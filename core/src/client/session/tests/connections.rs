@@ -92,6 +92,21 @@ fn resume_sends_the_given_credentials() {
     assert_eq!(harness.state(), State::Expired);
 }
 
+/// Regression test: the handshake of a resume started `valid_until`, although a server that requires authentication
+/// renews the session only once it has the credentials.
+#[test]
+fn resume_with_credentials_is_valid_only_after_the_auth_reply() {
+    let mut harness = SessionHarness::with(1, |config| {
+        config.resume = Some(SessionCredentials { id: ID, password: [3; 16], last_zxid: Zxid(4) });
+        config.auths = vec![("digest".into(), "bob:secret".into())];
+    });
+    harness.accept();
+    assert_eq!(harness.ops(), [OpCode::Auth]);
+    assert_eq!(harness.valid_until(), None);
+    harness.reply(xid::AUTH, 0, 0);
+    assert_eq!(harness.valid_until(), Some(TIMEOUT));
+}
+
 /// Regression test: a response with a different session ID was accepted as the old session, so a lock holder stayed
 /// `Connected` after losing its ephemeral znode.
 #[test]
