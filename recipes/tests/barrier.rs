@@ -10,7 +10,7 @@ use crate::support::{
     start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::double_barrier::DoubleBarrierGuard;
 use menagerie_recipes::{Barrier, DoubleBarrier, Error, LossReason};
 use tokio::task::JoinHandle;
@@ -273,6 +273,31 @@ async fn scenario_16_abandoned_entries_are_not_counted() -> TestResult {
     drop((first, second));
     wait_for_children(&service, &path, 0).await?;
     assert!(matches!(barrier.enter(0).await, Err(Error::Invalid(_))));
+    Ok(())
+}
+
+/// Regression test: a participant cancelled its entry and entered again before the background delete of its first znode
+/// had succeeded. It counted both znodes, and passed a barrier for two on its own. Here an ACL delays the delete; a
+/// lost connection has the same effect.
+#[tokio::test]
+async fn participant_does_not_count_its_own_abandoned_entry() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("double");
+    service.create_znode(&path).await?;
+    let abandoned = enter(&client, &path, 2);
+    wait_for_children(&service, &path, 1).await?;
+    service.set_permissions(&path, "crwa").await?;
+    abandoned.abort();
+    assert!(abandoned.await.is_err_and(|error| error.is_cancelled()));
+    let alone = soon("the second attempt returns", enter(&client, &path, 2)).await??;
+    assert!(matches!(&alone, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{alone:?}");
+
+    service.set_permissions(&path, "cdrwa").await?;
+    let (first, second) = (enter(&client, &path, 2), enter(&client, &path, 2));
+    let (first, second) =
+        (soon("the participant enters", first).await???, soon("the participant enters", second).await???);
+    soon("both participants leave", async { tokio::try_join!(first.leave(), second.leave()) }).await??;
+    wait_for_children(&service, &path, 0).await?;
     Ok(())
 }
 

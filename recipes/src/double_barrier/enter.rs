@@ -9,6 +9,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tracing::{Instrument, debug, debug_span};
 
 use super::DoubleBarrierGuard;
+use super::abandoned::{BarrierEntryAttempt, delete_abandoned};
 use super::state::{DoubleBarrierState, created_before, ready_path, stats_created_before};
 use crate::common::error::{Error, LossReason};
 use crate::common::random;
@@ -151,14 +152,18 @@ impl DoubleBarrierBuilder {
         }
         let client = ambient::resolve(self.client, &self.path).await?;
         let DoubleBarrierBuilder { path: directory, size, parents, .. } = self;
-        let member_path = path::join(&directory, &random::guid().to_string());
+        delete_abandoned(&client, &directory).await?;
+        let name = random::guid().to_string();
+        let member_path = path::join(&directory, &name);
         // `ready` is persistent, so the last member to leave must delete it too.
         let target = CleanupTarget::WithLastSibling { path: member_path.clone(), sibling: ready_path(&directory) };
         let cleanup = CleanupGuard::arm_for(&client, CreateMode::Persistent, target);
+        let attempt = BarrierEntryAttempt::start(&client, &directory, name, &cleanup);
         let node = join(&client, &directory, member_path, parents).await?;
         let node_loss = watch_node(&client, &node);
         let mut waiting = WaitingBarrierMember { client, directory, size, node, node_loss };
         let opened = waiting.wait().await?;
+        attempt.mark_admitted();
         let WaitingBarrierMember { client, directory, node, node_loss, .. } = waiting;
         // A disconnected member counts as inside until its session expires.
         let hold_options = HoldOptions::until_expiry("double_barrier");

@@ -21,7 +21,7 @@
 //!   member inside counts as having left in the same cases. Waiters continue after a disconnect, even if the barrier
 //!   opened and the others left in the meantime, and fail if their session expires. If a whole generation dies, its
 //!   leftover `ready` znode admits no one; it keeps `<path>` from being removed until the next generation deletes it. A
-//!   lost reply never creates a second member.
+//!   lost reply never creates a second member, and neither does entering again after a timeout or a cancellation.
 //! * **Fencing.** None: other members may leave or die at any time.
 //! * **Cancel safety.** Dropping a future or a [`DoubleBarrierGuard`] at any point leaves no znode or watch behind.
 //! * **Layout.** As in Apache Curator's `DistributedDoubleBarrier`, each member is an ephemeral znode `<path>/<uuid>`,
@@ -30,6 +30,7 @@
 //!   clients that do not write this data, such as Curator, the `czxid` of `ready` is used instead.
 //! * **Testing.** Tested with disconnects, lost replies and session expiry.
 
+mod abandoned;
 mod enter;
 mod guard;
 mod state;
