@@ -604,3 +604,19 @@ async fn leader_work_can_borrow_local_variables() -> TestResult {
     assert!(epochs.is_sorted() && epochs.len() == 3, "{epochs:?}");
     Ok(())
 }
+
+/// Regression test: after a run was cancelled, its role stayed `Leader`, although the candidate had resigned. A health
+/// check then showed two leaders.
+#[tokio::test]
+async fn role_shows_the_end_of_a_cancelled_run() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let election = Election::at(service.path("leader")).on(&client);
+    let run = election.run("a", lead_until_lost);
+    let mut role = run.role();
+    let run = tokio::spawn(run.into_future());
+    wait_for_role(&mut role, "a leads", is_leader).await?;
+    run.abort();
+    assert!(run.await.is_err_and(|error| error.is_cancelled()));
+    assert_eq!(*role.borrow(), CandidateRole::Absent);
+    Ok(())
+}

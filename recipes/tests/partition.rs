@@ -482,3 +482,21 @@ async fn foreign_contender_on_an_item_stops_the_member_with_an_error() -> TestRe
     assert!(matches!(shares.leave().await, Err(Error::Lost { loss: LossReason::SessionClosed, .. })));
     service.assert_no_watches().await
 }
+
+/// Regression test: the assignment still listed a member's items after the member had left or was dropped.
+#[tokio::test]
+async fn assignment_shows_the_end_of_a_membership() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for name in ["left", "dropped"] {
+        let shares = join_immediately(&client, &service.path(name), "a", 1).await?;
+        let mut assignment = shares.assignment();
+        soon("the item is assigned", assignment.wait_for(|assignment| !assignment.items.is_empty())).await??;
+        if name == "left" {
+            soon("the member leaves", shares.leave()).await??;
+        } else {
+            drop(shares);
+        }
+        soon("no item is assigned", assignment.wait_for(|assignment| assignment.items.is_empty())).await??;
+    }
+    Ok(())
+}

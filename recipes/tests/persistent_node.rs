@@ -298,3 +298,21 @@ async fn refused_removal_keeps_the_touch_child_of_the_next_owner() -> TestResult
     assert_eq!(service.children(&path).await?, ["touch"]);
     Ok(())
 }
+
+/// Regression test: the status stayed `Present` after the znode was removed or its handle was dropped. Group members
+/// and service registrations had the same bug.
+#[tokio::test]
+async fn status_shows_the_end_of_a_removed_znode() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for name in ["removed", "dropped"] {
+        let node = PersistentNode::start(service.path(name), PersistentNodeKind::Ephemeral, "").on(&client).await?;
+        let mut status = node.status();
+        if name == "removed" {
+            node.remove().await?;
+        } else {
+            drop(node);
+        }
+        soon("the znode is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent))).await??;
+    }
+    Ok(())
+}

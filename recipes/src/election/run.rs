@@ -88,7 +88,8 @@ impl<F> ElectionRunBuilder<'_, F> {
         ElectionRunBuilder { candidate, work, role: watch::Sender::new(CandidateRole::Absent), lifetime: PhantomData }
     }
 
-    /// Returns a receiver for the candidate's current role. The channel closes when the run ends.
+    /// Returns a receiver for the candidate's current role. When the run ends or is cancelled, the role becomes
+    /// [`CandidateRole::Absent`] and the channel closes.
     pub fn role(&self) -> watch::Receiver<CandidateRole> {
         self.role.subscribe()
     }
@@ -198,7 +199,6 @@ where
     let mut backoff = ResettingBackoff::new();
     loop {
         let ended = run_term(&candidate, &session, &mut work, &role, &shutdown).await;
-        role.send_replace(CandidateRole::Absent);
         candidate.resume = false;
         match ended {
             Ok(ControlFlow::Break(value)) => return Ok(Some(value)),
@@ -230,6 +230,7 @@ where
     F: FnMut(LeaderContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
+    let _absent_on_drop = AbsentOnDrop(role);
     let set_role = |new: CandidateRole| {
         role.send_if_modified(|known| std::mem::replace(known, new) != new);
     };
@@ -280,5 +281,14 @@ where
             Ok(()) => {}
         }
         return Ok(done);
+    }
+}
+
+/// A drop guard that resets the role at the end of a term, including a term that is cancelled or whose work panics.
+struct AbsentOnDrop<'a>(&'a watch::Sender<CandidateRole>);
+
+impl Drop for AbsentOnDrop<'_> {
+    fn drop(&mut self) {
+        self.0.send_replace(CandidateRole::Absent);
     }
 }

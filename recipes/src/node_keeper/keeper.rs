@@ -228,6 +228,7 @@ async fn run(
     tokio::select! {
         biased;
         request = remove_rx.recv() => {
+            status.send_replace(PersistentNodeStatus::Absent);
             // `None` means that all handles were dropped. Dropping the reconciler then deletes the znode in the
             // background.
             if let Some(reply) = request {

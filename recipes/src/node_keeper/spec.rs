@@ -61,7 +61,8 @@ pub enum NodeConflictPolicy {
 #[derive(Debug, Clone)]
 #[non_exhaustive]
 pub enum PersistentNodeStatus {
-    /// The znode has not been created yet, is being recreated, or its path is taken by another session.
+    /// The znode has not been created yet, is being recreated, or its path is taken by another session. This is also
+    /// the final status once its handle has been dropped, or was used to remove it.
     Absent,
     /// The znode exists, as far as the client knows.
     Present {

@@ -28,6 +28,7 @@ pub struct PartitionAssignment {
     /// The IDs of the members that the items were divided among, sorted.
     pub members: Vec<String>,
     /// The items assigned to this member. It holds an item only after the previous holder has released it.
+    /// Empty once the member has begun to leave, or has failed.
     pub items: BTreeSet<String>,
 }
 

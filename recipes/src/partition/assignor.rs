@@ -107,7 +107,7 @@ impl PartitionAssignor {
                     }
                     Some(AssignorCommand::Leave(reply)) => return drop(reply.send(self.leave().await)),
                     // The handle was dropped. Dropping `self` removes the member and releases its shares.
-                    None => return,
+                    None => return self.publish_no_items(),
                 },
                 Some((item, outcome)) = self.item_tasks.running.next() => {
                     self.item_tasks.recalls.remove(&item);
@@ -131,13 +131,20 @@ impl PartitionAssignor {
             }
         };
         debug!(id = self.options.id, %error, "partition member stopped");
+        self.publish_no_items();
         drop(self.item_tasks.offers.send(Err(error)));
     }
 
     /// Deletes the member's znode and recalls its shares. The other members get each item as soon as it is released.
     async fn leave(mut self) -> Result<(), Error> {
+        self.publish_no_items();
         let (left, ()) = join(self.node.remove(), self.item_tasks.recall_all()).await;
         left
+    }
+
+    /// Clears the published items at the end of the membership, because the receivers can outlive it.
+    fn publish_no_items(&self) {
+        self.assignment.send_modify(|assignment| assignment.items.clear());
     }
 
     fn rebalance(&mut self) {
