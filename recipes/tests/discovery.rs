@@ -211,6 +211,30 @@ async fn conflicting_id_is_replaced_or_waited_for() -> TestResult {
     Ok(())
 }
 
+/// Regression test: after a new process had taken over the ID, the old process hung in `set_enabled(false)`, the first
+/// step of its shutdown, for as long as the new process ran.
+#[tokio::test]
+async fn replaced_instance_can_be_disabled() -> TestResult {
+    let service = TestService::start().await?;
+    let (old, new) = (service.client().await?, service.client().await?);
+    let base = service.path("services");
+    let former = ServiceRegistry::at(&base).on(&old).register(web("1")).await?;
+    let current = ServiceRegistry::at(&base).on(&new).register(web("1")).await?;
+    let mut status = former.status();
+    soon("the old registration is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent)))
+        .await??;
+    soon("the old instance is disabled", former.set_enabled(false)).await??;
+    assert!(ServiceResolver::<u32>::at(&base, "web").on(&new).await?.pick().is_some(), "the new one stays enabled");
+
+    // The old instance gets the ID back, but stays disabled.
+    current.unregister().await?;
+    soon("the old instance is back", status.wait_for(|status| matches!(status, PersistentNodeStatus::Present { .. })))
+        .await??;
+    let stored = serde_json::from_slice::<serde_json::Value>(&old.get_data(former.path()).await?.0)?;
+    assert_eq!(stored["enabled"], false);
+    Ok(())
+}
+
 /// Regression test: the replaced registration recreated its znode between the new owner's delete and create, and could
 /// win that race every time.
 #[tokio::test]

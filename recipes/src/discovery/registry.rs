@@ -164,6 +164,8 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
 
     /// Applies `change` to the instance record and waits until the znode has been updated in place.
     ///
+    /// If another registration has taken over the ID, this waits until the ID is free again.
+    ///
     /// # Errors
     /// - [`Error::Invalid`] if `change` modifies the name, ID or service type.
     /// - [`Error::Payload`] if the instance cannot be serialized.
@@ -192,12 +194,18 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
 
     /// Sets whether resolvers may pick this instance.
     ///
-    /// Disable an instance before shutdown to drain its work.
+    /// Disable an instance before shutdown to drain its work. If another registration has taken over the ID, this
+    /// instance is not listed, so disabling it returns without a write. It stays disabled if it gets the ID back.
     ///
     /// # Errors
     /// Same as [`RegistrationGuard::update`].
     pub async fn set_enabled(&self, enabled: bool) -> Result<(), Error> {
-        self.update(|instance| instance.enabled = enabled).await
+        tokio::select! {
+            // The update must be polled first, which queues it.
+            biased;
+            updated = self.update(|instance| instance.enabled = enabled) => updated,
+            () = self.node.displaced(), if !enabled => Ok(()),
+        }
     }
 
     /// Unregisters the instance and waits until its znode is deleted.

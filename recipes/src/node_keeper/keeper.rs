@@ -40,6 +40,8 @@ pub(crate) struct NodeKeeper {
     reverted: RevertedData,
     remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
+    /// `true` while another owner's znode occupies the path.
+    is_displaced: watch::Receiver<bool>,
     outage_limit: OutageLimit,
     /// Whether the end of the session deletes the znode. If not, a drop must delay the closing of the client.
     is_ephemeral: bool,
@@ -63,6 +65,7 @@ impl NodeKeeper {
         let (updates, updates_rx) = mpsc::unbounded_channel();
         let (remove_tx, remove_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
+        let (displaced_tx, is_displaced) = watch::channel(false);
         let (path, outage_limit) = (spec.path.clone(), OutageLimit::new(&spec.client));
         let reverted = RevertedData::default();
         let desired = DesiredData {
@@ -77,7 +80,7 @@ impl NodeKeeper {
         let close_delay = Arc::new(OnceLock::new());
         let task_delay = Arc::clone(&close_delay);
         spec.client.clone().spawn(async move {
-            run(spec, desired, remove_rx, status_tx).await;
+            run(spec, desired, remove_rx, status_tx, displaced_tx).await;
             drop(task_delay);
         });
         NodeKeeper {
@@ -88,6 +91,7 @@ impl NodeKeeper {
             reverted,
             remove_tx,
             status,
+            is_displaced,
             outage_limit,
             is_ephemeral,
             close_delay,
@@ -109,6 +113,17 @@ impl NodeKeeper {
 
     pub(crate) fn status(&self) -> watch::Receiver<PersistentNodeStatus> {
         self.status.clone()
+    }
+
+    /// Waits until another owner's znode occupies the path. Updates that were queued earlier are then included when
+    /// this keeper recreates its znode.
+    #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only service discovery uses it"))]
+    pub(crate) async fn displaced(&self) {
+        let mut is_displaced = self.is_displaced.clone();
+        let has_ended = is_displaced.wait_for(|is_displaced| *is_displaced).await.is_err();
+        if has_ended {
+            pending::<()>().await;
+        }
     }
 
     /// Returns a guard that keeps the znode in place after this `NodeKeeper` is dropped, for a caller that must delete
@@ -222,9 +237,10 @@ async fn run(
     mut desired: DesiredData,
     mut remove_rx: mpsc::UnboundedReceiver<NodeKeeperReplySender>,
     status: watch::Sender<PersistentNodeStatus>,
+    is_displaced: watch::Sender<bool>,
 ) {
     let client = spec.client.clone();
-    let mut reconciler = NodeReconciler::new(NodeSpec { client: client.bind_session(), ..spec });
+    let mut reconciler = NodeReconciler::new(NodeSpec { client: client.bind_session(), ..spec }, is_displaced);
     tokio::select! {
         biased;
         request = remove_rx.recv() => {

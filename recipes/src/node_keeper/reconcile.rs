@@ -44,10 +44,12 @@ pub(crate) struct NodeReconciler {
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
     backoff: ResettingBackoff,
+    /// `true` while this reconciler waits for another owner's znode at its path.
+    is_displaced: watch::Sender<bool>,
 }
 
 impl NodeReconciler {
-    pub(crate) fn new(spec: NodeSpec) -> Self {
+    pub(crate) fn new(spec: NodeSpec, is_displaced: watch::Sender<bool>) -> Self {
         let backoff = ResettingBackoff::new();
         let (in_doubt, is_synced, was_established) = (false, false, false);
         NodeReconciler {
@@ -62,6 +64,7 @@ impl NodeReconciler {
             create_permit: None,
             watch: None,
             backoff,
+            is_displaced,
         }
     }
 
@@ -291,7 +294,9 @@ impl NodeReconciler {
             return self.replace(stat).await;
         }
         debug!(path = self.spec.path, owner = stat.ephemeral_owner, "znode belongs to another owner; waiting");
+        self.is_displaced.send_replace(true);
         self.changed().await;
+        self.is_displaced.send_replace(false);
         Ok(())
     }
 
