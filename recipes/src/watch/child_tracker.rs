@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker, ready};
 use menagerie_core::client::{Client, Error, EventKind, OneshotWatch, PersistentWatch, WatchedEvent};
 use menagerie_core::wire::{AddWatchMode, ErrorCode, Stat, path};
 
-use crate::common::retry::{await_or_retry, until_answered};
+use crate::common::retry::{await_or_retry, pause_after, until_answered};
 
 /// A watch on a directory that reports each created or deleted child.
 #[derive(Debug)]
@@ -146,7 +146,17 @@ impl ChildTracker {
             let watch = || client.watch(&self.directory, AddWatchMode::PersistentRecursive);
             // Pipeline both requests so that they share one round trip.
             let (watching, reading) = (watch(), read());
-            match await_or_retry(watching, watch).await {
+            let (watched, reading) = match watching.await {
+                // Discard the pipelined listing. No event would report a change between it and the retried watch.
+                Err(error) if error.is_retryable() => {
+                    drop(reading);
+                    pause_after(&error).await;
+                    let watched = until_answered(watch).await;
+                    (watched, read())
+                }
+                watched => (watched, reading),
+            };
+            match watched {
                 Ok(watch) => {
                     let names = await_or_retry(reading, read).await;
                     self.watch = ChildTrackerWatch::Persistent(watch);
@@ -190,7 +200,9 @@ fn read(event: &WatchedEvent) -> Option<ChildChange> {
 #[cfg(test)]
 mod tests {
     use menagerie_core::embedded::Server;
-    use menagerie_core::wire::CreateMode;
+    use menagerie_core::wire::{CreateMode, OpCode};
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpStream};
 
     use super::*;
 
@@ -240,5 +252,58 @@ mod tests {
             assert_eq!(drain(&mut names, &client).await?, ["missing"]);
         }
         Ok(())
+    }
+
+    /// Regression test: if only the `addWatch` failed, the tracker retried it but kept the listing that was pipelined
+    /// with the first attempt. A child that was created between that listing and the retry was never reported.
+    #[tokio::test]
+    async fn child_created_before_a_retried_watch_is_listed() -> TestResult {
+        let server = Server::start().await?;
+        let other = Client::connect(server.connect_string()).await?;
+        other.create("/a", "", CreateMode::Persistent).await?;
+        let listener = TcpListener::bind("127.0.0.1:0").await?;
+        let address = listener.local_addr()?.to_string();
+        let observe = async {
+            let client = Client::connect(address).await?;
+            assert_eq!(drain(&mut ChildTracker::new("/a".to_owned()), &client).await?, ["list b"]);
+            TestResult::Ok(())
+        };
+        tokio::select! {
+            biased;
+            outcome = observe => outcome,
+            outcome = throttle_first_add_watch(&listener, &server, &other) => outcome,
+        }
+    }
+
+    /// Relays one connection, one request at a time. Answers the first `addWatch` with `THROTTLEDOP`, and creates
+    /// `/a/b` through `other` before it forwards the second. Returns only errors.
+    async fn throttle_first_add_watch(listener: &TcpListener, server: &Server, other: &Client) -> TestResult {
+        let (mut downstream, _) = listener.accept().await?;
+        let mut upstream = TcpStream::connect(server.connect_string()).await?;
+        let mut has_throttled = false;
+        loop {
+            let request = read_frame(&mut downstream).await?;
+            if request[8..12] == OpCode::AddWatch.code().to_be_bytes() {
+                if !std::mem::replace(&mut has_throttled, true) {
+                    let (length, zxid, code) = (16i32.to_be_bytes(), 0i64.to_be_bytes(), ErrorCode::ThrottledOp.code());
+                    let reply = [&length[..], &request[4..8], &zxid[..], &code.to_be_bytes()[..]].concat();
+                    downstream.write_all(&reply).await?;
+                    continue;
+                }
+                other.create("/a/b", "", CreateMode::Persistent).await?;
+            }
+            upstream.write_all(&request).await?;
+            let reply = read_frame(&mut upstream).await?;
+            downstream.write_all(&reply).await?;
+        }
+    }
+
+    /// Reads one frame, including its length prefix.
+    async fn read_frame(stream: &mut TcpStream) -> std::io::Result<Vec<u8>> {
+        let length = stream.read_u32().await?;
+        let mut frame = length.to_be_bytes().to_vec();
+        frame.resize(4 + length as usize, 0);
+        stream.read_exact(&mut frame[4..]).await?;
+        Ok(frame)
     }
 }
