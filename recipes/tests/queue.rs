@@ -118,6 +118,29 @@ async fn layout_mismatch_is_rejected() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a listing that failed the layout check was discarded, but the backlog counted as up to date. Other
+/// takes of the session then reported no error, and never saw the items in that listing.
+#[tokio::test]
+async fn items_are_delivered_after_a_foreign_item_is_removed() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    let [first, second] = [(); 2].map(|()| queue(&client, &path, QueueLayout::Curator));
+    put(&first, &["early"]).await?;
+    // After this take, `first` keeps the session's backlog alive.
+    take(&first).await?.ack().await?;
+    put(&queue(&client, &path, QueueLayout::CuratorPriority), &["foreign"]).await?;
+    let foreign = client.get_children(&path).await?.pop().ok_or("no foreign item")?;
+    put(&first, &["work"]).await?;
+    // The first take finds the foreign item in a watch event, and the later ones in a listing.
+    for attempt in 0..3 {
+        let refused = second.try_take().await;
+        assert!(matches!(&refused, Err(Error::ForeignNames { .. })), "attempt {attempt}: {refused:?}");
+    }
+    client.delete(&format!("{path}/{foreign}"), Version::Any).await?;
+    assert_eq!(drain(&second).await?, ["work"]);
+    Ok(())
+}
+
 /// Regression test: after a consumer throws an exception, Curator's priority and delay queues requeue the item under a
 /// plain name. Every `take` then failed with `ForeignNames`.
 #[tokio::test]

@@ -328,7 +328,8 @@ impl TrackedQueueContents {
                 }
                 names => {
                     let names = names?;
-                    config.check_layout(&names)?;
+                    // Other takes share this view, so it must stay stale while the index lacks the listing.
+                    config.check_layout(&names).inspect_err(|_| self.items.invalidate())?;
                     self.index.clear();
                     for name in &names {
                         self.index.add(name);
