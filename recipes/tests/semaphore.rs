@@ -5,7 +5,10 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy};
+use crate::support::{
+    ProxyFault, TestResult, TestService, eventually, soon, start_with_client, start_with_proxy, wait_for_fault,
+    wait_for_requests,
+};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
@@ -145,6 +148,33 @@ async fn waiters_follow_changes_of_a_shared_permit_count() -> TestResult {
     client.set_data(&count, "seven", Version::Any).await?;
     let malformed = pool.acquire().await;
     assert!(matches!(malformed, Err(Error::Malformed { .. })), "{malformed:?}");
+    Ok(())
+}
+
+/// Regression test: a contender read the shared limit, lost its connection, and then compared the old limit with the
+/// current leases. It got a permit although none had been free at any time.
+#[tokio::test]
+async fn limit_that_is_lowered_during_a_disconnect_is_respected() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Shared(service.path("count"))).on(&other);
+    pool.resize(1).await?;
+    let held = pool.acquire().await?;
+    let listings = proxy.request_count(OpCode::GetChildren2);
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetChildren2));
+    let mut waiter = tokio::spawn(pool.acquire().on(&client).into_future());
+    wait_for_fault(&proxy).await?;
+    pool.resize(0).await?;
+    held.release().await?;
+    proxy.heal();
+    tokio::select! {
+        biased;
+        permit = &mut waiter => return Err(format!("the wait ended although the limit is 0: {permit:?}").into()),
+        // The lost listing, its retry, and the listing for the new limit.
+        listed = wait_for_requests(&proxy, OpCode::GetChildren2, listings + 3) => listed?,
+    }
+    pool.resize(1).await?;
+    soon("the waiter acquires the permit", waiter).await???.release().await?;
     Ok(())
 }
 

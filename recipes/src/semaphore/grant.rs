@@ -45,8 +45,9 @@ impl PermitRequest {
 
     /// Returns `true` if enough permits are free right now.
     pub(super) async fn is_available(&self, client: &Client) -> Result<bool, Error> {
-        let limit = permits::read(client, &self.permits).await?.permits;
+        // Read the limit last. Only the head of the queue adds leases, so their number can only fall in between.
         let names = children_or_empty(client, &self.leases).await?;
+        let limit = permits::read(client, &self.permits).await?.permits;
         self.fits(names, limit)
     }
 
@@ -55,8 +56,12 @@ impl PermitRequest {
     async fn wait_until_available(&self, entry: &mut WaitQueueEntry) -> Result<OneshotWatch, Error> {
         let client = entry.client().clone();
         loop {
-            let limit = permits::read(&client, &self.permits).await?;
+            let mut limit = permits::read(&client, &self.permits).await?;
             let (names, changed) = self.list_leases(&client).await?;
+            // The listing may show releases that came after the limit was lowered.
+            if limit.is_outdated() {
+                continue;
+            }
             if self.fits(names, limit.permits)? {
                 return Ok(changed);
             }

@@ -1,5 +1,7 @@
 //! A semaphore's limit: either a fixed number that all clients agree on, or a shared number stored in a znode.
 
+use std::task::{Context, Waker};
+
 use menagerie_core::client::{Client, OneshotWatch, Version};
 use menagerie_core::wire::{CreateMode, path};
 
@@ -37,6 +39,13 @@ pub(super) struct WatchedPermitLimit {
     pub(super) permits: usize,
     /// The watch on the znode of a shared limit, or `None` for a fixed limit.
     pub(super) watch: Option<OneshotWatch>,
+}
+
+impl WatchedPermitLimit {
+    /// Returns `true` if the watch has fired, and consumes its event.
+    pub(super) fn is_outdated(&mut self) -> bool {
+        self.watch.as_mut().is_some_and(|watch| watch.poll_changed(&mut Context::from_waker(Waker::noop())).is_ready())
+    }
 }
 
 /// Reads the current limit.
