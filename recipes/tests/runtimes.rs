@@ -4,6 +4,8 @@
 
 use crate::support::{LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually, soon};
 use menagerie_core::client::Client;
+use menagerie_recipes::cache::CacheBuilder;
+use menagerie_recipes::codec::Text;
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::queue::Queue;
 use menagerie_recipes::semaphore::SemaphoreLimit;
@@ -102,4 +104,24 @@ fn promise_03_blocked_thread_does_not_expire_the_session() -> TestResult {
         guard.fenced().commit().await?;
         Ok(())
     })
+}
+
+/// Regression test: when the client's runtime shut down, a cache stopped updating but still reported that it was
+/// current.
+#[test]
+fn cache_is_not_current_after_the_clients_runtime_shuts_down() -> TestResult {
+    let runtime = Runtime::new()?;
+    let service = runtime.block_on(TestService::start())?;
+    let short_lived = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let cache = short_lived.block_on(async {
+        let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+        let client = client.dedicated_thread(false).connect().await?;
+        let cache = CacheBuilder::<String>::new(service.path("settings"), Text).on(&client).await?;
+        cache.ready().await?;
+        TestResult::Ok(cache)
+    })?;
+    assert!(cache.is_current());
+    drop(short_lived);
+    assert!(!cache.is_current());
+    Ok(())
 }

@@ -123,7 +123,8 @@ impl<T: Send + Sync + 'static> Cache<T> {
         self.snapshot().get(path).cloned()
     }
 
-    /// Returns `true` if the subtree is fully loaded and the connection is not known to be lost.
+    /// Returns `true` if the subtree is fully loaded, the cache is still updated, and the connection is not known to be
+    /// lost.
     pub fn is_current(&self) -> bool {
         self.mirror.is_current()
     }

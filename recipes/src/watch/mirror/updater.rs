@@ -271,13 +271,22 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
             _ => CacheEntry::read(path, stat, (self.decode)(data)),
         }
     }
+}
 
+impl<T> MirrorUpdater<T> {
     fn suspend(&self) {
         self.view.send_if_modified(|view| {
             let was_current = std::mem::take(&mut view.is_current);
             view.suspensions += u64::from(was_current);
             was_current
         });
+    }
+}
+
+impl<T> Drop for MirrorUpdater<T> {
+    fn drop(&mut self) {
+        // The task ends without an error if its runtime shuts down, or if the application's codec or filter panics.
+        self.suspend();
     }
 }
 
