@@ -32,6 +32,9 @@ const CLOSE_TIMEOUT: Duration = Duration::from_secs(5);
 /// continue while the program's own threads block. If the session expires, its guards are lost, and the client
 /// starts a new session.
 ///
+/// It cannot be used inside `spawn_blocking`, because tokio gives no way to distinguish such a thread from an async
+/// task. There, call [`Handle::block_on`] on the current runtime with the recipe instead.
+///
 /// Dropping the runtime finishes pending releases and then closes the session. This takes several seconds if no server
 /// responds, or if a guard or a clone of the client is still alive. Any remaining guards are then lost.
 ///
@@ -146,7 +149,8 @@ impl Drop for BackgroundRuntime {
 
 fn ensure_not_in_runtime() -> Result<(), Error> {
     if Handle::try_current().is_ok() {
-        let message = "cannot block inside an async runtime, as that stalls other tasks: await the recipe instead";
+        let message = "cannot block inside an async runtime, as that stalls other tasks: await the recipe \
+                       instead, or use `Handle::current().block_on` inside `spawn_blocking`";
         return Err(Error::Invalid(message.to_owned()));
     }
     Ok(())
