@@ -502,6 +502,19 @@ fn client_address_can_come_from_server_list() {
     assert_eq!(read_as(2, list).unwrap().client_address, None);
 }
 
+/// Regression test: `clientPort=2185` was refused if `server.N` had the same port with a host. ZooKeeper listens on the
+/// listed address.
+#[test]
+fn listed_host_narrows_a_wildcard_client_address() {
+    let address = |listed: &str, keys: &str| {
+        read_as(1, &format!("dataDir=/d\nserver.1=a:1:2;{listed}\n{keys}")).ok().and_then(|it| it.client_address)
+    };
+    for keys in ["clientPort=2185", "clientPort=2185\nclientPortAddress=0.0.0.0"] {
+        assert_eq!(address("127.0.0.1:2185", keys), Some(([127, 0, 0, 1], 2185).into()), "{keys}");
+    }
+    assert_eq!(address("2185", "clientPort=2185\nclientPortAddress=127.0.0.1"), None);
+}
+
 #[test]
 fn load_reads_the_dynamic_file_and_myid() {
     let dir = tempfile::tempdir().unwrap();

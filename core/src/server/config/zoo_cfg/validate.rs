@@ -137,7 +137,7 @@ impl ConfigDraft {
     }
 
     /// Returns the address from a pair of port and host keys, or from the server list. If both are set, they must
-    /// agree.
+    /// agree. As in ZooKeeper, a wildcard address in the keys agrees with any listed host, which is then used.
     fn address(
         &self,
         [port_key, host_key]: [&str; 2],
@@ -156,8 +156,10 @@ impl ConfigDraft {
             return Ok(given);
         };
         let listed = self.resolve(&format!("server.{id}"), &client.host, client.port)?;
+        let agrees =
+            |given: SocketAddr| given == listed || (given.ip().is_unspecified() && given.port() == listed.port());
         match given {
-            Some(given) if given != listed => Err(self.contradiction(format!(
+            Some(given) if !agrees(given) => Err(self.contradiction(format!(
                 "{port_key} and {host_key} say {given}, server.{id} says {listed}: they must agree; change or \
                  remove one"
             ))),
