@@ -3,6 +3,7 @@
 //! Handles comments, escapes, continuation lines and the three key separators (`=`, `:` and whitespace). It does not
 //! interpret the keys.
 
+use std::fmt::Write;
 use std::iter::Peekable;
 use std::str::Chars;
 
@@ -65,6 +66,22 @@ pub fn parse(bytes: &[u8]) -> Result<Vec<PropertyEntry>, PropertiesSyntaxError> 
         properties.push(PropertyEntry { key, value, line, before_hash });
     }
     Ok(properties)
+}
+
+/// Escapes `value` for a properties file. The result is printable ASCII, and has no trailing comment.
+pub fn escape_value(value: &str) -> String {
+    let mut escaped = String::with_capacity(value.len());
+    for unit in value.encode_utf16() {
+        match char::from_u32(unit.into()) {
+            Some(special @ ('\\' | '#')) => escaped.extend(['\\', special]),
+            Some(plain @ ' '..='~') => escaped.push(plain),
+            _ => {
+                // Writing to a `String` cannot fail.
+                let _ = write!(escaped, "\\u{unit:04x}");
+            }
+        }
+    }
+    escaped
 }
 
 /// Splits at `\n`, `\r` and `\r\n`.
@@ -180,7 +197,6 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
     use proptest::prelude::*;
-    use std::fmt::Write;
 
     fn pairs(text: &[u8]) -> Vec<(String, String, usize)> {
         parse(text).unwrap().into_iter().map(|p| (p.key, p.value, p.line)).collect()

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::path::Path;
 
-use menagerie_core::properties::PropertyEntry;
+use menagerie_core::properties::{PropertyEntry, escape_value};
 use menagerie_core::server::config::ConfigError;
 
 use super::variables::{EnvVariables, contradiction, split_list};
@@ -226,15 +226,7 @@ impl fmt::Display for ZooCfgBuilder {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "# Generated from environment variables. Delete this file to regenerate it.")?;
         for (key, value) in &self.values {
-            write!(f, "{key}=")?;
-            for unit in value.encode_utf16() {
-                match char::from_u32(unit.into()) {
-                    Some(special @ ('\\' | '#')) => write!(f, "\\{special}")?,
-                    Some(plain @ ' '..='~') => write!(f, "{plain}")?,
-                    _ => write!(f, "\\u{unit:04x}")?,
-                }
-            }
-            writeln!(f)?;
+            writeln!(f, "{key}={}", escape_value(value))?;
         }
         Ok(())
     }

@@ -114,12 +114,8 @@ fn rewrite(old: &[u8], dynamic: &Path, has_client_address: bool) -> io::Result<(
         // Without an empty line, the appended key would become part of the last value.
         new.push(b'\n');
     }
-    let name = dynamic.to_str().filter(|name| !name.contains(['\\', '\n', '\r'])).ok_or_else(|| {
-        io::Error::new(
-            io::ErrorKind::InvalidInput,
-            "the path of zoo.cfg is not UTF-8, or contains a backslash or line break",
-        )
-    })?;
+    let not_utf8 = || io::Error::new(io::ErrorKind::InvalidInput, "the path of zoo.cfg is not UTF-8");
+    let name = properties::escape_value(dynamic.to_str().ok_or_else(not_utf8)?);
     new.extend_from_slice(format!("dynamicConfigFile={name}\n").as_bytes());
     Ok((new, previous_file))
 }
@@ -262,6 +258,18 @@ mod tests {
         for end in ["", "\n", "\r\n", "\r"] {
             let old = format!("server.1=a:1:2\ntickTime=2000\\{end}");
             assert_eq!(keys_after_rewrite(&old), ["tickTime", "dynamicConfigFile"], "{end:?}");
+        }
+    }
+
+    /// Regression test: `dynamicConfigFile` was written as UTF-8 but is read as ISO-8859-1, so a member whose `zoo.cfg`
+    /// had a non-ASCII path could not restart.
+    #[test]
+    fn rewrite_escapes_the_path_of_the_dynamic_file() {
+        for path in ["/srv/données/zoo.cfg.dynamic.1", "/srv/配置/zoo.cfg.dynamic.1", "/srv/zk #1/zoo.cfg.dynamic.1"]
+        {
+            let (new, _) = rewrite(b"tickTime=2000\n", Path::new(path), false).unwrap();
+            let read = properties::parse(&new).unwrap().pop().unwrap();
+            assert_eq!((read.value.as_str(), read.before_hash), (path, None));
         }
     }
 
