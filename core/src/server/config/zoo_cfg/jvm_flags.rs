@@ -19,6 +19,7 @@ const FILE_ONLY_KEYS: &[&str] = &[
     "dynamicConfigFile",
     "electionAlg",
     "initLimit",
+    "localSessions",
     "maxClientCnxns",
     "maxSessionTimeout",
     "metricsProvider.",
@@ -26,6 +27,7 @@ const FILE_ONLY_KEYS: &[&str] = &[
     "observerMasterPort",
     "oraclePath",
     "peerType",
+    "portUnification",
     "quorum.auth.",
     "quorumListenOnAllIPs",
     "reconfigEnabled",
@@ -89,5 +91,15 @@ mod tests {
         let read = settings("-Dzookeeper.multiAddress.enabled=true");
         let read = read.into_iter().map(|setting| [setting.key, setting.value].join("="));
         assert_eq!(read.collect::<Vec<_>>(), ["multiAddress.enabled=true"]);
+    }
+
+    /// Regression test: three flags that ZooKeeper ignores took effect after a migration. They let members connect
+    /// without TLS, and made the creation of ephemeral znodes fail.
+    #[test]
+    fn flags_that_zookeeper_ignores_have_no_effect() {
+        let flags = "-Dzookeeper.portUnification=true -Dzookeeper.localSessionsEnabled=true \
+            -Dzookeeper.localSessionsUpgradingEnabled=true -Dzookeeper.client.portUnification=true";
+        let keys: Vec<String> = settings(flags).into_iter().map(|setting| setting.key).collect();
+        assert_eq!(keys, ["client.portUnification"]);
     }
 }
