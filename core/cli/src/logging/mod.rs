@@ -6,6 +6,7 @@ mod rate_limit;
 mod stderr;
 
 use std::io::{self, IsTerminal};
+use std::path::Path;
 
 use menagerie_core::server::config::{AuditConfig, AuditFormat};
 use rustix::fs::Mode;
@@ -33,10 +34,18 @@ pub enum LogFormat {
 
 /// The audit log file could not be opened for writing.
 #[derive(Debug, thiserror::Error)]
-#[error("audit.file={file}: {source}: choose a file in a directory that this user can write to")]
-pub struct AuditFileError {
-    file: String,
-    source: InitError,
+pub enum AuditFileError {
+    /// The daily file or the link to it could not be created.
+    #[error("audit.file={file}: {source}: choose a file in a directory that this user can write to")]
+    Create {
+        /// The value of `audit.file`.
+        file: String,
+        /// The error of the file appender.
+        source: InitError,
+    },
+    /// The configured path exists, and is not a link to a daily file.
+    #[error("audit.file={0} exists, and a link to the daily file would replace it: move it, or choose another name")]
+    Occupied(String),
 }
 
 type BoxedLayer = Box<dyn Layer<Registry> + Send + Sync>;
@@ -86,11 +95,23 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedLayer, A
     let inherited = umask(Mode::RWXO);
     umask(inherited | Mode::RWXO);
     let name = file.file_name().unwrap_or_default().to_string_lossy().into_owned();
+    if is_occupied(file, &name) {
+        return Err(AuditFileError::Occupied(file.display().to_string()));
+    }
     let builder = RollingFileAppender::builder().rotation(Rotation::DAILY).max_log_files(audit.max_files);
     let builder = builder.filename_prefix(&*name).latest_symlink(&*name);
     let opened = builder.build(file.parent().unwrap_or(file));
-    let opened = opened.map_err(|source| AuditFileError { file: file.display().to_string(), source })?;
+    let opened = opened.map_err(|source| AuditFileError::Create { file: file.display().to_string(), source })?;
     Ok(audit_layer(audit.format, opened))
+}
+
+/// Returns whether `file`, whose file name is `name`, exists and is not a link to one of its daily files. The appender
+/// would delete it to create that link.
+fn is_occupied(file: &Path, name: &str) -> bool {
+    match file.read_link() {
+        Ok(target) => !target.file_name().unwrap_or_default().to_string_lossy().starts_with(&format!("{name}.")),
+        Err(_) => file.exists(),
+    }
 }
 
 fn audit_layer<W: for<'a> MakeWriter<'a> + Send + Sync + 'static>(format: AuditFormat, writer: W) -> BoxedLayer {
@@ -99,5 +120,33 @@ fn audit_layer<W: for<'a> MakeWriter<'a> + Send + Sync + 'static>(format: AuditF
     match format {
         AuditFormat::Text => layer.event_format(AuditTextFormatter::new()).with_filter(only).boxed(),
         AuditFormat::Json => layer.json().flatten_event(true).with_filter(only).boxed(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests with real files")]
+    use std::fs;
+
+    use super::*;
+
+    fn can_open(file: &Path, max_files: usize) -> bool {
+        let audit = AuditConfig { enabled: true, file: Some(file.to_owned()), max_files, ..AuditConfig::default() };
+        open_audit_layer(&audit, LogFormat::Text).is_ok()
+    }
+
+    /// Regression test: an existing file at `audit.file`, such as ZooKeeper's audit log, was deleted at startup.
+    #[test]
+    fn existing_audit_file_is_not_replaced() {
+        let directory = tempfile::tempdir().unwrap();
+        let [file, link, own] = ["old.log", "link.log", "audit.log"].map(|name| directory.path().join(name));
+        fs::write(&file, "records").unwrap();
+        std::os::unix::fs::symlink(&file, &link).unwrap();
+        for path in [&file, &link] {
+            assert!(!can_open(path, 30));
+            assert_eq!(fs::read_to_string(path).unwrap(), "records");
+        }
+        assert!(can_open(&own, 30));
+        assert!(can_open(&own, 30), "a restart replaces the server's own link");
     }
 }
