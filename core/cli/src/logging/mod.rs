@@ -100,7 +100,9 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedLayer, A
     }
     let builder = RollingFileAppender::builder().rotation(Rotation::DAILY).max_log_files(audit.max_files);
     let builder = builder.filename_prefix(&*name).latest_symlink(&*name);
-    let opened = builder.build(file.parent().unwrap_or(file));
+    // The appender uses the directory in the link's target, and cannot list an empty path to delete old files.
+    let absolute = std::path::absolute(file).unwrap_or_else(|_| file.clone());
+    let opened = builder.build(absolute.parent().unwrap_or(&absolute));
     let opened = opened.map_err(|source| AuditFileError::Create { file: file.display().to_string(), source })?;
     Ok(audit_layer(audit.format, opened))
 }
@@ -148,5 +150,17 @@ mod tests {
         }
         assert!(can_open(&own, 30));
         assert!(can_open(&own, 30), "a restart replaces the server's own link");
+    }
+
+    /// Regression test: a relative `audit.file` became a dangling link. Without a directory in it, old files were never
+    /// deleted.
+    #[test]
+    fn relative_audit_file_links_to_the_daily_file() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("audit.log");
+        // Starting at `src` makes the path valid only from the working directory.
+        let to_root = "../".repeat(std::env::current_dir().unwrap().components().count());
+        assert!(can_open(&Path::new("src").join(to_root).join(file.strip_prefix("/").unwrap()), 30));
+        assert!(file.is_file());
     }
 }
