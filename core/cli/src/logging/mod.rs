@@ -98,7 +98,8 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedLayer, A
     if is_occupied(file, &name) {
         return Err(AuditFileError::Occupied(file.display().to_string()));
     }
-    let builder = RollingFileAppender::builder().rotation(Rotation::DAILY).max_log_files(audit.max_files);
+    // The appender makes room for a new file at every start, even if the current day's file exists.
+    let builder = RollingFileAppender::builder().rotation(Rotation::DAILY).max_log_files(audit.max_files + 1);
     let builder = builder.filename_prefix(&*name).latest_symlink(&*name);
     // The appender uses the directory in the link's target, and cannot list an empty path to delete old files.
     let absolute = std::path::absolute(file).unwrap_or_else(|_| file.clone());
@@ -162,5 +163,17 @@ mod tests {
         let to_root = "../".repeat(std::env::current_dir().unwrap().components().count());
         assert!(can_open(&Path::new("src").join(to_root).join(file.strip_prefix("/").unwrap()), 30));
         assert!(file.is_file());
+    }
+
+    /// Regression test: a restart left one file fewer than `audit.maxFiles`. With 1, it erased the current day's log.
+    #[test]
+    fn restart_keeps_max_files_audit_files() {
+        let directory = tempfile::tempdir().unwrap();
+        let file = directory.path().join("audit.log");
+        assert!(can_open(&file, 1));
+        let daily = file.canonicalize().unwrap();
+        fs::write(&daily, "records").unwrap();
+        assert!(can_open(&file, 1));
+        assert_eq!(fs::read_to_string(&daily).unwrap(), "records");
     }
 }

@@ -13,7 +13,7 @@ pub struct AuditConfig {
     pub file: Option<PathBuf>,
     /// `audit.format`: the output format of audit records.
     pub format: AuditFormat,
-    /// `audit.maxFiles`: the number of daily files to keep.
+    /// `audit.maxFiles`: the number of daily files to keep. One more may remain.
     pub max_files: usize,
 }
 
