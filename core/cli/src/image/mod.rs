@@ -139,7 +139,7 @@ fn load(
 }
 
 /// Fails if an existing `zoo.cfg` would make the server ignore a member list or a security setting in the variables.
-/// A different member list is accepted, because `reconfig` changes it.
+/// A different member list is accepted, including its secure port, because `reconfig` changes it.
 fn check_existing_file(
     file: &Path,
     entries: &[PropertyEntry],
@@ -149,7 +149,12 @@ fn check_existing_file(
     let ignored = if settings.member_count() > 1 && !config.is_distributed() {
         Some("the member list")
     } else {
-        settings.unapplied_security_key(entries)
+        let own = config.ensemble.as_ref().zip(config.server_id).and_then(|(list, id)| list.members.get(&id));
+        let has_dynamic_secure_port = own.is_some_and(|own| own.secure_client.is_some())
+            && entries.iter().any(|entry| entry.key == "dynamicConfigFile");
+        settings
+            .unapplied_security_keys(entries)
+            .find(|key| !(has_dynamic_secure_port && key.starts_with("secureClientPort")))
     };
     let Some(ignored) = ignored else { return Ok(()) };
     Err(contradiction(format!(

@@ -101,10 +101,10 @@ impl ZooCfgBuilder {
         self.listed_servers().count()
     }
 
-    /// Returns the first encryption or authentication key of these settings that the `existing` entries of a `zoo.cfg`
-    /// lack or set to a different value.
-    pub(super) fn unapplied_security_key(&self, existing: &[PropertyEntry]) -> Option<&str> {
-        self.values.iter().find_map(|(key, value)| {
+    /// Returns the encryption and authentication keys of these settings that the `existing` entries of a `zoo.cfg` lack
+    /// or set to a different value.
+    pub(super) fn unapplied_security_keys(&self, existing: &[PropertyEntry]) -> impl Iterator<Item = &str> {
+        self.values.iter().filter_map(move |(key, value)| {
             let is_applied = existing.iter().rfind(|it| it.key == *key).is_some_and(|it| it.value == value.trim());
             (!is_applied && SECURITY_KEYS.iter().any(|start| key.starts_with(start))).then_some(key.as_str())
         })

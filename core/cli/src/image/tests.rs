@@ -98,6 +98,28 @@ fn existing_files_are_kept_and_ignored_variables_are_reported() {
     assert!(error.contains("myid says 3"), "{error}");
 }
 
+/// Regression test: the server did not start once a reconfig had moved its secure port from `zoo.cfg` to the dynamic
+/// member list, because the file no longer matched the variables.
+#[test]
+fn secure_port_in_the_dynamic_member_list_replaces_the_variable() {
+    let home = tempdir().unwrap();
+    let variables =
+        "ZOO_SERVERS=server.1=a:1:2;;2281 server.2=b:1:2 server.3=c:1:2|ZOO_CFG_EXTRA=secureClientPort=2281";
+    configured(&home, variables).unwrap();
+    let (file, dynamic) = (home.path().join("conf/zoo.cfg"), home.path().join("conf/zoo.cfg.dynamic.1"));
+    let text = fs::read_to_string(&file).unwrap();
+    let kept: Vec<&str> =
+        text.lines().filter(|line| !line.starts_with("server.") && !line.starts_with("secureClientPort")).collect();
+    fs::write(&file, format!("{}\ndynamicConfigFile={}\n", kept.join("\n"), dynamic.display())).unwrap();
+
+    fs::write(&dynamic, "server.1=a:1:2;;2282\nserver.2=b:1:2\nserver.3=c:1:2\n").unwrap();
+    assert_eq!(configured(&home, variables).unwrap().tls.client_address, "0.0.0.0:2282".parse().ok());
+
+    fs::write(&dynamic, "server.1=a:1:2;2181\nserver.2=b:1:2\nserver.3=c:1:2\n").unwrap();
+    let error = configured(&home, variables).unwrap_err().to_string();
+    assert!(error.contains("does not have secureClientPort"), "{error}");
+}
+
 #[test]
 fn invalid_value_is_rejected_and_leaves_no_generated_files() {
     let home = tempdir().unwrap();

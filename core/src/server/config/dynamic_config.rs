@@ -14,6 +14,8 @@ use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 const SUPERSEDED_KEYS: [&str; 2] = ["dynamicConfigFile", "peerType"];
 /// `zoo.cfg` keys that are removed only if the dynamic configuration includes this server's client address.
 const CLIENT_ADDRESS_KEYS: [&str; 2] = ["clientPort", "clientPortAddress"];
+/// `zoo.cfg` keys that are removed only if the dynamic configuration includes this server's secure client address.
+const SECURE_ADDRESS_KEYS: [&str; 2] = ["secureClientPort", "secureClientPortAddress"];
 
 /// The static and dynamic configuration files of one member.
 #[derive(Debug)]
@@ -41,9 +43,8 @@ impl DynamicConfigFiles {
         self.write(&dynamic, (lines.collect::<Vec<_>>().join("\n") + "\n").as_bytes())?;
         let old = read(&self.config_file)?;
         let own = members.members.get(&self.server_id);
-        let has_client_address = own.is_some_and(|own| own.client.is_some());
         let dynamic = std::path::absolute(&dynamic)?;
-        let (mut new, previous_file) = rewrite(&old, &dynamic, has_client_address)?;
+        let (mut new, previous_file) = rewrite(&old, &dynamic, own)?;
         if let Some(previous) = self.previous_member(&old, previous_file.as_deref()) {
             keep_client_addresses(&mut new, previous, own)?;
         }
@@ -88,12 +89,14 @@ impl DynamicConfigFiles {
 }
 
 /// Returns the rewritten `zoo.cfg` and the dynamic file it referred to before. Preserves comments and key order.
-fn rewrite(old: &[u8], dynamic: &Path, has_client_address: bool) -> io::Result<(Vec<u8>, Option<PathBuf>)> {
+/// `own` is this server's entry in the new server list.
+fn rewrite(old: &[u8], dynamic: &Path, own: Option<&ConfiguredMember>) -> io::Result<(Vec<u8>, Option<PathBuf>)> {
     let properties = properties::parse(old).map_err(io::Error::other)?;
     let is_removed = |key: &str| {
         ["server.", "group", "weight"].iter().any(|prefix| key.starts_with(prefix))
             || SUPERSEDED_KEYS.contains(&key)
-            || (has_client_address && CLIENT_ADDRESS_KEYS.contains(&key))
+            || (own.is_some_and(|own| own.client.is_some()) && CLIENT_ADDRESS_KEYS.contains(&key))
+            || (own.is_some_and(|own| own.secure_client.is_some()) && SECURE_ADDRESS_KEYS.contains(&key))
     };
     let removed_lines: BTreeSet<usize> = properties.iter().filter(|p| is_removed(&p.key)).map(|p| p.line).collect();
     let previous_file = properties.iter().rfind(|p| p.key == "dynamicConfigFile").map(|p| PathBuf::from(&p.value));
@@ -129,7 +132,8 @@ fn keep_client_addresses(
 ) -> io::Result<()> {
     let properties = properties::parse(zoo_cfg).map_err(io::Error::other)?;
     let value = |key: &str| properties.iter().rfind(|property| property.key == key).map(|property| &property.value);
-    let secure_port: Option<u16> = value("secureClientPort").and_then(|port| port.parse().ok());
+    let listed_secure_port = previous.secure_client.as_ref().map(|at| at.port);
+    let secure_port = listed_secure_port.or_else(|| value("secureClientPort")?.parse().ok());
     // As at startup, 0 and the secure port do not name a plaintext port.
     let plain = previous.client.filter(|at| at.port != 0 && Some(at.port) != secure_port);
     for (key, address, is_listed) in [
@@ -232,6 +236,26 @@ mod tests {
         }
     }
 
+    /// Regression test: `secureClientPort` stayed in `zoo.cfg` when a reconfig changed the secure port in the
+    /// `server.N` line, so the two conflicted at the next start.
+    #[test]
+    fn member_restarts_after_its_secure_port_changes() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "1").unwrap();
+        let own = CFG
+            .replace("clientPort=2181\n", "secureClientPort=2281\nsecureClientPortAddress=127.0.0.1\n")
+            .replace("server.1=a:1:2", "server.1=a:1:2;;127.0.0.1:2281");
+        std::fs::write(&config, format!("{own}dataDir={}\n", directory.path().display())).unwrap();
+        for (version, client) in (1..).zip([";;127.0.0.1:2282", ";127.0.0.1:2282;127.0.0.1:2282", ""]) {
+            let list = format!("server.1=a:1:2{client}\nserver.2=b:1:2\nserver.3=c:1:2");
+            let members = EnsembleConfig { version, ..list.parse().unwrap() };
+            DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
+            let read = zoo_cfg::load(&config, "").unwrap();
+            assert_eq!((read.client_address, read.tls.client_address), (None, "127.0.0.1:2282".parse().ok()), "{list}");
+        }
+    }
+
     /// Regression test: the line after a removed line that ended in a backslash and a space was removed too.
     #[test]
     fn rewrite_keeps_the_line_after_an_escaped_space() {
@@ -267,14 +291,14 @@ mod tests {
     fn rewrite_escapes_the_path_of_the_dynamic_file() {
         for path in ["/srv/données/zoo.cfg.dynamic.1", "/srv/配置/zoo.cfg.dynamic.1", "/srv/zk #1/zoo.cfg.dynamic.1"]
         {
-            let (new, _) = rewrite(b"tickTime=2000\n", Path::new(path), false).unwrap();
+            let (new, _) = rewrite(b"tickTime=2000\n", Path::new(path), None).unwrap();
             let read = properties::parse(&new).unwrap().pop().unwrap();
             assert_eq!((read.value.as_str(), read.before_hash), (path, None));
         }
     }
 
     fn keys_after_rewrite(old: &str) -> Vec<String> {
-        let (new, _) = rewrite(old.as_bytes(), Path::new("/zoo.cfg.dynamic.1"), false).unwrap();
+        let (new, _) = rewrite(old.as_bytes(), Path::new("/zoo.cfg.dynamic.1"), None).unwrap();
         properties::parse(&new).unwrap().into_iter().map(|property| property.key).collect()
     }
 }
