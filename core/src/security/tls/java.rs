@@ -83,7 +83,7 @@ fn set_store(
             return Err(format!("a file of the type {NO_BCFKS}"));
         }
         "location" => store.location = CertificateStoreSource::File(value.into()),
-        "keyLocation" => store.key_file = Some(value.into()),
+        "keyLocation" => store.key_file = Some(value.into()).filter(|_| !value.is_empty()),
         "password" => store.password = value.to_owned().into(),
         "passwordPath" => store.password_file = Some(value.into()).filter(|_| !value.is_empty()),
         // The type is only validated; the format is detected from the file's contents.
@@ -236,6 +236,13 @@ mod tests {
         assert_eq!(read(&pairs), expected);
         assert_eq!(read(&[("protocol", "TLSv1.3")]).versions, [TlsVersion::V1_3]);
         assert_eq!(read(&[("protocol", "TLS"), ("clientAuth", "need")]).versions.len(), 2);
+    }
+
+    /// Regression test: an empty `keyLocation` was opened as a file, although other empty paths count as not set.
+    #[test]
+    fn empty_key_location_is_not_set() {
+        let config = read(&[("keyStore.location", "/k.pem"), ("keyStore.keyLocation", "")]);
+        assert_eq!(config.key_store, Some(CertificateStoreConfig::file("/k.pem")));
     }
 
     #[test]

@@ -9,7 +9,7 @@ use crate::server::config::ConfigError;
 #[rustfmt::skip]
 pub(super) const ADMIN_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("admin.enableServer", |d, v| put(&mut d.admin.enabled, v.boolean().map(Some))),
-    ("admin.serverAddress", |d, v| put(&mut d.admin.host, v.text().map(Some))),
+    ("admin.serverAddress", |d, v| put(&mut d.admin.host, Ok(Some(v.listen_host())))),
     ("admin.serverPort", |d, v| put(&mut d.admin.port, v.port().map(Some))),
     ("admin.commandURL", |d, v| put(&mut d.config.admin.command_url, command_url(v))),
     ("admin.idleTimeout", |d, v| put(&mut d.config.admin.idle_timeout_ms, v.timeout_ms())),
@@ -26,7 +26,7 @@ pub(super) const ADMIN_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("console.anonymous", |d, v| put(&mut d.config.admin.console.anonymous, v.boolean())),
     ("console.hosts", |d, v| put(&mut d.config.admin.console.hosts, Ok(words(v)))),
     ("metricsProvider.className", |d, v| put(&mut d.admin.provider, Ok(v.0.to_owned()))),
-    ("metricsProvider.httpHost", |d, v| put(&mut d.admin.metrics_host, v.text().map(Some))),
+    ("metricsProvider.httpHost", |d, v| put(&mut d.admin.metrics_host, Ok(Some(v.listen_host())))),
     ("metricsProvider.httpPort", |d, v| put(&mut d.admin.metrics_port, v.port().map(Some))),
 ];
 

@@ -60,7 +60,7 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("dataDir", |d, v| put(&mut d.config.data_dir, v.text().map(PathBuf::from))),
     ("dataLogDir", |d, v| put(&mut d.data_log_dir, v.text().map(|dir| Some(PathBuf::from(dir))))),
     ("clientPort", |d, v| put(&mut d.client_port, v.port().map(Some))),
-    ("clientPortAddress", |d, v| put(&mut d.client_port_address, v.text().map(Some))),
+    ("clientPortAddress", |d, v| put(&mut d.client_port_address, Ok(Some(v.listen_host())))),
     ("clientPortListenBacklog", |d, v| put(&mut d.config.client_port_listen_backlog, optional_limit(v))),
     ("tickTime", |d, v| put(&mut d.config.tick_time_ms, v.int(1, MAX_TICK_MS))),
     ("maxClientCnxns", |d, v| put(&mut d.config.max_client_cnxns, v.int_raised_to(0))),

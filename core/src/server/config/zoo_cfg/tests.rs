@@ -34,6 +34,21 @@ fn debug_output_contains_no_password() {
     );
 }
 
+/// Regression test: an empty listen address stopped the server, although ZooKeeper takes it for the loopback address.
+#[test]
+fn empty_listen_address_means_loopback() {
+    let config = read_text(
+        "dataDir=/d\nclientPort=2181\nclientPortAddress=\nsecureClientPort=2281\nsecureClientPortAddress=\n\
+         admin.serverAddress=\nmetricsProvider.httpHost=\n\
+         metricsProvider.className=org.apache.zookeeper.metrics.prometheus.PrometheusMetricsProvider",
+    )
+    .unwrap();
+    assert_eq!(
+        [config.client_address, config.tls.client_address, config.admin.address, config.admin.metrics_address],
+        [2181, 2281, 8080, 7000].map(|port| Some(SocketAddr::from((Ipv4Addr::LOCALHOST, port))))
+    );
+}
+
 /// The settings in ZooKeeper's `zoo_sample.cfg` are read, and all other settings keep their defaults.
 #[test]
 fn reads_zookeeper_sample_config() {

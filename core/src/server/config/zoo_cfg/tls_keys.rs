@@ -9,7 +9,7 @@ use crate::server::config::CertificateIdField;
 #[rustfmt::skip]
 pub(super) const TLS_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("secureClientPort", |d, v| put(&mut d.secure_client_port, v.port().map(|port| Some(port).filter(|port| *port != 0)))),
-    ("secureClientPortAddress", |d, v| put(&mut d.secure_client_port_address, v.text().map(Some))),
+    ("secureClientPortAddress", |d, v| put(&mut d.secure_client_port_address, Ok(Some(v.listen_host())))),
     ("client.portUnification", |d, v| put(&mut d.config.tls.client_port_unification, v.boolean())),
     // Changed certificate files are always reloaded.
     ("client.certReload", |_, v| v.boolean().map(drop)),

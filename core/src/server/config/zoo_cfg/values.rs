@@ -85,6 +85,11 @@ impl RawConfigValue<'_> {
         self.text().ok()
     }
 
+    /// Returns the host to listen on. As in Java's `InetAddress.getByName`, an empty name means the loopback address.
+    pub(super) fn listen_host(self) -> String {
+        self.optional_text().unwrap_or_else(|| "127.0.0.1".to_owned())
+    }
+
     /// Parses a port number, 0 to 65535.
     pub(super) fn port(self) -> Result<u16, InvalidConfigValue> {
         self.int(0, u16::MAX)
