@@ -35,8 +35,8 @@ impl SaslCredentials {
         let properties = properties.map(read_properties).transpose()?.unwrap_or_default();
         let get = |key: &str| properties.get(key).map(String::as_str);
         let sasl_enabled = get("zookeeper.sasl.client").is_none_or(|value| value.eq_ignore_ascii_case("true"));
-        let configured = get("java.security.auth.login.config").filter(|_| sasl_enabled).map(Path::new);
-        let Some(file) = jaas.or(configured) else { return Ok(SaslCredentials::None) };
+        let configured = get("java.security.auth.login.config").filter(|_| sasl_enabled).map(JaasConfig::file_path);
+        let Some(file) = jaas.or(configured.as_deref()) else { return Ok(SaslCredentials::None) };
         let text = fs::read_to_string(file).map_err(|error| file_error(file, error))?;
         let jaas = JaasConfig::parse(&text).map_err(|error| file_error(file, error))?;
         let section = get("zookeeper.sasl.clientconfig").unwrap_or("Client");

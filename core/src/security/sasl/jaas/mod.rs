@@ -20,6 +20,7 @@ mod tokens;
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::path::PathBuf;
 
 use super::{DigestLogin, KerberosConfig, SaslUsers};
 use crate::wire::Secret;
@@ -95,6 +96,14 @@ pub enum JaasError {
 }
 
 impl JaasConfig {
+    /// Returns the file that a value of `java.security.auth.login.config` names: a path or a local `file:` URL. A
+    /// leading `=`, which makes Java skip its other JAAS files, is ignored.
+    #[doc(hidden)]
+    pub fn file_path(location: &str) -> PathBuf {
+        let location = location.strip_prefix('=').unwrap_or(location);
+        file_url_path(location).map_or_else(|| PathBuf::from(location), PathBuf::from)
+    }
+
     /// Parses the contents of a JAAS file.
     ///
     /// # Errors
@@ -186,6 +195,22 @@ impl JaasSection {
     fn missing(&self, name: &str, option: &'static str) -> JaasError {
         JaasError::Missing { line: self.line, section: name.to_owned(), option }
     }
+}
+
+/// Returns the percent-decoded path of `url`, or `None` if it is not a valid `file:` URL of this host.
+fn file_url_path(url: &str) -> Option<String> {
+    let (_, mut path) = url.split_once(':').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))?;
+    if let Some(rest) = path.strip_prefix("//") {
+        path = Some(rest.strip_prefix("localhost").unwrap_or(rest)).filter(|rest| rest.starts_with('/'))?;
+    }
+    let mut parts = path.split('%');
+    let mut bytes = parts.next()?.as_bytes().to_vec();
+    for part in parts {
+        let (digits, rest) = part.split_at_checked(2)?;
+        bytes.push(u8::from_str_radix(digits, 16).ok()?);
+        bytes.extend_from_slice(rest.as_bytes());
+    }
+    String::from_utf8(bytes).ok()
 }
 
 /// Parses the body of a section: `{ module flag key=value …; … };`

@@ -14,7 +14,7 @@ use crate::wire::Secret;
 /// The client SASL keys and their setters, in the format of [`super::keys`]. A trailing `*` matches any suffix.
 #[rustfmt::skip]
 pub(super) const SASL_KEYS: &[(&str, ConfigKeySetter)] = &[
-    ("java.security.auth.login.config", |d, v| put(&mut d.sasl.file, v.text().map(|file| Some(PathBuf::from(file))))),
+    ("java.security.auth.login.config", |d, v| put(&mut d.sasl.file, v.text().map(|file| Some(JaasConfig::file_path(&file))))),
     ("sasl.serverconfig", |d, v| put(&mut d.sasl.section, v.text().map(Some))),
     ("authProvider.*", |d, v| provider(d, v)),
     ("superUser", |d, v| super_user(d, v)),

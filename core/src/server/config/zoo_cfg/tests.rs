@@ -393,6 +393,26 @@ fn read_with_jaas(jaas: &str, lines: &str) -> Result<ServerConfig, ConfigError> 
     load(&cfg, "")
 }
 
+/// Regression test: a JAAS file that was named by a `file:` URL, or after a second `=`, was not found. Java accepts
+/// both forms.
+#[test]
+fn jaas_file_can_be_named_as_in_java() {
+    let dir = tempfile::tempdir().unwrap();
+    let (home, cfg) = (dir.path().display(), dir.path().join("zoo.cfg"));
+    fs::write(dir.path().join("my+jaas.conf"), JAAS).unwrap();
+    fs::write(&cfg, format!("dataDir={home}")).unwrap();
+    for location in [
+        format!("file:{home}/my+jaas.conf"),
+        format!("FILE://{home}/my%2Bjaas.conf"),
+        format!("file://localhost{home}/my+jaas.conf"),
+        format!("={home}/my+jaas.conf"),
+        format!("=file:{home}/my+jaas.conf"),
+    ] {
+        let config = load(&cfg, &format!("-Djava.security.auth.login.config={location}")).unwrap();
+        assert!(config.sasl.is_some(), "{location}");
+    }
+}
+
 #[test]
 fn jaas_file_defines_sasl_users() {
     let users = |list: &[(&'static str, &'static str)]| list.iter().copied().collect::<SaslUsers>();
