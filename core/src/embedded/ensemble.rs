@@ -156,13 +156,17 @@ impl Ensemble {
         }
     }
 
-    /// Resumes a paused member and unblocks all its links, including links that `partition` or `mute` blocked.
+    /// Resumes a paused member and unblocks its links, including links that `partition` or `mute` blocked. Links to
+    /// other paused members stay blocked.
     pub fn resume(&mut self, id: ServerId) {
         if let Some(member) = self.members.get_mut(&id) {
             member.pause_guard = None;
             member.proxy.set(ProxyLinkState::OPEN);
         }
-        self.set_links(|from, to| from == id || to == id, ProxyLinkState::OPEN);
+        self.set_links(
+            |from, to| (from == id && !self.is_paused(to)) || (to == id && !self.is_paused(from)),
+            ProxyLinkState::OPEN,
+        );
     }
 
     /// Partitions the members in `side` from all others, in both directions. Connections stay open but carry no data.
@@ -389,5 +393,21 @@ mod tests {
         ensemble.partition(&[1]);
         ensemble.mute(1, 2);
         assert_eq!(states(), [[ProxyLinkState::BLOCKED; 2]; 2]);
+    }
+
+    /// Regression test: `resume` also opened the links to another member that was still paused.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn resume_keeps_the_links_of_other_paused_members_blocked() {
+        let mut ensemble = Ensemble::start(3).await.unwrap();
+        ensemble.pause(1);
+        ensemble.pause(2);
+        ensemble.resume(1);
+        for (&(from, to), proxies) in &ensemble.proxies {
+            let expected = if from == 2 || to == 2 { ProxyLinkState::BLOCKED } else { ProxyLinkState::OPEN };
+            assert_eq!(proxies.each_ref().map(PartitionProxy::link_state), [expected; 2], "{from} to {to}");
+        }
+        ensemble.resume(2);
+        assert!(ensemble.proxies.values().flatten().all(|proxy| proxy.link_state() == ProxyLinkState::OPEN));
+        ensemble.stop().await;
     }
 }
