@@ -56,6 +56,8 @@ fn corrupt_data_dir_error_has_advice_for_member_and_standalone() {
     member.kill().unwrap();
     member.wait().unwrap();
     assert!(lines.last().unwrap().contains("snapshot.5 is damaged"), "{lines:?}");
+    // With `myid`, a standalone server would refuse a member's directory before it reads the snapshot.
+    std::fs::remove_file(home.path().join("myid")).unwrap();
     let (mut standalone, log) = server(&[Path::new("0"), home.path()]);
     let lines: Vec<_> = log.collect();
     assert_eq!(standalone.wait().unwrap().code(), Some(3), "{lines:?}");

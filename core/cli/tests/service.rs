@@ -17,6 +17,8 @@ use crate::program::{menagerie, read_until, send_signal, stderr, stderr_lines};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 const LISTENING: &str = "listening for clients";
+/// A standalone server logs this instead of `LISTENING`.
+const SERVING: &str = "serving clients";
 
 /// A server process that has sent `READY=1`.
 struct SystemdServiceProcess {
@@ -81,7 +83,7 @@ impl SystemdServiceProcess {
         let mut log = String::new();
         for line in stderr_lines(&mut self.process) {
             log.push_str(&line);
-            if line.contains(LISTENING) {
+            if line.contains(LISTENING) || line.contains(SERVING) {
                 break;
             }
         }
@@ -180,6 +182,30 @@ fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
     assert!(!service.restart(&other).contains(LISTENING));
     fs::remove_file(service.home.path().join("version-2/dynamicMembership")).unwrap();
     assert!(service.restart(&other).contains(LISTENING));
+}
+
+/// Regression test: a member whose `zoo.cfg` had lost the other voters started by itself. It served the ensemble's
+/// clients from its own copy of the tree, and acknowledged writes with zxids that the ensemble used too.
+#[test]
+fn member_does_not_start_without_the_other_voters() {
+    let clients = port::free().unwrap();
+    let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
+    let (three, standalone) =
+        (format!("{alone}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"), client_port(clients));
+    // An ensemble of one has no other history, so it may become standalone.
+    let mut service = SystemdServiceProcess::start(&alone);
+    assert!(service.restart(&standalone).contains(SERVING));
+    // The second file is absent from a copy of `version-2`.
+    for file in ["version-2/ensembleMember", "myid"] {
+        assert!(service.restart(&three).contains(LISTENING));
+        for settings in [&standalone, &alone] {
+            let log = service.restart(settings);
+            assert!(log.contains("zoo.cfg lists no other voter"), "{log}");
+            assert_eq!(service.process.wait().unwrap().code(), Some(2));
+        }
+        fs::remove_file(service.home.path().join(file)).unwrap();
+        assert!(service.restart(&standalone).contains(SERVING));
+    }
 }
 
 /// Regression test: a member that refused its leader for lack of `reconfigEnabled` was said to lack a majority.

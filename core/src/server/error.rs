@@ -57,6 +57,16 @@ pub enum ServerError {
         /// The file that records that the member last ran with `reconfigEnabled`.
         marker: PathBuf,
     },
+    /// The server last ran with other voters, and is now configured as a standalone server or an ensemble of one.
+    #[error(
+        "zoo.cfg lists no other voter, but this server last ran as a member of a larger ensemble. Starting alone could \
+         split the ensemble's history and lose acknowledged writes. Put the server.N lines back. Only if this server \
+         is leaving the ensemble for good, delete {} and start again", marker.display()
+    )]
+    MissingVoters {
+        /// The file that records that the server last ran with other voters.
+        marker: PathBuf,
+    },
     /// The client port could not be bound.
     #[error("cannot listen on {address}: {source}; {hint}", hint = bind_hint(source))]
     Bind {
@@ -165,6 +175,7 @@ impl ServerError {
             | ServerError::NotSaved => 3,
             ServerError::Config(_)
             | ServerError::IgnoredReconfig { .. }
+            | ServerError::MissingVoters { .. }
             | ServerError::Tls { .. }
             | ServerError::Kerberos(_) => 2,
             ServerError::BindQuorum { .. } => 14,

@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
@@ -46,6 +47,7 @@ use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
 use crate::storage::{self, MemberMarker, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
+use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::{HostPort, Zxid};
 use crate::zab;
 
@@ -114,25 +116,44 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     Ok(server)
 }
 
-/// Recovers the data. Fails if `reconfigEnabled` was removed since the last start, and the data holds a reconfig with
-/// other quorums than `zoo.cfg`. The member has acknowledged that reconfig, so its vote under the outdated list could
-/// elect a second leader.
-///
-/// The data alone does not show this mistake: `/zookeeper/config` keeps its last list after an ensemble has changed to
-/// static lists. A marker file therefore records that the last start had the key.
+/// Recovers the data. Fails if `zoo.cfg` has lost the other voters that the server last ran with, because the server
+/// would then continue the ensemble's history by itself.
 fn recover_and_check_members(
     config: &ServerConfig,
     member: Option<&zab::ZabConfig>,
 ) -> Result<RecoveredState, ServerError> {
+    let (marker, directory) = (MemberMarker::EnsembleMember, version_dir(&config.data_dir));
+    let has_other_voters = member.is_some_and(|member| member.ensemble.has_other_participant(member.server_id));
+    // With `reconfigEnabled`, a member learns the voters from its data.
+    let is_alone = !has_other_voters && (member.is_none() || !config.reconfig_enabled);
+    // This comes before recovery, which may change the files. Recovery also reports a directory that cannot be read.
+    let is_former_member = is_alone && marker.exists(disk().as_ref(), &directory).unwrap_or(false);
+    // A directory without `myid` is a copy, such as a backup.
+    if is_former_member && config.server_id.is_some() {
+        return Err(ServerError::MissingVoters { marker: marker.path(&directory) });
+    }
     let recovered = recover(config, member)?;
-    let Some(own) = member.map(|member| &member.ensemble) else { return Ok(recovered) };
+    if let Some(member) = member {
+        check_reconfig(config, &member.ensemble, &recovered)?;
+    }
+    if has_other_voters {
+        create_marker(marker, &directory)?;
+    } else if is_former_member {
+        marker.set(disk().as_ref(), &directory, false)?;
+    }
+    Ok(recovered)
+}
+
+/// Fails if `reconfigEnabled` was removed since the last start, and the data holds a reconfig with other quorums than
+/// `own`, the list in `zoo.cfg`. The member has acknowledged that reconfig, so its vote under the outdated list could
+/// elect a second leader.
+///
+/// The data alone does not show this mistake: `/zookeeper/config` keeps its last list after an ensemble has changed to
+/// static lists. A marker file therefore records that the last start had the key.
+fn check_reconfig(config: &ServerConfig, own: &EnsembleConfig, recovered: &RecoveredState) -> Result<(), ServerError> {
     let (marker, directory) = (MemberMarker::DynamicMembership, version_dir(&config.data_dir));
     if config.reconfig_enabled {
-        match marker.set(disk().as_ref(), &directory, true) {
-            // A server must be able to start on a full disk, so that it can purge. An existing marker stays.
-            Err(storage::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => {}
-            written => written?,
-        }
+        create_marker(marker, &directory)?;
     } else if marker.exists(disk().as_ref(), &directory)? {
         // A version with counter 0 belongs to a list from `zoo.cfg`, not to a reconfig.
         if let Some(stored) = stored_membership(&recovered.tree)
@@ -148,7 +169,16 @@ fn recover_and_check_members(
             marker.set(disk().as_ref(), &directory, false)?;
         }
     }
-    Ok(recovered)
+    Ok(())
+}
+
+/// Creates `marker` in `directory`, unless the disk is full. A server must be able to start then, so that it can purge.
+/// An existing marker stays.
+fn create_marker(marker: MemberMarker, directory: &Path) -> Result<(), storage::Error> {
+    match marker.set(disk().as_ref(), directory, true) {
+        Err(storage::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => Ok(()),
+        written => written,
+    }
 }
 
 /// Binds the HTTP ports. The returned closure starts serving them and returns the admin address.
@@ -520,7 +550,6 @@ mod tests {
     use std::net::Ipv4Addr;
 
     use super::*;
-    use crate::wire::ensemble::EnsembleConfig;
     use crate::wire::quorum::{ServerState, VoteNotification};
 
     /// Regression test: a member kept the share of the write budget that it had computed at startup. After the ensemble

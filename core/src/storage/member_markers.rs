@@ -13,6 +13,8 @@ pub enum MemberMarker {
     UnconfirmedCopy,
     /// The member last ran with `reconfigEnabled`, so the member list in its data is current.
     DynamicMembership,
+    /// The member last ran with other voters, whose history may continue without it.
+    EnsembleMember,
 }
 
 impl MemberMarker {
@@ -21,6 +23,7 @@ impl MemberMarker {
         snap_dir.join(match self {
             MemberMarker::UnconfirmedCopy => "unconfirmedCopy",
             MemberMarker::DynamicMembership => "dynamicMembership",
+            MemberMarker::EnsembleMember => "ensembleMember",
         })
     }
 

@@ -136,6 +136,11 @@ impl ZabNetworkDriver {
                 let version = format_args!("{:x}", members.version);
                 tracing::info!(version, members = list.join(" "), "ensemble configuration activated");
                 self.update_config_files(|files| files.activate(&members))?;
+                let has_other_voters = self.own.id.is_some_and(|id| members.has_other_participant(id));
+                let marker = storage::MemberMarker::EnsembleMember;
+                if let Err(error) = marker.set(disk().as_ref(), &self.received.snapshot_dir, has_other_voters) {
+                    tracing::warn!(%error, "cannot update the ensembleMember file");
+                }
                 self.move_client_port(&members);
                 self.own.write_throttle.set_member_count(members.members.len());
             }

@@ -40,6 +40,11 @@ impl EnsembleConfig {
         self.members.values().filter(|member| member.role == MemberRole::Participant).count()
     }
 
+    /// Returns whether a member other than `id` votes.
+    pub fn has_other_participant(&self, id: i64) -> bool {
+        self.members.iter().any(|(other, member)| *other != id && member.role == MemberRole::Participant)
+    }
+
     /// Returns the number of non-voting members.
     pub fn observer_count(&self) -> usize {
         self.members.len() - self.participant_count()
