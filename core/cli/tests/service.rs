@@ -72,6 +72,15 @@ impl SystemdServiceProcess {
         }
     }
 
+    /// Waits until the file `name` exists in `dataDir`.
+    fn wait_for_file(&self, name: &str) {
+        let deadline = Instant::now() + TIMEOUT;
+        while !self.home.path().join(name).exists() {
+            assert!(Instant::now() < deadline, "{name} was not written");
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
     /// Starts the server again with other settings. Returns its log up to the start of listening, or up to its exit.
     fn restart(&mut self, settings: &str) -> String {
         // The process may have exited already.
@@ -206,6 +215,34 @@ fn member_does_not_start_without_the_other_voters() {
         fs::remove_file(service.home.path().join(file)).unwrap();
         assert!(service.restart(&standalone).contains(SERVING));
     }
+}
+
+/// Regression test: a running member recreated its deleted data, but not `myid`, so its next start failed. It also lost
+/// `committedZxid` and the marker files, and with them the checks against a wrong leader, tree or member list.
+#[test]
+fn deleted_myid_and_marker_files_are_recreated() {
+    let clients = port::free().unwrap();
+    let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
+    let three = format!("{alone}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
+    let mut service = SystemdServiceProcess::start(&format!("{alone}reconfigEnabled=true\n"));
+    let server = format!("127.0.0.1:{clients}");
+    for args in [["health", "--server", &server, "--wait", "60"], ["cli", "--server", &server, "create", "/a"]] {
+        let output = menagerie().args(args).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    service.wait_for_file("version-2/committedZxid");
+    fs::remove_file(service.home.path().join("version-2/dynamicMembership")).unwrap();
+    service.wait_for_file("version-2/dynamicMembership");
+
+    // Without a quorum, the member commits nothing and its tree stays unconfirmed.
+    fs::write(service.home.path().join("version-2/unconfirmedCopy"), "").unwrap();
+    assert!(service.restart(&three).contains(LISTENING));
+    for name in ["myid", "version-2/committedZxid", "version-2/unconfirmedCopy", "version-2/ensembleMember"] {
+        fs::remove_file(service.home.path().join(name)).unwrap();
+        service.wait_for_file(name);
+    }
+    assert!(!service.home.path().join("version-2/dynamicMembership").exists());
+    assert!(service.restart(&three).contains(LISTENING));
 }
 
 /// Regression test: a member that refused its leader for lack of `reconfigEnabled` was said to lack a majority.

@@ -29,7 +29,10 @@ pub fn recover(disk: &dyn Disk, snap_dir: &Path, last_logged: Zxid) -> Result<Zx
 }
 
 /// Returns the recorded zxid, or zero if the file is missing or damaged.
-pub(super) fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Zxid, Error> {
+///
+/// # Errors
+/// Returns [`Error::Io`] if the file cannot be read.
+pub fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Zxid, Error> {
     let (path, mut bytes) = (snap_dir.join(FILE_NAME), Vec::new());
     match disk.read_from(&path, 0).and_then(|file| file.take(MAX_FILE_BYTES).read_to_end(&mut bytes)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Zxid::ZERO),

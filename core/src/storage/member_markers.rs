@@ -1,12 +1,22 @@
-//! Empty files in an ensemble member's snapshot directory, each of which records one fact across restarts.
+//! The small files of an ensemble member: `myid`, and empty files in its snapshot directory, each of which records one
+//! fact across restarts.
 
 use std::io;
 use std::path::{Path, PathBuf};
 
 use super::{Disk, Error, disk};
 
+/// Durably writes the server id `id` to the `myid` file at `path`.
+///
+/// # Errors
+/// Returns [`Error::Io`] if the file cannot be written.
+pub fn write_my_id(disk: &dyn Disk, path: &Path, id: i64) -> Result<(), Error> {
+    let text = format!("{id}\n");
+    disk::write_atomically(disk, path, |file| file.write_all(text.as_bytes()).map_err(Error::io("write", path)))
+}
+
 /// A marker file of an ensemble member.
-#[derive(Debug, Clone, Copy)]
+#[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum MemberMarker {
     /// The tree comes from a leader's snapshot and has not been compared with other members' trees, so it is no
     /// independent evidence about the leader's tree.
@@ -18,6 +28,9 @@ pub enum MemberMarker {
 }
 
 impl MemberMarker {
+    /// All marker files.
+    pub const ALL: [Self; 3] = [Self::UnconfirmedCopy, Self::DynamicMembership, Self::EnsembleMember];
+
     /// Returns the path of the file in `snap_dir`.
     pub fn path(self, snap_dir: &Path) -> PathBuf {
         snap_dir.join(match self {

@@ -74,7 +74,7 @@ pub use initialize_marker::{has_initialize_marker, remove_initialize_marker};
 pub use install::{ReceivedSnapshot, receive_snapshot};
 pub use log_iterator::{LogGap, LogIterator};
 pub use log_reader::{LogFileEndState, LogFileTxn, LogReader};
-pub use member_markers::MemberMarker;
+pub use member_markers::{MemberMarker, write_my_id};
 pub use recent::{LogRangeIterator, RecentLogEntries, log_range, recent_entries};
 pub use recovery::{RecoveredData, check_file_locations, readable_prefix, recover, recover_from_snapshot, state_at};
 pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};

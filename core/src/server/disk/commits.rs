@@ -60,6 +60,17 @@ impl CommittedZxidRecorder {
         }
     }
 
+    /// Like [`CommittedZxidRecorder::record`], but only if the file has lost the recorded zxid, for example because it
+    /// was deleted. Otherwise the file would stay missing until the next commit.
+    pub(super) fn rewrite_if_missing(&mut self, committed: Zxid) {
+        if let Ok(found) = commit_marker::read(disk().as_ref(), &self.snapshot_dir)
+            && found < self.recorded
+        {
+            self.recorded = found;
+            self.record(committed);
+        }
+    }
+
     /// Notes that a leader's snapshot replaces the data files, including `committedZxid`.
     pub(super) fn on_install(&mut self) {
         (self.recorded, self.is_leaders_copy) = (Zxid::ZERO, true);

@@ -1,8 +1,8 @@
 //! Detects data files that are deleted, moved or replaced while the server runs. Writes to an open file still succeed
 //! then, so the disk thread checks the paths.
 //!
-//! The disk thread recreates the directories, the watermarks and the epoch files. Logs and snapshots are replaced with
-//! a new snapshot, by the scrub thread or at a graceful stop.
+//! The disk thread recreates the directories, the watermarks, and a member's epoch files, marker files and `myid`. Logs
+//! and snapshots are replaced with a new snapshot, by the scrub thread or at a graceful stop.
 
 use std::collections::BTreeMap;
 use std::io::{self, ErrorKind};
@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::storage::{self, DirLock, DurableStore, Error};
+use crate::storage::{self, DirLock, DurableStore, Error, MemberMarker};
 use crate::wire::Zxid;
 
 /// The interval between two periodic checks.
@@ -33,12 +33,26 @@ pub(crate) struct MissingFileStatus {
     failure: Mutex<Option<String>>,
     /// Set by a graceful stop, to have the disk thread check the files once more before it exits.
     pub(crate) wants_final_check: AtomicBool,
+    /// The marker files that should exist. The lock is held while one of them is written or removed.
+    markers: Mutex<Vec<MemberMarker>>,
 }
 
 impl MissingFileStatus {
     /// Returns whether something was missing since the last successful scrub or final snapshot.
     pub(crate) fn is_unrepaired(&self) -> bool {
         self.found.load(Ordering::Acquire) > self.scrubbed.load(Ordering::Acquire)
+    }
+
+    /// Calls [`MemberMarker::set`], and has the disk thread recreate the file for as long as it is set.
+    pub(crate) fn set_marker(&self, marker: MemberMarker, snapshot_dir: &Path, is_set: bool) -> Result<(), Error> {
+        let mut markers = self.markers();
+        markers.retain(|other| *other != marker);
+        markers.extend(is_set.then_some(marker));
+        marker.set(disk().as_ref(), snapshot_dir, is_set)
+    }
+
+    fn markers(&self) -> MutexGuard<'_, Vec<MemberMarker>> {
+        self.markers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Locks the error of the last check.
@@ -61,6 +75,8 @@ pub(crate) struct MissingFileCheck {
     current: [Option<DirId>; 4],
     /// The locks on the directories that have replaced the original ones.
     locks: BTreeMap<DirId, DirLock>,
+    /// The path and the value of `myid`, if this server is a member and had that file at startup.
+    my_id: Option<(PathBuf, i64)>,
     next_check: Instant,
 }
 
@@ -68,8 +84,11 @@ impl MissingFileCheck {
     pub(crate) fn new(config: &ServerConfig, status: Arc<MissingFileStatus>) -> Self {
         let parents = [config.data_dir.clone(), config.data_log_dir.clone()];
         let original = with_version_dirs(&parents).map(|dir| id_of(&dir).ok());
+        let (snapshot_dir, id_file) = (version_dir(&config.data_dir), config.data_dir.join("myid"));
+        status.markers().extend(MemberMarker::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists()));
+        let my_id = config.server_id.filter(|_| config.is_distributed() && id_file.exists()).map(|id| (id_file, id));
         let next_check = Instant::now() + CHECK_INTERVAL;
-        MissingFileCheck { status, parents, original, current: original, locks: BTreeMap::new(), next_check }
+        MissingFileCheck { status, parents, original, current: original, locks: BTreeMap::new(), my_id, next_check }
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -89,8 +108,11 @@ impl MissingFileCheck {
     /// Fails if closing the log fails.
     pub(super) fn run(&mut self, store: &mut DurableStore, with_epochs: bool, durable: Zxid) -> Result<bool, Error> {
         let is_log_missing = store.is_log_missing();
-        let recreated =
-            self.recreate_dirs(durable).and_then(|has_new_dir| Ok(store.rewrite_missing(with_epochs)? || has_new_dir));
+        let recreated = self.recreate_dirs(durable).and_then(|has_new_dir| {
+            let is_rewritten = store.rewrite_missing(with_epochs)?;
+            self.recreate_member_files()?;
+            Ok(is_rewritten || has_new_dir)
+        });
         self.next_check = Instant::now() + if recreated.is_ok() { CHECK_INTERVAL } else { RETRY_INTERVAL };
         *self.status.failure() = recreated.as_ref().err().map(ToString::to_string);
         match &recreated {
@@ -108,6 +130,24 @@ impl MissingFileCheck {
             store.roll()?;
         }
         Ok(recreated.is_ok())
+    }
+
+    /// Recreates missing marker files and `myid`. They hold no transactions, so their loss needs no scrub.
+    fn recreate_member_files(&self) -> Result<(), Error> {
+        // A symbolic link counts as present even if its target is missing, so that it is not replaced.
+        let is_missing = |path: &Path| path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
+        let (markers, snapshot_dir) = (self.status.markers(), version_dir(&self.parents[0]));
+        for marker in markers.iter().filter(|marker| is_missing(&marker.path(&snapshot_dir))) {
+            marker.set(disk().as_ref(), &snapshot_dir, true)?;
+            tracing::warn!(file = %marker.path(&snapshot_dir).display(), "recreated a deleted file");
+        }
+        if let Some((path, id)) = &self.my_id
+            && is_missing(path.as_path())
+        {
+            storage::write_my_id(disk().as_ref(), path, *id)?;
+            tracing::warn!(file = %path.display(), "recreated a deleted file");
+        }
+        Ok(())
     }
 
     /// Creates each missing `version-2`, and locks each new directory. Returns whether there was one.

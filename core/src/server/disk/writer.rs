@@ -166,8 +166,15 @@ impl DiskWorker {
     /// Checks for missing files, and returns false if they cannot be recreated. Does nothing while the member may have
     /// lost data, because its files must then stay as they are.
     fn check_files(&mut self) -> Result<bool, Error> {
+        if !self.commits.has_history {
+            return Ok(true);
+        }
         let with_epochs = self.is_ensemble_member();
-        Ok(!self.commits.has_history || self.missing.run(&mut self.store, with_epochs, self.snapshotter.durable())?)
+        let is_recreated = self.missing.run(&mut self.store, with_epochs, self.snapshotter.durable())?;
+        if is_recreated {
+            self.commits.rewrite_if_missing(self.snapshotter.durable_committed());
+        }
+        Ok(is_recreated)
     }
 
     /// Rolls the log. Checks the files first, because only an open log file is checked.

@@ -265,9 +265,9 @@ impl EventLoop {
         &mut self,
         outputs: impl IntoIterator<Item = zab::ZabOutput>,
     ) -> Result<(), EventLoopStoppedError> {
-        outputs
-            .into_iter()
-            .try_for_each(|output| self.peers.as_mut().ok_or_else(no_peers)?.execute(output, &self.shared))
+        outputs.into_iter().try_for_each(|output| {
+            self.peers.as_mut().ok_or_else(no_peers)?.execute(output, &self.shared, &self.snapshotter.missing)
+        })
     }
 
     /// Counts SNAP and DIFF/TRUNC syncs in the metrics.

@@ -14,6 +14,7 @@ use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
 use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LogHistoryReaders, LogRangeRequest};
+use crate::server::disk::missing::MissingFileStatus;
 use crate::server::disk::queue::DiskOperation;
 use crate::server::mailbox::{EventLoopStoppedError, LoopEvent, LoopEventSender};
 use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
@@ -87,6 +88,7 @@ impl ZabNetworkDriver {
         &mut self,
         output: zab::ZabOutput,
         shared: &Arc<SharedReplicaState>,
+        missing: &MissingFileStatus,
     ) -> Result<(), EventLoopStoppedError> {
         match output {
             zab::ZabOutput::Notify { to, notification } => self.quorum.notify(to, &notification),
@@ -120,7 +122,7 @@ impl ZabNetworkDriver {
             }
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
                 let marker = storage::MemberMarker::UnconfirmedCopy;
-                if let Err(error) = marker.set(disk().as_ref(), &self.received.snapshot_dir, is_copy) {
+                if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, is_copy) {
                     tracing::error!(%error, "cannot update the unconfirmedCopy file; stopping the server");
                     return Err(EventLoopStoppedError);
                 }
@@ -138,7 +140,7 @@ impl ZabNetworkDriver {
                 self.update_config_files(|files| files.activate(&members))?;
                 let has_other_voters = self.own.id.is_some_and(|id| members.has_other_participant(id));
                 let marker = storage::MemberMarker::EnsembleMember;
-                if let Err(error) = marker.set(disk().as_ref(), &self.received.snapshot_dir, has_other_voters) {
+                if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, has_other_voters) {
                     tracing::warn!(%error, "cannot update the ensembleMember file");
                 }
                 self.move_client_port(&members);
