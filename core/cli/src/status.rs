@@ -8,7 +8,7 @@ use menagerie_core::client::ClientBuilder;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::members::{self, EnsembleConnectOptions, MemberStatus, READ_ONLY, SrvrSummary, TargetServerOptions};
+use crate::members::{self, EnsembleConnectOptions, MemberStatus, SrvrSummary, TargetServerOptions};
 use crate::text::{escape, positive};
 
 /// Delay between attempts with `--wait`.
@@ -76,10 +76,7 @@ impl StatusTimeoutOptions {
 /// server also fails if it is in read-only mode, or not in the same ensemble as another one.
 pub(crate) async fn status(options: &StatusOptions) -> u8 {
     let passes = |members: &Vec<MemberStatus>| {
-        members
-            .iter()
-            .filter(|it| it.is_named)
-            .all(|it| it.is_serving() && it.role != READ_ONLY && it.conflict.is_none())
+        members.iter().filter(|it| it.is_named).all(|it| it.has_quorum() && it.conflict.is_none())
     };
     // Load the options again for each attempt, because a starting container may not have written zoo.cfg yet.
     let attempt = async |timeout: Duration| -> Result<Vec<MemberStatus>, Box<dyn Error>> {

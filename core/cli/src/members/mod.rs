@@ -80,8 +80,14 @@ impl MemberStatus {
         }
     }
 
-    pub(crate) fn is_serving(&self) -> bool {
+    /// Returns whether the member answers reads, which it also does in read-only mode.
+    fn is_serving(&self) -> bool {
         ![DOWN, LOOKING, UNKNOWN].contains(&self.role.as_str())
+    }
+
+    /// Returns whether the member is standalone, or serves with a leader.
+    pub(crate) fn has_quorum(&self) -> bool {
+        self.is_serving() && self.role != READ_ONLY
     }
 
     /// Returns a name for messages: the member's client address, or else `member <id>`.

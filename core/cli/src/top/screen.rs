@@ -115,7 +115,7 @@ impl TopViewState {
     }
 
     fn title(&self, members: &[MemberStatus]) -> Line<'static> {
-        let serving = members.iter().filter(|member| member.is_serving()).count();
+        let serving = members.iter().filter(|member| member.has_quorum()).count();
         let state = match members.len() {
             0 => "connecting…".to_owned(),
             all => format!("{serving} of {all} members serving"),
@@ -335,5 +335,13 @@ mod tests {
         ] {
             assert!(text.contains("Could not check everything on member 1"), "{text}");
         }
+    }
+
+    /// Regression test: the title counted a member in read-only mode as serving, although it has no leader.
+    #[test]
+    fn read_only_member_is_not_counted_as_serving() {
+        let members = [MemberStatus { id: Some(1), role: members::READ_ONLY.to_owned(), ..MemberStatus::default() }];
+        let title = &render(&members, "", 80, 24)[0];
+        assert!(title.contains("0 of 1 members serving"), "{title}");
     }
 }
