@@ -5,6 +5,7 @@ use std::io::{self, Write};
 use std::time::Duration;
 
 use menagerie_core::client::ClientBuilder;
+use menagerie_core::inspect::split::CONFLICT_ADVICE;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
@@ -102,7 +103,7 @@ pub(crate) async fn status(options: &StatusOptions) -> u8 {
         }
     }
     for conflict in members::conflicts(&members) {
-        note!("separate ensembles: {} {}", escape(conflict), members::CONFLICT_ADVICE);
+        note!("separate ensembles: {} {CONFLICT_ADVICE}", escape(conflict));
     }
     u8::from(!passes(&members))
 }

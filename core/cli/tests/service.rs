@@ -2,7 +2,8 @@
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::fs;
-use std::io::Write;
+use std::io::{Read, Write};
+use std::net::TcpStream;
 use std::os::fd::OwnedFd;
 use std::os::unix::net::{UnixDatagram, UnixStream};
 use std::process::{Child, Output, Stdio};
@@ -325,6 +326,29 @@ async fn status_reports_standalone_servers_that_are_listed_together() {
     assert!(top.stdout.starts_with(b"Separate ensembles: "), "{top:?}");
     let aliases = query("status", &format!("{},localhost:{}", first.address(), first.address().port()));
     assert!(aliases.status.success(), "{aliases:?}");
+}
+
+/// Regression test: the console did not report a listed member that runs as a standalone server.
+#[tokio::test(flavor = "multi_thread")]
+async fn console_reports_a_member_that_is_standalone() {
+    let standalone = Server::start().await.unwrap();
+    let [http, own, absent] = [(); 3].map(|()| port::free().unwrap());
+    let members = [member_line(1, own), member_line(2, standalone.address().port()), member_line(3, absent)].concat();
+    let admin = format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}");
+    let _service =
+        SystemdServiceProcess::start_as(1, &format!("initLimit=10\nsyncLimit=5\n{members}{admin}"), Stdio::null());
+    // On a slow machine, the console's query of the other member may time out.
+    let deadline = Instant::now() + TIMEOUT;
+    loop {
+        let (mut stream, mut page) = (TcpStream::connect(("127.0.0.1", http)).unwrap(), String::new());
+        stream.write_all(b"GET /console/ HTTP/1.0\r\nHost: localhost\r\n\r\n").unwrap();
+        stream.read_to_string(&mut page).unwrap();
+        if page.contains("Separate ensembles") && page.contains("server.2 is standalone") {
+            return;
+        }
+        assert!(Instant::now() < deadline, "{page}");
+        tokio::time::sleep(Duration::from_millis(100)).await;
+    }
 }
 
 /// Regression test: `status` took two servers with the same id for one, and showed only the first.

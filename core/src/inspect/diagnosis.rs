@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::activity::{ClientDetails, ContendedLock, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP};
+use super::split::CONFLICT_ADVICE;
 use super::text::duration;
 use crate::wire::path;
 
@@ -70,7 +71,7 @@ pub enum MemberQueryOutcome<'a> {
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Serialize)]
 #[serde(rename_all = "snake_case")]
 pub enum DiagnosticFindingKind {
-    /// The servers are not one ensemble. Only `menagerie top` reports this, because it can take a second query.
+    /// The servers are not one ensemble. [`diagnose`] never reports this, because it can take a second query.
     SeparateEnsembles,
     /// No member that answered has a leader.
     NoLeader,
@@ -140,6 +141,11 @@ pub struct DiagnosticFinding {
 }
 
 impl DiagnosticFinding {
+    /// Creates the finding for servers that are not one ensemble. `conflict` is one sentence that shows this.
+    pub fn separate_ensembles(conflict: &str) -> Self {
+        Self::new(DiagnosticFindingKind::SeparateEnsembles, conflict.to_owned(), CONFLICT_ADVICE)
+    }
+
     fn new(kind: DiagnosticFindingKind, cause: String, next_step: impl Into<String>) -> Self {
         DiagnosticFinding { kind, cause, next_step: next_step.into(), member: None, path: None, client: None }
     }

@@ -6,4 +6,5 @@ pub mod activity;
 pub mod connections;
 pub mod diagnosis;
 pub mod recipes;
+pub mod split;
 pub mod text;

@@ -14,7 +14,7 @@ use crate::text::hex;
 pub(crate) use layout::{Column, TextTable, bytes, number};
 pub(crate) use options::{EnsembleConnectOptions, TargetServerOptions};
 pub(crate) use poller::EnsemblePoller;
-pub(crate) use split::{CONFLICT_ADVICE, conflicts};
+pub(crate) use split::conflicts;
 pub(crate) use srvr::SrvrSummary;
 
 /// The role of a member that gave no valid answer to `srvr`.

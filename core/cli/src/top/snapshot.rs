@@ -6,12 +6,10 @@ use menagerie_core::inspect::activity::{
     ContendedLock, IdentityTrafficReport, MemberReport, PathActivity, SessionTrafficReport, SlowRequest,
     TrafficRankings,
 };
-use menagerie_core::inspect::diagnosis::{
-    self, DiagnosticFinding, DiagnosticFindingKind, MemberDiagnosisInput, MemberQueryOutcome,
-};
+use menagerie_core::inspect::diagnosis::{self, DiagnosticFinding, MemberDiagnosisInput, MemberQueryOutcome};
 use serde::Serialize;
 
-use crate::members::{CONFLICT_ADVICE, DOWN, LOOKING, MemberStatus, UNKNOWN, conflicts};
+use crate::members::{DOWN, LOOKING, MemberStatus, UNKNOWN, conflicts};
 
 /// The period over which clients, identities and paths are ranked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
@@ -126,14 +124,7 @@ fn diagnose(members: &[MemberStatus]) -> Vec<DiagnosticFinding> {
         };
         MemberDiagnosisInput { id: member.id, state, reports_damage: member.reports_damage }
     });
-    let separate = conflicts(members).into_iter().map(|conflict| DiagnosticFinding {
-        kind: DiagnosticFindingKind::SeparateEnsembles,
-        cause: conflict.to_owned(),
-        next_step: CONFLICT_ADVICE.to_owned(),
-        member: None,
-        path: None,
-        client: None,
-    });
+    let separate = conflicts(members).into_iter().map(DiagnosticFinding::separate_ensembles);
     separate.chain(diagnosis::diagnose(&observations.collect::<Vec<_>>())).collect()
 }
 

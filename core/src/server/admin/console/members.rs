@@ -77,6 +77,8 @@ pub(super) struct MemberQueryCache {
     /// The latest statuses, and their monotonic expiry time in milliseconds.
     statuses: Mutex<(MemberStatuses, u64)>,
     sessions: Mutex<Option<Arc<SessionPacketRates>>>,
+    /// The latest disagreement between two members, and the monotonic time in milliseconds when it was first seen.
+    disagreement: Mutex<Option<(String, u64)>>,
 }
 
 enum RawMemberStatusReply {
@@ -101,7 +103,12 @@ impl MemberQueryCache {
         if let Some(peers) = &peers {
             peers.serve(Box::new(source));
         }
-        MemberQueryCache { peers, statuses: Mutex::default(), sessions: Mutex::default() }
+        MemberQueryCache {
+            peers,
+            statuses: Mutex::default(),
+            sessions: Mutex::default(),
+            disagreement: Mutex::default(),
+        }
     }
 
     /// Returns the status of each member, including this one. A standalone server has the id 0.
@@ -125,6 +132,18 @@ impl MemberQueryCache {
             *cache = (statuses, context.clock.monotonic_ms() + STATUS_MAX_AGE_MS);
         }
         cache.0.clone()
+    }
+
+    /// Records the current disagreement between two members, and returns it if it has lasted for twice `syncLimit`. A
+    /// deposed leader steps down within `syncLimit`, so a leader change cannot explain it then.
+    pub(super) fn confirm_disagreement(&self, context: &ServerContext, current: Option<String>) -> Option<String> {
+        let (config, now_ms) = (&context.config, context.clock.monotonic_ms());
+        let sync_limit_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit_ticks?);
+        let mut seen = self.disagreement.lock().unwrap_or_else(PoisonError::into_inner);
+        let (previous, current) = (seen.take(), current?);
+        let since_ms = previous.filter(|(text, _)| *text == current).map_or(now_ms, |(_, since_ms)| since_ms);
+        *seen = Some((current.clone(), since_ms));
+        (now_ms.saturating_sub(since_ms) / 2 >= sync_limit_ms).then_some(current)
     }
 
     /// Returns the connections of this member and of the members that answer. With `needs_rates`, samples them twice, a

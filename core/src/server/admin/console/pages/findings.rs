@@ -8,6 +8,7 @@ use super::operator::button;
 use crate::inspect::diagnosis::{
     DiagnosticFinding, DiagnosticFindingKind, MemberDiagnosisInput, MemberQueryOutcome, diagnose,
 };
+use crate::inspect::split::ComparedServer;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::MemberStatus;
 use crate::server::admin::console::params::link;
@@ -16,7 +17,8 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
     // A `MemberReport` does not say whether data was lost, but this member learns that from the election.
     let knows_of_damage = request.context.damage_explanation().is_some();
     let observations = members.iter().filter_map(|member| observation(member, member.is_this && knows_of_damage));
-    let findings = diagnose(&observations.collect::<Vec<_>>());
+    let separate = conflict(request, members).as_deref().map(DiagnosticFinding::separate_ensembles);
+    let findings: Vec<_> = separate.into_iter().chain(diagnose(&observations.collect::<Vec<_>>())).collect();
     html! {
         section.card id="findings" { ul.findings aria-label="Findings" {
             @if findings.is_empty() { li { (badge("good", "Healthy")) "No problems found." } }
@@ -36,6 +38,22 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
             }
         } }
     }
+}
+
+/// Returns one sentence that shows that two members are not in the same ensemble, if there are such members.
+fn conflict(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Option<String> {
+    let servers: Vec<ComparedServer<'_>> = members.iter().filter_map(compared).collect();
+    let pairs = || (0..servers.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
+    let disagreement = pairs().find_map(|(a, b)| servers[a].disagreement(&servers[b]));
+    let confirmed = request.console.members.confirm_disagreement(&request.context, disagreement);
+    pairs().find_map(|(a, b)| servers[a].contradiction(&servers[b])).or(confirmed)
+}
+
+/// Returns `None` for a member that neither sent a report nor is serving.
+fn compared(member: &MemberDisplayStatus) -> Option<ComparedServer<'_>> {
+    let report = member.report();
+    let role = report.map(|report| report.role.as_str()).or(member.mode())?;
+    Some(ComparedServer { name: member.label(), id: Some(member.id), role, report, has_listed_address: true })
 }
 
 fn observation(member: &MemberDisplayStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {
