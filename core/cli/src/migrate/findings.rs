@@ -1,6 +1,8 @@
 //! Checks an [`EnsembleSurvey`] for problems that affect a rolling migration, and suggests a remedy for each. Performs
 //! no I/O.
 
+use std::path::Path;
+
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
@@ -38,6 +40,19 @@ const STANDALONE_REMEDY: &str = "stop it, then start the other implementation wi
     sessions when going back, first run Menagerie with session.zookeeperPasswords=true until all clients have \
     reconnected";
 
+/// The endings of the `zoo.cfg` keys that name a file or directory that a server reads at startup.
+const PATH_KEY_ENDINGS: [&str; 9] = [
+    "dataDir",
+    "dataLogDir",
+    "dynamicConfigFile",
+    "java.security.auth.login.config",
+    "java.security.krb5.conf",
+    "Store.location",
+    "Store.keyLocation",
+    "Store.passwordPath",
+    ".crlFile",
+];
+
 const WHITELIST_SETTING: &str = "4lw.commands.whitelist=srvr,mntr,conf,hash";
 
 /// The remedy for a member whose tree has diverged. The conditions in the text matter: an empty member that votes, or
@@ -57,6 +72,7 @@ pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<M
         list.check_digests(survey);
     }
     for (id, local) in &survey.local {
+        list.check_relative_paths(survey, *id, local, goal);
         list.check_local_member(*id, local, goal);
     }
     if goal == ServerImplementation::Menagerie && survey.members.len() > 1 {
@@ -336,6 +352,23 @@ impl FindingCollector {
         }
     }
 
+    /// Reports relative paths. Each server resolves them in its own working directory, which this tool does not know.
+    fn check_relative_paths(
+        &mut self,
+        survey: &EnsembleSurvey,
+        id: i64,
+        local: &LocalMemberInfo,
+        goal: ServerImplementation,
+    ) {
+        let info = survey.members.get(&id).and_then(MemberStatus::info);
+        let is_replaced = info.is_some_and(|info| info.implementation == goal);
+        let severity = if is_replaced { FindingSeverity::Note } else { FindingSeverity::Blocker };
+        for (key, path) in relative_paths(local) {
+            let description = format!("{key}: {path} is relative, so it depends on the server's working directory");
+            self.add(severity, Some(id), description, "write the absolute path in zoo.cfg; no restart is needed");
+        }
+    }
+
     fn check_local_member(&mut self, id: i64, local: &LocalMemberInfo, goal: ServerImplementation) {
         let disk = &local.disk;
         for (path, reason) in &disk.unreadable {
@@ -356,7 +389,10 @@ impl FindingCollector {
         if goal == ServerImplementation::Apache {
             return;
         }
-        if let Some(error) = &local.tls_error {
+        // A store with a relative path was looked for in this tool's working directory, so its error means nothing.
+        if let Some(error) = &local.tls_error
+            && !relative_paths(local).any(|(key, _)| key.contains("ssl."))
+        {
             let remedy = "correct the store or its settings in zoo.cfg, and copy any -Dzookeeper.ssl.… settings of the \
                           JVM there; Menagerie reads PEM, PKCS#12 and JKS files";
             self.add_blocker(Some(id), format!("Menagerie would not start with these TLS settings: {error}"), remedy);
@@ -390,4 +426,13 @@ impl FindingCollector {
             "copy the ones you need, such as jute.maxbuffer, into zoo.cfg without the prefix",
         );
     }
+}
+
+/// Returns the keys of a member's `zoo.cfg` whose value is a relative path, each with that path.
+fn relative_paths(local: &LocalMemberInfo) -> impl Iterator<Item = (&str, &str)> {
+    local.keys.iter().map(|(key, value)| (key.as_str(), value.trim())).filter(|(key, value)| {
+        PATH_KEY_ENDINGS.iter().any(|ending| key.ends_with(ending))
+            && !value.is_empty()
+            && Path::new(value).is_relative()
+    })
 }

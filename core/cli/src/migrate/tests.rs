@@ -297,3 +297,18 @@ fn json_report_contains_members_and_steps() {
     assert_eq!(value["steps"][1]["start"], "systemctl start menagerie@1");
     assert_eq!(value["steps"][3]["role"], "the leader");
 }
+
+/// Regression test: relative paths were checked in the tool's working directory, so they passed although a server that
+/// starts elsewhere would not find the files.
+#[test]
+fn relative_path_is_a_blocker() {
+    for key in ["ssl.keyStore.location", "ssl.quorum.trustStore.passwordPath", "dataLogDir"] {
+        for (value, expected) in [("conf/file", 1), ("/conf/file", 0), ("", 0)] {
+            let mut survey = healthy();
+            survey.local.get_mut(&1).unwrap().keys.push((key.to_owned(), value.to_owned()));
+            let found = blockers(&survey);
+            assert_eq!(found.len(), expected, "{key}={value}: {found:?}");
+            assert!(found.iter().all(|finding| finding.description.starts_with(key)), "{found:?}");
+        }
+    }
+}
