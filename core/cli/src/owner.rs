@@ -1,4 +1,4 @@
-//! Lets a command that root has started write to a data directory as the directory's owner.
+//! Lets a command that root has started act as the owner of a data directory.
 //!
 //! The server could not use files that belong to root. Switching users before writing, instead of changing the owner
 //! afterwards, also covers an interrupted command, and keeps root from following a symbolic link that the owner made.
@@ -6,6 +6,7 @@
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::process::Command;
 
 /// The user and group that own a directory. The user is never root.
 #[derive(Debug)]
@@ -32,6 +33,28 @@ impl DirectoryOwner {
         let (dir, metadata) = absolute.ancestors().find_map(|dir| Some((dir, dir.metadata().ok()?)))?;
         (metadata.uid() != 0).then(|| DirectoryOwner { uid: metadata.uid(), gid: metadata.gid(), dir: dir.to_owned() })
     }
+
+    /// Runs `check` on a new thread that has the owner's user and groups, and waits for it. Returns `None` if this
+    /// process cannot switch users, for example because it does not run as root.
+    pub(crate) fn run_check<T: Send>(&self, check: impl FnOnce() -> T + Send) -> Option<T> {
+        if !rustix::process::geteuid().is_root() {
+            return None;
+        }
+        let groups = self.groups();
+        let switched = move || set_thread_user(self.uid, self.gid, &groups).ok().map(|()| check());
+        std::thread::scope(|scope| {
+            let thread = std::thread::Builder::new().name("owner-check".to_owned()).spawn_scoped(scope, switched);
+            thread.ok()?.join().ok()?
+        })
+    }
+
+    /// Returns the user's groups according to `id`, or none if the user is unknown. The standard library has no API for
+    /// this. Private keys are often readable only through a supplementary group, such as `ssl-cert`.
+    fn groups(&self) -> Vec<u32> {
+        let output = Command::new("id").arg("-G").arg(self.uid.to_string()).output();
+        let text = output.map(|output| output.stdout).unwrap_or_default();
+        String::from_utf8_lossy(&text).split_whitespace().filter_map(|gid| gid.parse().ok()).collect()
+    }
 }
 
 /// Permanently switches the calling thread to `owner`, if there is one and the thread runs as root. Other running
@@ -39,7 +62,7 @@ impl DirectoryOwner {
 /// Linux.
 pub(crate) fn switch_to(owner: Option<DirectoryOwner>) -> Result<(), SwitchUserError> {
     let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
-    match set_thread_user(owner.uid, owner.gid) {
+    match set_thread_user(owner.uid, owner.gid, &[]) {
         Ok(()) => {
             note!("note: continuing as user {}, the owner of {}", owner.uid, owner.dir.display());
             Ok(())
@@ -49,14 +72,15 @@ pub(crate) fn switch_to(owner: Option<DirectoryOwner>) -> Result<(), SwitchUserE
 }
 
 #[cfg(target_os = "linux")]
-fn set_thread_user(uid: u32, gid: u32) -> io::Result<()> {
-    rustix::thread::set_thread_groups(&[])?;
+fn set_thread_user(uid: u32, gid: u32, groups: &[u32]) -> io::Result<()> {
+    let groups: Vec<_> = groups.iter().copied().map(rustix::process::Gid::from_raw).collect();
+    rustix::thread::set_thread_groups(&groups)?;
     rustix::thread::set_thread_gid(rustix::process::Gid::from_raw(gid))?;
     rustix::thread::set_thread_uid(rustix::process::Uid::from_raw(uid))?;
     Ok(())
 }
 
 #[cfg(not(target_os = "linux"))]
-fn set_thread_user(_uid: u32, _gid: u32) -> io::Result<()> {
+fn set_thread_user(_uid: u32, _gid: u32, _groups: &[u32]) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }

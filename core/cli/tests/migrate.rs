@@ -7,6 +7,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
+use std::os::unix::fs::{PermissionsExt, chown};
 use std::path::Path;
 use std::process::Stdio;
 
@@ -124,4 +125,27 @@ fn unusable_tls_store_is_reported_before_the_migration() {
         assert!(reports_store(&[]), "{switch}");
         assert!(!reports_store(&["--back"]), "{switch}: ZooKeeper may be able to read the store");
     }
+}
+
+/// Regression test: root opened the TLS stores with its own permissions, so a store that the server's user cannot read
+/// was found only after the member had been stopped.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
+fn tls_store_is_opened_as_the_owner_of_the_data() {
+    let home = tempfile::tempdir().unwrap();
+    let [file, store, data] = ["zoo.cfg", "keys.pem", "data"].map(|name| home.path().join(name));
+    fs::create_dir(&data).unwrap();
+    if !rustix::process::geteuid().is_root() || chown(&data, Some(65534), Some(65534)).is_err() {
+        eprintln!("skipped: only root can give a directory to another user");
+        return;
+    }
+    let key = rcgen::KeyPair::generate().unwrap();
+    let certificate = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap().self_signed(&key).unwrap();
+    fs::write(&store, certificate.pem() + &key.serialize_pem()).unwrap();
+    fs::set_permissions(&store, fs::Permissions::from_mode(0o600)).unwrap();
+    let tls = format!("secureClientPort=8\nssl.clientAuth=none\nssl.keyStore.location={}", store.display());
+    fs::write(&file, format!("dataDir={}\nclientPort=7\n{tls}\n", data.display())).unwrap();
+    let output = menagerie().args(["migrate", "--json"]).arg(&file).output().unwrap();
+    let report = String::from_utf8_lossy(&output.stdout);
+    assert!(report.contains("keys.pem: Permission denied") && report.contains("user 65534"), "{output:?}");
 }

@@ -16,6 +16,7 @@ use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 
 use super::server_info::{FourLetterQueryResult, query_server};
 use super::survey::{DataDirCheckResult, EnsembleSurvey, LocalMemberInfo, MemberStatus};
+use crate::owner::DirectoryOwner;
 
 /// The configuration files and addresses to survey, from the command line.
 #[derive(Clone, Debug)]
@@ -154,8 +155,17 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
     let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
     let id = config.server_id.unwrap_or(0);
     let disk = disk_usage(&config);
-    let tls_error = config.check_tls_stores().err().map(|error| error.to_string());
+    let tls_error = check_tls_stores(&config).err();
     Ok((id, LocalMemberInfo { file, config, keys, disk, tls_error }))
+}
+
+/// Loads the TLS stores. Root then loads them again as the owner of the data, which is the user of the new server.
+fn check_tls_stores(config: &ServerConfig) -> Result<(), String> {
+    let load = || config.check_tls_stores().map_err(|error| error.to_string());
+    load()?;
+    let Some(owner) = DirectoryOwner::of(&config.data_dir.join("version-2")) else { return Ok(()) };
+    let loaded = owner.run_check(load).unwrap_or(Ok(()));
+    loaded.map_err(|error| format!("{error}, as user {}, the owner of the data directory", owner.uid))
 }
 
 fn disk_usage(config: &ServerConfig) -> DataDirCheckResult {

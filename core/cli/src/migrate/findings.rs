@@ -393,8 +393,8 @@ impl FindingCollector {
         if let Some(error) = &local.tls_error
             && !relative_paths(local).any(|(key, _)| key.contains("ssl."))
         {
-            let remedy = "correct the store or its settings in zoo.cfg, and copy any -Dzookeeper.ssl.… settings of the \
-                          JVM there; Menagerie reads PEM, PKCS#12 and JKS files";
+            let remedy = "correct the store, its permissions or its settings in zoo.cfg, and copy any \
+                          -Dzookeeper.ssl.… settings of the JVM there; Menagerie reads PEM, PKCS#12 and JKS files";
             self.add_blocker(Some(id), format!("Menagerie would not start with these TLS settings: {error}"), remedy);
         }
         for (severity, key, description, remedy) in features::find_incompatible(&local.keys) {
