@@ -6,10 +6,10 @@ use std::net::TcpListener;
 use std::process::{Child, Output, Stdio};
 use std::time::Duration;
 
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::proto::Create2Response;
-use menagerie_core::wire::{OpCode, Stat};
+use menagerie_core::wire::{Acl, OpCode, Perms, Stat};
 use rustix::process::Signal;
 use serde_json::Value;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -318,4 +318,17 @@ async fn second_interrupt_stops_waiting_for_a_stopped_server() {
         let report: Value = serde_json::from_slice(&output.stdout).unwrap();
         assert!(report["errors"]["CONNECTIONLOSS"].as_u64().unwrap() > 0, "{report}");
     }
+}
+
+/// Regression test: if the ACL denied the benchmark's root znode, the error gave only `NOAUTH`, asked whether a server
+/// is running, and advised deleting a znode that did not exist.
+#[tokio::test(flavor = "multi_thread")]
+async fn denied_request_names_its_cause() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    client.set_acl("/", vec![Acl::world(Perms::READ)], Version::Any).await.unwrap();
+    let output = bench(&server, "--znodes 1");
+    let stderr = String::from_utf8_lossy(&output.stderr);
+    assert!(output.status.code() == Some(3) && stderr.contains("getAcl"), "{output:?}");
+    assert!(!stderr.contains("is a server running") && !stderr.contains("deleteall"), "{stderr}");
 }

@@ -113,6 +113,38 @@ error_codes! {
 }
 
 /// Formats ZooKeeper's name for the code, or `UNKNOWN(<number>)`.
+impl ErrorCode {
+    /// Returns the usual cause of this error and the next step, for the messages of the command-line programs.
+    #[doc(hidden)]
+    pub const fn advice(self) -> Option<&'static str> {
+        Some(match self {
+            ErrorCode::NoAuth => {
+                "the ACL of the znode or its parent denies this; check it with `menagerie cli getAcl`, then change \
+                 the ACL, the credentials or the path"
+            }
+            ErrorCode::NoNode => {
+                "the znode or its parent does not exist; check the path, and whether another client deletes it"
+            }
+            ErrorCode::NodeExists => "the znode already exists; delete it, or choose another path",
+            ErrorCode::NotEmpty => "the znode has children; list them with `menagerie cli ls`",
+            ErrorCode::NoChildrenForEphemerals => {
+                "the parent znode is ephemeral, so it cannot have children; choose another path"
+            }
+            ErrorCode::QuotaExceeded => {
+                "a hard quota (`menagerie cli listquota`) or the server's dataSizeLimitInKb is reached; delete data, \
+                 or raise the limit"
+            }
+            ErrorCode::BadArguments => "the request is invalid or exceeds a limit; check the path and the server's log",
+            ErrorCode::Unimplemented => "check the server's version; TTL znodes also need extendedTypesEnabled=true",
+            ErrorCode::EphemeralOnLocalSession => {
+                "a local session cannot own ephemeral znodes; set localSessionsUpgradingEnabled=true on the servers"
+            }
+            ErrorCode::ThrottledOp => "the server is overloaded; reduce the load, or retry later",
+            _ => return None,
+        })
+    }
+}
+
 impl std::fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

@@ -35,7 +35,7 @@ pub(crate) enum RunCliError {
     Io { action: &'static str, source: io::Error },
     #[error("interrupted by signal {}", .0.as_raw())]
     Interrupted(Signal),
-    #[error(transparent)]
+    #[error("{}", explain(.0))]
     Recipe(#[from] menagerie_recipes::Error),
 }
 
@@ -62,6 +62,15 @@ impl RunCliError {
             RunCliError::Usage(_) | RunCliError::Io { .. } | RunCliError::Recipe(_) => EXIT_FAILURE,
         }
     }
+}
+
+/// Returns the message of `error`. If the server rejected a request, adds the usual cause and the next step.
+pub(crate) fn explain(error: &menagerie_recipes::Error) -> String {
+    let advice = match error {
+        menagerie_recipes::Error::Client(source) | menagerie_recipes::Error::Unsupported(source) => source.advice(),
+        _ => None,
+    };
+    advice.map_or_else(|| error.to_string(), |advice| format!("{error}; {advice}"))
 }
 
 /// Returns the exit code that a shell would report for `status`.

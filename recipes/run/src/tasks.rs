@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use menagerie_recipes::master_worker::{TaskClient, TaskResults};
 use menagerie_recipes::{Bytes, Client};
 
-use crate::error::{EXIT_TASK_FAILED, RunCliError, SubcommandResult};
+use crate::error::{EXIT_TASK_FAILED, RunCliError, SubcommandResult, explain};
 use crate::values;
 
 /// How long `submit --wait` waits before it checks that a master and a worker are running.
@@ -134,7 +134,7 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Subco
     // The stream yields the errors of the rejected tasks first.
     for _ in 0..rejected {
         if let Some((index, Err(error))) = results.next().await {
-            note!("line {} was not submitted: {error}", index + 1);
+            note!("line {} was not submitted: {}", index + 1, explain(&error));
         }
     }
     Ok(if rejected == 0 { 0 } else { EXIT_TASK_FAILED })
@@ -176,7 +176,7 @@ async fn print_outputs(results: TaskResults<Bytes>) -> SubcommandResult {
         match outcome {
             Ok(output) => print(&output)?,
             Err(error) => {
-                note!("{error}");
+                note!("{}", explain(&error));
                 code = EXIT_TASK_FAILED;
             }
         }

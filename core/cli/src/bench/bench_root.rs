@@ -4,7 +4,7 @@
 //! size. Where possible they are recorded before they are created, because a cancelled request may still take effect.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
 use menagerie_core::client::{Call, Client, CreateOptions, Error};
@@ -20,18 +20,28 @@ pub(super) struct BenchRoot {
     /// The number of children of each directory znode, by path.
     directories: Mutex<BTreeMap<String, u64>>,
     removed: AtomicU64,
+    /// Whether creating the root has definitely failed, so that there is nothing to delete.
+    is_rejected: AtomicBool,
 }
 
 impl BenchRoot {
     /// Chooses a root path without creating it. The path contains the session id, so it is unique within the ensemble.
     pub(super) fn new(client: &Client) -> Self {
         let root = format!("/menagerie-bench-{:016x}", client.session_id());
-        Self { root, keys: AtomicU64::new(0), directories: Mutex::default(), removed: AtomicU64::new(0) }
+        Self {
+            root,
+            keys: AtomicU64::new(0),
+            directories: Mutex::default(),
+            removed: AtomicU64::new(0),
+            is_rejected: AtomicBool::new(false),
+        }
     }
 
     /// Creates the root znode.
     pub(super) async fn create(&self, client: &Client) -> Result<(), Error> {
-        client.create(&self.root, "", CreateMode::Persistent).await.map(drop)
+        let created = client.create(&self.root, "", CreateMode::Persistent).await.map(drop);
+        self.is_rejected.store(created.as_ref().is_err_and(|error| !error.may_have_applied()), Ordering::Relaxed);
+        created
     }
 
     pub(super) fn root(&self) -> &str {
@@ -82,6 +92,9 @@ impl BenchRoot {
 
     /// Deletes all recorded znodes and the root.
     pub(super) async fn remove(&self, client: &Client) -> Result<(), Error> {
+        if self.is_rejected.load(Ordering::Relaxed) {
+            return Ok(());
+        }
         let directories = std::mem::take(&mut *self.directories());
         let mut pipeline = BenchCallPipeline::new(PIPELINE_DEPTH);
         for (directory, children) in &directories {

@@ -24,6 +24,7 @@ use std::time::Duration;
 
 use bench_root::BenchRoot;
 use menagerie_core::client::{Client, Error};
+use menagerie_core::wire::ErrorCode;
 
 use process::MonitoredProcesses;
 
@@ -63,6 +64,11 @@ pub async fn run(options: &BenchOptions) -> u8 {
             let text = if options.json { report.json().to_string() } else { report.text() };
             // The reader may have closed the pipe.
             let _ = writeln!(std::io::stdout(), "{text}");
+            for code in ErrorCode::ALL.iter().filter(|code| report.errors.contains_key(code.name())) {
+                if let Some(advice) = code.advice() {
+                    note!("hint: {code}: {advice}");
+                }
+            }
             if report.errors.is_empty() { exit_code::OK } else { exit_code::ERRORS }
         }
         Err(failure) => failure.report(),
@@ -76,10 +82,7 @@ pub enum BenchError {
     #[error("{0}")]
     Usage(String),
     /// A request that prepares the benchmark failed.
-    #[error(
-        "cannot {action}: {error}\n  hint: is a server running at {hosts}? `menagerie server` starts one on \
-         127.0.0.1:2181"
-    )]
+    #[error("cannot {action}: {error}{}", hint(error, hosts))]
     Server {
         /// The step that failed, as a verb phrase.
         action: &'static str,
@@ -122,6 +125,14 @@ impl BenchError {
             Self::Interrupted => exit_code::INTERRUPTED,
         }
     }
+}
+
+/// Returns a line with the next step after `error`, or an empty string if there is no advice.
+fn hint(error: &Error, hosts: &str) -> String {
+    if error.is_refused() || error.is_timeout() || error.is_connection_loss() {
+        return format!("\n  hint: is a server running at {hosts}? `menagerie server` starts one on 127.0.0.1:2181");
+    }
+    error.advice().map(|advice| format!("\n  hint: {advice}")).unwrap_or_default()
 }
 
 /// Validates the options, runs the benchmark, and deletes its znodes unless `skip_cleanup` is set.

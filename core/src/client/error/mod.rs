@@ -116,6 +116,15 @@ impl Error {
         }
     }
 
+    /// Returns the usual cause and the next step if the message gives only the name of the server's error code.
+    #[doc(hidden)]
+    pub fn advice(&self) -> Option<&'static str> {
+        match &self.inner.cause {
+            ClientErrorCause::Code { code, .. } | ClientErrorCause::Multi { code, .. } => code.advice(),
+            _ => None,
+        }
+    }
+
     /// Returns `true` if the znode does not exist.
     pub fn is_no_node(&self) -> bool {
         self.code() == Some(ErrorCode::NoNode)

@@ -117,6 +117,16 @@ fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a rejected request was reported only by the name of its error code, such as `NOAUTH`.
+#[test]
+fn rejected_request_names_its_cause() -> TestResult {
+    let script = r"
+        menagerie cli create /closed x world:anyone:r > /dev/null 2>&1
+        menagerie-run lock /closed -- true 2>&1 | grep -c 'NOAUTH.*getAcl'
+    ";
+    check(script, "1\n")
+}
+
 /// Regression test: `cron` and `leader` noticed a mistyped command only at the first tick or after a failover.
 #[test]
 fn cron_and_leader_check_their_command_at_startup() -> TestResult {
