@@ -1,4 +1,4 @@
-//! Tests `menagerie log truncate` with unusual locations of the snapshots and the backup.
+//! Tests `menagerie log truncate` and the other offline tools with unusual locations of the files, or damaged ends.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::fs;
@@ -111,6 +111,15 @@ fn truncate_moves_the_watermark_files_to_the_backup() {
         assert!(plan.contains(name) && !snapshots.join(name).exists(), "{name}: {plan}");
         assert_eq!(fs::read_to_string(home.path().join("whole.after-0x30").join(name)).unwrap(), name);
     }
+}
+
+/// Regression test: given a `dataDir` whose logs are elsewhere, `--replay` replayed nothing and printed only `ok`.
+#[test]
+fn replay_without_logs_suggests_the_option() {
+    let home = offline_files::prepare();
+    let (_, snapshots) = separate_directories(home.path());
+    let output = menagerie().args(["snapshot", "verify", "--replay"]).arg(&snapshots).output().unwrap();
+    assert!(stderr(&output).contains("--logs"), "{output:?}");
 }
 
 /// Splits the fixture `whole` into a `dataLogDir` and a `dataDir`, and returns them in that order.

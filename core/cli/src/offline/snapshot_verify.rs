@@ -3,7 +3,7 @@
 use std::io::{self, Write};
 
 use menagerie_core::storage::snapshot::SnapshotDigest;
-use menagerie_core::storage::{Error, RecoveredData, StorageRecoveryOptions, recover_from_snapshot};
+use menagerie_core::storage::{Error, RecoveredData, StorageRecoveryOptions, log_files, recover_from_snapshot};
 use serde_json::json;
 
 use super::options::SnapshotVerifyOptions;
@@ -60,6 +60,13 @@ fn verify(
         print_json(tool.out, snapshot, &recovered, is_intact)?;
     } else {
         print_text(tool.out, snapshot, &recovered, is_intact)?;
+    }
+    if let Some(dir) = &log_dir
+        && log_files(tool.disk.as_ref(), dir)?.is_empty()
+    {
+        // Flush first, so that the note appears after the result.
+        tool.out.flush()?;
+        note!("note: nothing was replayed, because {} contains no log; pass the dataLogDir as --logs", dir.display());
     }
     Ok(is_intact)
 }
