@@ -122,6 +122,17 @@ fn replay_without_logs_suggests_the_option() {
     assert!(stderr(&output).contains("--logs"), "{output:?}");
 }
 
+/// Regression test: `fix-checksums` silently left out a last record that it could not read.
+#[test]
+fn fix_checksums_reports_an_unreadable_last_record() {
+    let home = offline_files::prepare();
+    let mut command = menagerie();
+    command.current_dir(home.path()).args(["log", "fix-checksums", "torn/log.4d", "--output", "fixed"]);
+    let output = command.output().unwrap();
+    let text = String::from_utf8_lossy(&output.stdout);
+    assert!(output.status.success() && text.contains("not copied: the record at byte 104"), "{output:?}");
+}
+
 /// Splits the fixture `whole` into a `dataLogDir` and a `dataDir`, and returns them in that order.
 fn separate_directories(home: &Path) -> (PathBuf, PathBuf) {
     let (logs, snapshots) = (home.join("whole"), home.join("data"));

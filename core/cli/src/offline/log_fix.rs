@@ -4,7 +4,7 @@ use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
 
-use menagerie_core::storage::{Disk, Error, LogReader, RealDisk, TxnLog, TxnLogOptions, log_files};
+use menagerie_core::storage::{Disk, Error, LogFileEndState, LogReader, RealDisk, TxnLog, TxnLogOptions, log_files};
 
 use super::options::FixChecksumsOptions;
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_text};
@@ -66,6 +66,9 @@ fn write(
         }
     }
     copy.sync()?;
+    if let Some(LogFileEndState::Torn { offset, reason }) = reader.end() {
+        writeln!(tool.out, "not copied: the record at byte {offset}, which ends the log ({reason})")?;
+    }
     Ok((txns, fixed))
 }
 
