@@ -47,7 +47,12 @@ impl Replica {
         if forwarded.op == OpCode::Sync.code() {
             return self.peer.handle(self.now.monotonic_ms, zab::ZabInput::AnswerSync { link: Some(link) });
         }
-        if let Some(deferred) = self.leading.close_queue.deferred(forwarded.session) {
+        // ZooKeeper's `CommitProcessor` matches commits to forwarded requests by order, across all sessions. Requests
+        // of a ZooKeeper learner must therefore never wait in the close queue, where later ones would overtake them.
+        let is_mixed = !self.peer.has_only_menagerie_members();
+        if is_mixed {
+            self.finish_close(forwarded.session);
+        } else if let Some(deferred) = self.leading.close_queue.deferred(forwarded.session) {
             deferred.push(RequestAwaitingSessionClose::Forwarded(link, forwarded));
             return;
         }
@@ -68,6 +73,10 @@ impl Replica {
             },
             _ if self.clients.owners.get(session).is_some_and(|owner| *owner != SessionOwner::Learner(link)) => {
                 self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
+            }
+            Some(OpCode::CloseSession) if is_mixed => {
+                self.close_session(session, cxid, TxnOrigin::Internal);
+                self.finish_close(session);
             }
             Some(OpCode::CloseSession) => self.close_session(session, cxid, TxnOrigin::Internal),
             Some(op) if route(op.code()).0 == RequestRoute::Replica => {

@@ -290,6 +290,20 @@ impl Replica {
             self.leading.close_queue.push(session, closing);
             return;
         }
+        self.propose_queued_close(session, closing);
+    }
+
+    /// If `session` is queued for closing, proposes its close now, regardless of the budget and without further
+    /// batches.
+    pub(super) fn finish_close(&mut self, session: i64) {
+        // A deferred `closeSession` can queue the session again.
+        while let Some(closing) = self.leading.close_queue.waiting.remove(&session) {
+            self.propose_queued_close(session, closing);
+        }
+    }
+
+    /// Proposes a close that has been taken from the queue, and then handles the requests that waited for it.
+    fn propose_queued_close(&mut self, session: i64, closing: PendingSessionClose) {
         let PendingSessionClose { cxid, origin, expired, deferred, .. } = closing;
         if expired {
             tracing::info!(session = format_args!("0x{session:x}"), "session expired");

@@ -5,6 +5,7 @@ mod data_limit;
 mod digests;
 mod ensemble;
 mod local_sessions;
+mod mixed_ensemble;
 mod nulls;
 mod read_only;
 mod reads;

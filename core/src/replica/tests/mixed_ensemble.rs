@@ -1,0 +1,35 @@
+//! Tests of the rules that apply between Menagerie and ZooKeeper members.
+
+use super::ensemble::TestEnsemble;
+use super::*;
+
+/// Returns an ensemble whose members take each other for ZooKeeper servers, because they do not compare digests.
+fn mixed_ensemble() -> TestEnsemble {
+    TestEnsemble::with(|config| config.digest_enabled = false)
+}
+
+/// Regression test: a forwarded `closeSession`, or a write of a closing session, waited in the close queue while later
+/// requests of the same learner were proposed. A ZooKeeper learner expects its requests to commit in order.
+#[test]
+fn requests_of_a_zookeeper_learner_are_proposed_in_order() {
+    for is_closed_by_client in [true, false] {
+        let mut ensemble = mixed_ensemble();
+        let (leader, follower) = (ensemble.leader(), ensemble.follower());
+        let [closing, other] = [1, 2].map(|conn| ensemble.connect(follower, conn, 0).unwrap().session_id);
+        for _ in 0..20 {
+            ensemble.call(follower, 1, closing, OpCode::Create, &create("/e", 3));
+        }
+        ensemble.member(leader).replica.config.work_per_iteration = 4;
+        if is_closed_by_client {
+            ensemble.member(follower).send(1, closing, OpCode::CloseSession, &PathRecord::default());
+        } else {
+            ensemble.member(leader).replica.close_session(closing, 0, TxnOrigin::Internal);
+            ensemble.member(follower).send(1, closing, OpCode::Create, &create("/first", 0));
+        }
+        ensemble.call(follower, 2, other, OpCode::Create, &create("/second", 0));
+        ensemble.assert_same_digest();
+        let tree = ensemble.members[&follower].shared.tree();
+        assert_eq!(tree.ephemeral_count(), 0);
+        assert_eq!(tree.node("/second").unwrap().stat().czxid, tree.last_zxid(), "{is_closed_by_client}");
+    }
+}
