@@ -71,12 +71,13 @@ impl Replica {
                 }
                 Err(_) => self.reject_forwarded(session, cxid, ErrorCode::MarshallingError),
             },
-            _ if self.clients.owners.get(session).is_some_and(|owner| *owner != SessionOwner::Learner(link)) => {
-                self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
-            }
+            // A ZooKeeper learner forgets the session even if the close fails, so it is accepted from any member.
             Some(OpCode::CloseSession) if is_mixed => {
                 self.close_session(session, cxid, TxnOrigin::Internal);
                 self.finish_close(session);
+            }
+            _ if self.clients.owners.get(session).is_some_and(|owner| *owner != SessionOwner::Learner(link)) => {
+                self.reject_forwarded(session, cxid, ErrorCode::SessionMoved);
             }
             Some(OpCode::CloseSession) => self.close_session(session, cxid, TxnOrigin::Internal),
             Some(op) if route(op.code()).0 == RequestRoute::Replica => {

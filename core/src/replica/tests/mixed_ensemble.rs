@@ -33,3 +33,16 @@ fn requests_of_a_zookeeper_learner_are_proposed_in_order() {
         assert_eq!(tree.node("/second").unwrap().stat().czxid, tree.last_zxid(), "{is_closed_by_client}");
     }
 }
+
+/// Regression test: the leader rejected a `closeSession` from a session's previous connection. A ZooKeeper learner
+/// removes the session from its table even then, so the members disagreed about which sessions exist.
+#[test]
+fn close_from_a_zookeeper_learner_ends_a_session_that_has_moved() {
+    let mut ensemble = mixed_ensemble();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
+    ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathRecord::default());
+    assert!(ensemble.members.values().all(|member| !member.shared.has_session(session)));
+    assert!(ensemble.was_closed(leader, 8));
+}
