@@ -127,8 +127,14 @@ impl Replica {
     }
 }
 
+/// Returns whether the leader rejected a write with `SESSIONMOVED`. For a multi, a ZooKeeper leader reports it as the
+/// error of an operation.
 fn is_session_moved(txn: &Txn) -> bool {
-    matches!(txn, Txn::Error { err } if *err == ErrorCode::SessionMoved.code())
+    match txn {
+        Txn::Error { err } => *err == ErrorCode::SessionMoved.code(),
+        Txn::Multi(txns) => txns.iter().any(is_session_moved),
+        _ => false,
+    }
 }
 
 /// Applies one transaction to the tree and the session table.

@@ -46,3 +46,21 @@ fn close_from_a_zookeeper_learner_ends_a_session_that_has_moved() {
     assert!(ensemble.members.values().all(|member| !member.shared.has_session(session)));
     assert!(ensemble.was_closed(leader, 8));
 }
+
+/// Regression test: a ZooKeeper leader reports `SESSIONMOVED` for a multi as the error of its first operation. The
+/// follower passed that on and kept the connection open, so the client never reconnected and every later multi failed.
+#[test]
+fn multi_of_a_session_that_has_moved_closes_the_connection() {
+    let mut ensemble = mixed_ensemble();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    let ops = vec![MultiOp::Check(PathVersionRequest { path: "/".into(), version: -1 }); 2];
+    ensemble.member(follower).send(CONN, session, OpCode::Multi, &MultiRequest { ops });
+    let (xid, now) = (ensemble.member(follower).xid, ensemble.now);
+    // Propose ZooKeeper's answer before this leader receives the request.
+    let rejection = crate::replica::validate::failed_multi(2, 0, ErrorCode::SessionMoved);
+    ensemble.member(leader).replica.propose(now, session, xid, rejection, TxnOrigin::Internal);
+    ensemble.run_until_idle();
+    assert!(ensemble.was_closed(follower, CONN));
+    assert!(ensemble.reply_codes(follower).is_empty());
+}
