@@ -31,7 +31,7 @@ impl Replica {
         has_caught_up: bool,
     ) {
         let last_processed = self.applied;
-        if request.last_zxid_seen > last_processed {
+        if request.last_zxid_seen > last_processed && !self.is_start_of_known_epoch(request.last_zxid_seen) {
             tracing::info!(
                 conn,
                 client_zxid = %request.last_zxid_seen,
@@ -63,6 +63,17 @@ impl Replica {
             self.open_global_session(session, timeout_ms, self.offer_password(session), origin);
         } else if self.check_password(conn, request, has_caught_up) {
             self.resume(now, conn, request, timeout_ms);
+        }
+    }
+
+    /// Returns whether `zxid` is the start of the current epoch or of an earlier one. A ZooKeeper leader reports such a
+    /// zxid until its first write. It stands for the transactions of earlier epochs, which this member has applied.
+    fn is_start_of_known_epoch(&self, zxid: Zxid) -> bool {
+        match self.role {
+            ZabRole::Looking => false,
+            ZabRole::Leading { epoch } | ZabRole::Following { epoch, .. } | ZabRole::Observing { epoch, .. } => {
+                zxid.counter() == 0 && zxid.epoch() <= epoch
+            }
         }
     }
 

@@ -64,3 +64,27 @@ fn multi_of_a_session_that_has_moved_closes_the_connection() {
     assert!(ensemble.was_closed(follower, CONN));
     assert!(ensemble.reply_codes(follower).is_empty());
 }
+
+/// Regression test: until its first write, a ZooKeeper leader puts the start of its epoch into replies. No transaction
+/// has that zxid, so every Menagerie member refused the leader's former clients as being ahead of it.
+#[test]
+fn client_that_has_seen_only_the_start_of_an_epoch_can_resume() {
+    let mut ensemble = mixed_ensemble();
+    let first_leader = ensemble.leader();
+    let opened = ensemble.connect(first_leader, 1, 0).unwrap();
+    ensemble.kill(first_leader);
+    ensemble.wait_for_election();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let ZabRole::Leading { epoch } = ensemble.member(leader).replica.role() else { panic!("expected a leader") };
+    let cases = [(2, Zxid::new(epoch, 0), true), (3, Zxid::new(epoch, 1), false), (4, Zxid::new(epoch + 1, 0), false)];
+    for id in [follower, leader] {
+        for (conn, last_zxid_seen, is_accepted) in cases {
+            let (session_id, password) = (opened.session_id, opened.password.clone());
+            let request = ConnectRequest { session_id, password, last_zxid_seen, ..ConnectRequest::default() };
+            ensemble.input(id, ReplicaInput::Connect { conn, request });
+            ensemble.run_until_idle();
+            assert_eq!(ensemble.was_closed(id, conn), !is_accepted, "member {id}, zxid {last_zxid_seen}");
+        }
+        assert_eq!(ensemble.member(id).replica.local_owner(opened.session_id), Some(2));
+    }
+}

@@ -128,7 +128,9 @@ pub(crate) fn check_resume(
                 Some("leader") => config.quorum.leader_serves,
                 Some(_) => true,
             };
-            if !is_serving || request.last_zxid_seen > context.shared.tree().last_zxid() {
+            // Only the replica can decide about a zxid that marks the start of an epoch.
+            let seen = request.last_zxid_seen;
+            if !is_serving || (seen.counter() != 0 && seen > context.shared.tree().last_zxid()) {
                 return ResumeIdentityDecision::Refuse;
             }
             let [min, max] = [config.min_session_timeout_ms, config.max_session_timeout_ms]
