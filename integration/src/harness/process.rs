@@ -94,7 +94,7 @@ impl RestartableProcess {
     }
 
     /// Waits for the exit. After `timeout`, kills the process and fails with `TimedOut`.
-    pub(crate) fn wait(&mut self, timeout: Duration) -> io::Result<ExitStatus> {
+    fn wait(&mut self, timeout: Duration) -> io::Result<ExitStatus> {
         if let Some(status) = wait::for_value(timeout, || self.try_wait())? {
             return Ok(status);
         }

@@ -123,14 +123,6 @@ impl MemberProcess {
         self.start()
     }
 
-    /// Waits for the process to exit by itself.
-    ///
-    /// # Errors
-    /// If the process is still running after `timeout`, kills it and fails with `TimedOut`.
-    pub fn wait_for_exit(&mut self, timeout: Duration) -> io::Result<ExitStatus> {
-        self.process.wait(timeout)
-    }
-
     /// Returns the exit status if the process has exited since the last call.
     pub fn try_wait(&mut self) -> io::Result<Option<ExitStatus>> {
         self.process.try_wait()
