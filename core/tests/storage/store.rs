@@ -2,13 +2,11 @@
 //! at every disk operation. Some tests use files written by ZooKeeper.
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-#![allow(clippy::disallowed_methods, reason = "a test reads files")]
 
 #[path = "support/traced_disk.rs"]
 mod traced_disk;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fs;
 use std::io::{ErrorKind, Read};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -22,9 +20,9 @@ use menagerie_core::storage::{
 use menagerie_core::wire::Zxid;
 
 use super::support::{DumpedNode, GeneratedClientOp, TxnGenerator, dump};
+use super::zookeeper_files::{DIR as SNAP, zookeeper_disk};
 use traced_disk::TracedDisk;
 
-const SNAP: &str = "/data/version-2";
 const LOG: &str = "/logs/version-2";
 const LAST: i64 = 12;
 
@@ -478,27 +476,11 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
     assert_eq!(steps(&mut trace.lock().unwrap()), installed);
 }
 
-fn vectors() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/storage_vectors")
-}
-
-fn zookeeper_disk() -> Arc<dyn Disk> {
-    let mem = MemDisk::new();
-    for entry in fs::read_dir(vectors()).unwrap() {
-        let path = entry.unwrap().path();
-        let name = path.file_name().unwrap().to_str().unwrap();
-        if name.starts_with("log.") || name.starts_with("snapshot.") {
-            mem.insert_file(&Path::new(SNAP).join(name), &fs::read(&path).unwrap());
-        }
-    }
-    Arc::new(mem)
-}
-
 /// Truncates a data directory written by ZooKeeper one transaction at a time. Every digest that ZooKeeper logged must
 /// match.
 #[test]
 fn zookeeper_directory_can_be_truncated_to_every_zxid() {
-    let disk = zookeeper_disk();
+    let (_, disk) = zookeeper_disk();
     let mut store = open(&disk, SNAP);
     let last = store.reload().unwrap().last_zxid;
     let mut matched = 0;
@@ -521,7 +503,7 @@ fn installed_zookeeper_snapshot_matches_its_file_byte_for_byte() {
     const SEAL_BYTES: usize = 13;
     /// Length of the digest trailer: zxid, version, digest and a seal.
     const DIGEST_TRAILER_BYTES: usize = 20 + SEAL_BYTES;
-    let disk = zookeeper_disk();
+    let (_, disk) = zookeeper_disk();
     for file in snapshot_files(disk.as_ref(), Path::new(SNAP)).unwrap() {
         let mut whole = Vec::new();
         disk.read_from(&file.path, 0).unwrap().read_to_end(&mut whole).unwrap();

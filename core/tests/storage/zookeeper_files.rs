@@ -21,14 +21,15 @@ use menagerie_core::wire::{Acl, Stat, Zxid};
 
 use super::support;
 
-const DIR: &str = "/data/version-2";
+pub(super) const DIR: &str = "/data/version-2";
 const LIMIT: usize = 1 << 20;
 
 fn vectors() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/storage_vectors")
 }
 
-fn zookeeper_disk() -> (MemDisk, Arc<dyn Disk>) {
+/// Returns a disk with ZooKeeper's logs and snapshots in `DIR`.
+pub(super) fn zookeeper_disk() -> (MemDisk, Arc<dyn Disk>) {
     let mem = MemDisk::new();
     for entry in fs::read_dir(vectors()).unwrap() {
         let path = entry.unwrap().path();
