@@ -168,13 +168,6 @@ fn restore(disk: &Arc<dyn Disk>) -> RecoveredData {
     recover(disk, Path::new(DIR), Path::new(DIR), &StorageRecoveryOptions::default()).unwrap()
 }
 
-fn write_snapshot(disk: &Arc<dyn Disk>, history: &TxnGenerator) {
-    let cursor = SnapshotCursor::new(&history.tree);
-    let options = snapshot::SnapshotOptions::default();
-    let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
-    snapshot::write(disk.as_ref(), Path::new(DIR), cursor, &history.sessions, &options, with_tree).unwrap();
-}
-
 proptest! {
     #![proptest_config(ProptestConfig::with_cases(128))]
 
@@ -219,7 +212,7 @@ proptest! {
         let mut history = TxnGenerator::new();
         let mut states = vec![dump(&history.tree)];
         let mut disk: Arc<dyn Disk> = Arc::new(mem.clone());
-        write_snapshot(&disk, &history);
+        history.write_snapshot(disk.as_ref(), DIR);
         for _ in 0..rounds {
             let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
             let mut durable = history.zxid;
@@ -230,7 +223,7 @@ proptest! {
                 match action {
                     0..4 => durable = log.sync().unwrap(),
                     4 => { log.roll().unwrap(); durable = log.durable(); }
-                    5 => { durable = log.sync().unwrap(); write_snapshot(&disk, &history); }
+                    5 => { durable = log.sync().unwrap(); history.write_snapshot(disk.as_ref(), DIR); }
                     6 => { storage::purge(disk.as_ref(), Path::new(DIR), Path::new(DIR), 1).unwrap(); }
                     _ => {}
                 }
@@ -259,7 +252,7 @@ proptest! {
             log.append(history.zxid, &entry).unwrap();
         }
         log.sync().unwrap();
-        write_snapshot(&disk, &history);
+        history.write_snapshot(disk.as_ref(), DIR);
         for name in ["log.1", "snapshot.5"] {
             let path = Path::new(DIR).join(name);
             let good = mem.contents(&path).unwrap();
@@ -361,7 +354,7 @@ fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
 fn a_log_torn_at_any_byte_recovers_to_a_prefix() {
     let (mem, disk) = disk();
     let mut history = TxnGenerator::new();
-    write_snapshot(&disk, &history);
+    history.write_snapshot(disk.as_ref(), DIR);
     let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
     let mut ends = vec![(16, dump(&history.tree))];
     for n in 0..6u8 {
@@ -393,7 +386,7 @@ fn a_log_torn_at_any_byte_recovers_to_a_prefix() {
 fn torn_record_in_an_earlier_log_file_is_corruption() {
     let (mem, disk) = disk();
     let mut history = TxnGenerator::new();
-    write_snapshot(&disk, &history);
+    history.write_snapshot(disk.as_ref(), DIR);
     let mut log = TxnLog::open(disk.clone(), DIR, OPTIONS);
     for n in 0..4u8 {
         let entry = history.entry(&GeneratedClientOp::OpenSession { session: n });

@@ -48,11 +48,6 @@ fn empty_disk() -> MemDisk {
     mem
 }
 
-fn write_snapshot(mem: &MemDisk, history: &TxnGenerator) {
-    let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotOptions::default());
-    snapshot::write(mem, Path::new(SNAP), cursor, &history.sessions, &options, |visit| visit(&history.tree)).unwrap();
-}
-
 fn next_entry(history: &mut TxnGenerator) -> bytes::Bytes {
     history.entry(&GeneratedClientOp::OpenSession { session: history.zxid.counter() as u8 })
 }
@@ -61,7 +56,7 @@ fn next_entry(history: &mut TxnGenerator) -> bytes::Bytes {
 /// epoch.
 fn member() -> (MemDisk, TxnGenerator) {
     let (mem, mut history) = (empty_disk(), TxnGenerator::new());
-    write_snapshot(&mem, &history);
+    history.write_snapshot(&mem, SNAP);
     for epoch in 1..=3 {
         let mut store = start(&mem).store;
         store.set_accepted_epoch(epoch).and_then(|()| store.set_current_epoch(epoch)).unwrap();
@@ -168,7 +163,7 @@ fn log_that_ends_before_the_committed_zxid_is_a_loss_even_without_watermarks() {
 #[test]
 fn older_snapshot_under_a_newer_name_is_skipped() {
     let (mem, mut history) = member();
-    write_snapshot(&mem, &history);
+    history.write_snapshot(&mem, SNAP);
     let older = mem.contents(Path::new("/data/snapshot.300000004")).unwrap();
     let mut store = start(&mem).store;
     for _ in 0..2 {
@@ -195,7 +190,7 @@ fn decreased_or_unreadable_epoch_is_detected() {
 #[test]
 fn damage_that_another_file_covers_is_no_loss_but_is_not_sent_to_learners() {
     let (mem, history) = member();
-    write_snapshot(&mem, &history);
+    history.write_snapshot(&mem, SNAP);
     let damaged = mem.fork();
     damaged.insert_file(Path::new("/data/snapshot.300000004"), b"garbage");
     assert_eq!(start(&damaged).history, INTACT);
@@ -296,7 +291,7 @@ fn accepted_loss_keeps_the_transactions_before_the_gap_at_every_crash_point() {
 #[test]
 fn nothing_is_purged_while_the_files_are_damaged() {
     let (mem, history) = member();
-    write_snapshot(&mem, &history);
+    history.write_snapshot(&mem, SNAP);
     remove(&mem, "/data/currentEpoch");
     assert!(is_lost(&mem));
     assert_eq!(storage::purge(&mem, Path::new(SNAP), Path::new(LOG), 1).unwrap(), [] as [PathBuf; 0]);
@@ -320,7 +315,7 @@ fn batch_costs_one_fsync() {
 #[test]
 fn recovered_transactions_survive_a_power_failure() {
     let (mem, mut history) = (empty_disk(), TxnGenerator::new());
-    write_snapshot(&mem, &history);
+    history.write_snapshot(&mem, SNAP);
     let mut log = TxnLog::open(shared(&mem), LOG, TxnLogOptions { force_sync: false, ..options().store.log });
     let entry = next_entry(&mut history);
     log.append(history.zxid, &entry).and_then(|()| log.sync()).unwrap();

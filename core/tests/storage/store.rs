@@ -47,7 +47,7 @@ impl StoreFixture {
         }
         let disk: Arc<dyn Disk> = Arc::new(mem.clone());
         let mut history = TxnGenerator::new();
-        write_snapshot(&disk, &history);
+        history.write_snapshot(disk.as_ref(), SNAP);
         let mut store = open(&disk, log_dir);
         let mut states = vec![state_of(&history)];
         for at in 1..=LAST + 1 {
@@ -56,7 +56,7 @@ impl StoreFixture {
             states.push(state_of(&history));
             match at {
                 5 => store.roll().unwrap(),
-                8 => write_snapshot(&disk, &history),
+                8 => history.write_snapshot(disk.as_ref(), SNAP),
                 LAST => store.sync().unwrap(),
                 _ => {}
             }
@@ -110,12 +110,6 @@ fn state(recovered: &RecoveredData) -> StoreState {
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
     assert!(recovered.report.gaps.is_empty());
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
-}
-
-fn write_snapshot(disk: &Arc<dyn Disk>, history: &TxnGenerator) {
-    let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotOptions::default());
-    let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
-    snapshot::write(disk.as_ref(), Path::new(SNAP), cursor, &history.sessions, &options, with_tree).unwrap();
 }
 
 /// A snapshot as a leader streams it in a SNAP sync.

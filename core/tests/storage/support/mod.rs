@@ -3,9 +3,11 @@
 #![allow(dead_code, clippy::unwrap_used, reason = "not every test uses all helpers; tests panic on failure")]
 
 use std::collections::BTreeMap;
+use std::path::Path;
 
 use bytes::Bytes;
-use menagerie_core::state::tree::{DataTree, TreeChange};
+use menagerie_core::state::tree::{DataTree, SnapshotCursor, TreeChange};
+use menagerie_core::storage::{Disk, snapshot};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{CreateTxn, DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use menagerie_core::wire::{Acl, Perms, StatPersisted, Zxid};
@@ -85,6 +87,12 @@ impl TxnGenerator {
 
     pub(crate) fn entry(&mut self, step: &GeneratedClientOp) -> Bytes {
         self.step(step).to_bytes()
+    }
+
+    /// Writes a snapshot of the current tree and sessions to `dir`.
+    pub(crate) fn write_snapshot(&self, disk: &dyn Disk, dir: &str) {
+        let (cursor, options) = (SnapshotCursor::new(&self.tree), snapshot::SnapshotOptions::default());
+        snapshot::write(disk, Path::new(dir), cursor, &self.sessions, &options, |visit| visit(&self.tree)).unwrap();
     }
 
     fn txn(&self, step: &GeneratedClientOp) -> (i64, Txn) {
