@@ -8,7 +8,8 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Ensemble;
 use menagerie_core::server::ZabRole;
 use menagerie_core::wire::CreateMode;
-use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use super::wire::mntr_value;
 
 /// Upper bound for any step, generous enough for a slow machine.
 const TEST_TIMEOUT: Duration = Duration::from_mins(1);
@@ -138,16 +139,6 @@ async fn stopped_leader_hands_over_without_a_timeout_or_data_loss() {
     ensemble.stop().await;
 }
 
-/// Returns the value of the `mntr` metric `name` on member `id`.
-async fn mntr_value(ensemble: &Ensemble, id: i64, name: &str) -> u64 {
-    let mut connection = tokio::net::TcpStream::connect(ensemble.address(id).unwrap()).await.unwrap();
-    connection.write_all(b"mntr").await.unwrap();
-    let mut text = String::new();
-    connection.read_to_string(&mut text).await.unwrap();
-    let line = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
-    line.unwrap_or_else(|| panic!("no {name} in {text}"))
-}
-
 /// Regression test: a follower's client went silent with its connection still open, as after a power failure. The
 /// follower reported the session as active in every ping to the leader, so the client's locks were never released.
 #[tokio::test(flavor = "multi_thread")]
@@ -204,7 +195,7 @@ async fn snap_sync_under_load_yields_an_identical_tree() {
         let follower = self::client(ensemble.address(behind).unwrap().to_string()).await;
         follower.sync("/").await.unwrap();
         assert_eq!(follower.get_children("/").await.unwrap().len(), 3_001);
-        assert_eq!(mntr_value(&ensemble, behind, "zk_digest_mismatches_count").await, 0);
+        assert_eq!(mntr_value(ensemble.address(behind).unwrap(), "zk_digest_mismatches_count").await, 0);
         follower.close().await.unwrap();
         ensemble.kill(behind).await;
         tokio::time::sleep(Duration::from_millis(200)).await;
@@ -228,20 +219,20 @@ async fn follower_is_synced_from_the_disk_log_when_smaller_than_a_snapshot() {
     for call in calls {
         call.await.unwrap();
     }
-    let before = mntr_value(&ensemble, leader, "zk_diff_count").await;
-    let snapshots = mntr_value(&ensemble, leader, "zk_snap_count").await;
+    let before = mntr_value(ensemble.address(leader).unwrap(), "zk_diff_count").await;
+    let snapshots = mntr_value(ensemble.address(leader).unwrap(), "zk_snap_count").await;
     ensemble.restart(behind).await.unwrap();
     ensemble.ready().await;
     assert_eq!(ensemble.leader().await, leader);
-    assert_eq!(mntr_value(&ensemble, leader, "zk_diff_count").await, before + 1);
-    assert_eq!(mntr_value(&ensemble, leader, "zk_snap_count").await, snapshots);
+    assert_eq!(mntr_value(ensemble.address(leader).unwrap(), "zk_diff_count").await, before + 1);
+    assert_eq!(mntr_value(ensemble.address(leader).unwrap(), "zk_snap_count").await, snapshots);
     // If the follower's tree differs from the leader's, the next transaction causes a digest mismatch.
     client.set_data("/large01", "after", Version::Any).await.unwrap();
     let follower = self::client(ensemble.address(behind).unwrap().to_string()).await;
     follower.sync("/").await.unwrap();
     let (data, stat) = follower.get_data("/large00").await.unwrap();
     assert_eq!((&data[..], stat.version), (&b"2999"[..], 3_000));
-    assert_eq!(mntr_value(&ensemble, behind, "zk_digest_mismatches_count").await, 0);
+    assert_eq!(mntr_value(ensemble.address(behind).unwrap(), "zk_digest_mismatches_count").await, 0);
     follower.close().await.unwrap();
     ensemble.kill(behind).await;
     // Write more bytes than the tree holds, so that a snapshot is cheaper than the log.
@@ -250,7 +241,7 @@ async fn follower_is_synced_from_the_disk_log_when_smaller_than_a_snapshot() {
     }
     ensemble.restart(behind).await.unwrap();
     ensemble.ready().await;
-    assert_eq!(mntr_value(&ensemble, leader, "zk_snap_count").await, snapshots + 1);
+    assert_eq!(mntr_value(ensemble.address(leader).unwrap(), "zk_snap_count").await, snapshots + 1);
     ensemble.stop().await;
 }
 

@@ -3,6 +3,7 @@
 #![cfg(feature = "server")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
@@ -122,12 +123,13 @@ async fn abandoned_connection_does_not_take_over_the_session() {
 }
 
 /// Returns the value of the `mntr` metric `name`.
-async fn mntr_value(server: &Server, name: &str) -> u64 {
-    let mut connection = TcpStream::connect(server.address()).await.unwrap();
+pub(super) async fn mntr_value(server: SocketAddr, name: &str) -> u64 {
+    let mut connection = TcpStream::connect(server).await.unwrap();
     connection.write_all(b"mntr").await.unwrap();
     let mut text = String::new();
     connection.read_to_string(&mut text).await.unwrap();
-    text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok()).unwrap()
+    let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
+    value.unwrap_or_else(|| panic!("no {name} in {text}"))
 }
 
 /// Pipelined requests are answered in order, and a read sees exactly the writes sent before it.
@@ -138,7 +140,7 @@ async fn mntr_value(server: &Server, name: &str) -> u64 {
 async fn a_pipelined_read_sees_the_write_before_it() {
     let server = Server::start().await.unwrap();
     let mut connection = RawConnection::open(&server).await;
-    let syncs_before = mntr_value(&server, "zk_cnt_fsynctime").await;
+    let syncs_before = mntr_value(server.address(), "zk_cnt_fsynctime").await;
     let mut requests = vec![create(1, "/a", 0)];
     for round in 0..50 {
         requests.push(set(2 + 2 * round, "/a", b"new"));
@@ -153,7 +155,7 @@ async fn a_pipelined_read_sees_the_write_before_it() {
             assert_eq!(reply.stat.version, (expected - 1) / 2);
         }
     }
-    let syncs = mntr_value(&server, "zk_cnt_fsynctime").await - syncs_before;
+    let syncs = mntr_value(server.address(), "zk_cnt_fsynctime").await - syncs_before;
     assert!(syncs < 25, "{syncs} fsyncs for 51 pipelined writes");
     server.stop().await;
 }
