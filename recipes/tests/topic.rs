@@ -15,7 +15,7 @@ use menagerie_recipes::topic::{
 };
 use menagerie_recipes::{Error, ParentPolicy, with_client};
 
-async fn next(subscription: &mut TopicSubscription<i32>) -> TestResult<TopicMessage<i32>> {
+pub(crate) async fn next(subscription: &mut TopicSubscription<i32>) -> TestResult<TopicMessage<i32>> {
     Ok(soon("a message arrives", subscription.next()).await?.ok_or("the topic ended")??)
 }
 

@@ -1,12 +1,8 @@
 //! Tests that a `Topic` subscriber learns of every message that it did not receive.
 
-use crate::support::{PreloadedZnode, TestResult, soon, start_with_client};
-use futures_util::StreamExt;
-use menagerie_recipes::topic::{Topic, TopicMessage, TopicRetentionPolicy, TopicStartPosition, TopicSubscription};
-
-async fn next(subscription: &mut TopicSubscription<i32>) -> TestResult<TopicMessage<i32>> {
-    Ok(soon("a message arrives", subscription.next()).await?.ok_or("the topic ended")??)
-}
+use crate::support::{PreloadedZnode, TestResult, start_with_client};
+use crate::topic::next;
+use menagerie_recipes::topic::{Topic, TopicRetentionPolicy, TopicStartPosition};
 
 async fn publish_all(topic: &Topic<i32>, numbers: std::ops::Range<i32>) -> TestResult {
     for number in numbers {
