@@ -28,6 +28,16 @@ impl Encode for EmptyBody {
     fn encode(&self, _: &mut BytesMut) {}
 }
 
+/// A request body that is encoded as exactly these bytes.
+#[derive(Debug, Clone, Copy)]
+pub struct RawBody<'a>(pub &'a [u8]);
+
+impl Encode for RawBody<'_> {
+    fn encode(&self, out: &mut BytesMut) {
+        out.extend_from_slice(self.0);
+    }
+}
+
 /// Returns a request for a new session.
 pub fn connect_request(timeout_ms: i32) -> ConnectRequest {
     let password = Some(Bytes::from_static(&[0; 16]));

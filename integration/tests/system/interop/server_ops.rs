@@ -1,8 +1,6 @@
 //! Compares a standalone server's replies with ZooKeeper's: rejected requests, znode kinds, ACLs and authentication.
 //! Intentional differences are not tested here; the book's compatibility page lists them.
 
-use bytes::BytesMut;
-use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
     CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathRecord, PathVersionRequest,
     PathWatchRequest, ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest,
@@ -11,22 +9,13 @@ use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
-use menagerie_integration::harness::raw::{EmptyBody, create_request, set_data_request};
+use menagerie_integration::harness::raw::{EmptyBody, RawBody, create_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
 /// The server setting that makes the credentials `super:secret` the super user.
 const SUPER: (&str, &str) = ("DigestAuthenticationProvider.superDigest", "super:lK75jTNcA+U9vtVEw5vB51mj/w4=");
 const EXTENDED: (&str, &str) = ("extendedTypesEnabled", "true");
-
-/// A request body that is encoded as exactly these bytes.
-struct RawRequestBody(&'static [u8]);
-
-impl Encode for RawRequestBody {
-    fn encode(&self, out: &mut BytesMut) {
-        out.extend_from_slice(self.0);
-    }
-}
 
 fn acl(perms: i32, scheme: &str, id: &str) -> Vec<Acl> {
     vec![Acl::new(Perms(perms), scheme, id)]
@@ -38,7 +27,7 @@ fn unsupported_requests_are_rejected_like_zookeeper() -> TestResult {
         let lines = compare(&[("reconfigEnabled", reconfig_enabled)], |steps| {
             let request = ReconfigRequest { joining: Some("server.2=a:1:2;3".into()), ..Default::default() };
             steps.send("reconfig", OpCode::Reconfig, &request)?;
-            steps.send("reconfig cut short", OpCode::Reconfig, &RawRequestBody(&[0, 0]))?;
+            steps.send("reconfig cut short", OpCode::Reconfig, &RawBody(&[0, 0]))?;
             for (label, token) in [("no", None), ("an empty", Some("")), ("some", Some("token"))] {
                 let token = SaslToken { token: token.map(Into::into) };
                 steps.send(&format!("sasl with {label} token"), OpCode::Sasl, &token)?;
@@ -48,12 +37,8 @@ fn unsupported_requests_are_rejected_like_zookeeper() -> TestResult {
                 steps.send_expecting_close(&format!("op {code}"), code, &EmptyBody)?;
             }
             let auth = OpCode::Auth.code();
-            steps.send_expecting_close("auth cut short", auth, &RawRequestBody(&[0, 0]))?;
-            steps.send_expecting_close(
-                "auth without data",
-                auth,
-                &RawRequestBody(b"\0\0\0\0\0\0\0\x06digest\xff\xff\xff\xff"),
-            )
+            steps.send_expecting_close("auth cut short", auth, &RawBody(&[0, 0]))?;
+            steps.send_expecting_close("auth without data", auth, &RawBody(b"\0\0\0\0\0\0\0\x06digest\xff\xff\xff\xff"))
         })?;
         let refusal = if reconfig_enabled == "true" { "Unimplemented" } else { "ReconfigDisabled" };
         assert_eq!(lines[0], format!("reconfig: 2 {refusal}"));
