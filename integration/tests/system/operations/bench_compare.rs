@@ -7,15 +7,17 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use clap::Args;
 use menagerie_core::embedded::Server;
 use menagerie_integration::bench::compare::BenchCompareOptions;
+use menagerie_integration::harness::wait;
 use serde_json::Value;
 use tempfile::TempDir;
 
 const HARNESS: &str = env!("CARGO_BIN_EXE_harness");
+const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
 const MENAGERIE: &str = env!("CARGO_BIN_EXE_menagerie-under-test");
 
 /// Returns the command template that starts a Menagerie server.
@@ -31,15 +33,6 @@ fn compare(a: &str, b: &str, directory: &TempDir) -> Command {
 
 fn is_empty(directory: &Path) -> bool {
     fs::read_dir(directory).unwrap().next().is_none()
-}
-
-/// Polls until `condition` is true. Panics after one minute.
-fn wait_until(condition: impl Fn() -> bool) {
-    let began = Instant::now();
-    while !condition() {
-        assert!(began.elapsed() < Duration::from_mins(1));
-        std::thread::sleep(Duration::from_millis(5));
-    }
 }
 
 fn stderr(output: &Output) -> String {
@@ -166,17 +159,17 @@ fn interrupt(load: &str, is_ready: fn(&str) -> bool) {
     );
     let mut command = compare(&wrapped, &wrapped, &directory);
     let bench = command.args(["--", load]).stderr(Stdio::piped()).spawn().unwrap();
-    wait_until(|| pid_file.exists());
+    assert!(wait::until(WAIT_TIMEOUT, || pid_file.exists()));
     let pid_and_port = fs::read_to_string(&pid_file).unwrap();
     let (server, port) = pid_and_port.trim().split_once(' ').unwrap();
     let process = Path::new("/proc").join(server);
     assert!(process.exists());
-    wait_until(|| is_ready(port));
+    assert!(wait::until(WAIT_TIMEOUT, || is_ready(port)));
     assert!(Command::new("sh").args(["-c", &format!("kill -TERM {}", bench.id())]).status().unwrap().success());
     let output = bench.wait_with_output().unwrap();
     assert_eq!(output.status.code(), Some(130), "{output:?}");
     let has_exited = || fs::read_to_string(process.join("stat")).map_or(true, |stat| stat.contains(") Z "));
-    wait_until(has_exited);
+    assert!(wait::until(WAIT_TIMEOUT, has_exited));
     assert!(is_empty(directory.path()), "data directories were left behind");
 }
 
