@@ -13,6 +13,12 @@ pub const JAAS_CONFIG_KEY: &str = "java.security.auth.login.config";
 /// The setting that enables the `sasl` ACL scheme.
 pub const SASL_PROVIDER: (&str, &str) =
     ("authProvider.1", "org.apache.zookeeper.server.auth.SASLAuthenticationProvider");
+/// The settings that require SASL between members.
+pub const QUORUM_SASL: &[(&str, &str)] = &[
+    ("quorum.auth.enableSasl", "true"),
+    ("quorum.auth.learnerRequireSasl", "true"),
+    ("quorum.auth.serverRequireSasl", "true"),
+];
 
 /// The user names and passwords that the server accepts from clients.
 pub const USERS: [(&str, &str); 3] = [("bob", "bob-secret"), ("ann", "ann-secret"), ("super", "root-secret")];

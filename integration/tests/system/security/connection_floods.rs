@@ -14,7 +14,7 @@ use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::http::AdminHttpClient;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, QUORUM_SASL, SASL_PROVIDER};
 use menagerie_integration::harness::raw::{RawConnection, connect_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -63,14 +63,9 @@ async fn tls_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn sasl_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
     let jaas = JaasFile::new("bob", "bob-secret")?;
-    let builder = ProcessEnsembleBuilder::three(&limited_server(OPEN_FILES, OPEN_FILES)?)?.set_all(&[
-        (JAAS_CONFIG_KEY, jaas.path()),
-        SASL_PROVIDER,
-        ("sessionRequireClientSASLAuth", "true"),
-        ("quorum.auth.enableSasl", "true"),
-        ("quorum.auth.learnerRequireSasl", "true"),
-        ("quorum.auth.serverRequireSasl", "true"),
-    ]);
+    let builder = ProcessEnsembleBuilder::three(&limited_server(OPEN_FILES, OPEN_FILES)?)?.set_all(QUORUM_SASL);
+    let builder =
+        builder.set_all(&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")]);
     let flooded = FloodedEnsemble::start(builder)?;
     let client = Client::builder().hosts(flooded.ensemble.connect_string_of(&flooded.survivors));
     // Half of the connections to the client port open a session, and never log in.

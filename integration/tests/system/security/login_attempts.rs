@@ -13,7 +13,7 @@ use menagerie_core::wire::{Acl, OpCode, Perms, Secret};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::http;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, QUORUM_SASL, SASL_PROVIDER};
 use menagerie_integration::harness::probe::ReplyComparisonScript;
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::server::ServerProcess;
@@ -111,12 +111,8 @@ fn exchange(stream: &mut TcpStream, token: Secret) -> TestResult<QuorumAuthPacke
 #[test]
 fn wrong_member_passwords_are_slowed() -> TestResult {
     let jaas = JaasFile::new("bob", "")?;
-    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(&[
-        (JAAS_CONFIG_KEY, jaas.path()),
-        ("quorum.auth.enableSasl", "true"),
-        ("quorum.auth.learnerRequireSasl", "true"),
-        ("quorum.auth.serverRequireSasl", "true"),
-    ]);
+    let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(QUORUM_SASL);
+    let builder = builder.set(JAAS_CONFIG_KEY, jaas.path());
     let mut ensemble = builder.start()?;
     let leader = ensemble.wait_for_leader()?;
     let port = ensemble.member(leader).spec().quorum;
