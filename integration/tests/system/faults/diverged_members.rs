@@ -16,6 +16,8 @@ use menagerie_integration::harness::mixed::{MixedEnsembleLayout, ServerSoftwareP
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 
+use super::liveness::three;
+
 /// Time allowed for a comparison of the trees, which takes one round trip.
 const VERDICT_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -28,7 +30,7 @@ async fn rejoin_by_snapshot_under_writes_raises_no_alarm() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn diverged_follower_serves_no_client_until_it_has_a_new_copy() -> TestResult {
-    let mut ensemble = start(builder()?).await?;
+    let mut ensemble = start(three()?).await?;
     let victim = ensemble.follower()?;
     ensemble.member_mut(victim).terminate()?;
     corrupt(ensemble.member(victim))?;
@@ -40,7 +42,7 @@ async fn diverged_follower_serves_no_client_until_it_has_a_new_copy() -> TestRes
 
 #[tokio::test(flavor = "multi_thread")]
 async fn diverged_leader_steps_down_and_no_follower_copies_it() -> TestResult {
-    let mut ensemble = start(builder()?).await?;
+    let mut ensemble = start(three()?).await?;
     restart_with_diverged_leader(&mut ensemble).await?;
     ensemble.member_mut(2).start()?;
     let is_replaced = wait::until(VERDICT_TIMEOUT, || ensemble.leader().is_some_and(|leader| leader != 3));
@@ -58,7 +60,7 @@ async fn diverged_leader_steps_down_and_no_follower_copies_it() -> TestResult {
 /// would then outvote the only correct member.
 #[tokio::test(flavor = "multi_thread")]
 async fn disputed_leader_sends_no_snapshot() -> TestResult {
-    let mut ensemble = start(builder()?.set("snapshotSizeFactor", "0")).await?;
+    let mut ensemble = start(three()?.set("snapshotSizeFactor", "0")).await?;
     restart_with_diverged_leader(&mut ensemble).await?;
     let has_dispute = wait::until(VERDICT_TIMEOUT, || ensemble.running().all(is_disputed));
     ensemble.member(2).wipe()?;
@@ -89,10 +91,6 @@ async fn zookeeper_member_is_no_witness() -> TestResult {
     assert_eq!([read(&ensemble, 1).await?, read(&ensemble, victim).await?], ["right", "wrong"]);
     assert_only_outvoted(&ensemble, None);
     Ok(())
-}
-
-fn builder() -> TestResult<ProcessEnsembleBuilder> {
-    Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?)
 }
 
 /// Starts an ensemble in which all members have `/value`. Unless a member runs ZooKeeper, also waits until no member

@@ -20,7 +20,7 @@ const SYNC_LIMIT: (&str, Duration) = ("8", Duration::from_secs(4));
 /// `initLimit` of the test ensembles.
 const INIT_LIMIT: Duration = Duration::from_secs(30);
 
-fn three() -> io::Result<ProcessEnsembleBuilder> {
+pub(super) fn three() -> io::Result<ProcessEnsembleBuilder> {
     ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)
 }
 

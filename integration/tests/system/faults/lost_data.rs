@@ -14,6 +14,7 @@ use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{http, offline, requirement};
 
 use super::damaged_members::{BEYOND_DIFF_WINDOW, connect, count, create_znodes, written_len};
+use super::liveness::three;
 
 /// The number of znodes that `lagging_ensemble` creates in each epoch.
 const BATCH: usize = 20;
@@ -319,10 +320,6 @@ async fn recovery_fsyncs_the_log_and_its_directory() -> TestResult {
     let trace = String::from_utf8(strace.output()?.stderr)?;
     assert!(trace.contains("version-2/log.1>") && trace.contains("version-2>"), "{trace}");
     Ok(())
-}
-
-fn three() -> TestResult<ProcessEnsembleBuilder> {
-    Ok(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?)
 }
 
 /// Returns a stopped ensemble and its client. Members 1 and 3 have one log for each of four epochs, and member 2 lacks
