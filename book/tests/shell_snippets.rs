@@ -9,7 +9,7 @@ use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use menagerie::shell::{LoginOptions, Shell, ShellFlow, ShellOptions, ShellOutputDestination};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellFlow, ShellOptions, ShellOutputDestination};
 use menagerie_book::Result;
 use menagerie_core::client::State;
 use menagerie_core::embedded::Server;
@@ -145,7 +145,7 @@ pub(crate) fn shell_options(server: &str) -> ShellOptions {
         readonly: false,
         json: false,
         waitforconnection: true,
-        login: LoginOptions::default(),
+        login: PasswordLoginOptions::default(),
         jaas: None,
         client_configuration: None,
         command: Vec::new(),

@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-use menagerie::shell::{LoginOptions, Shell, ShellOptions, ShellOutputDestination};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
 use menagerie_core::embedded::Server;
 
 #[test]
@@ -235,7 +235,7 @@ async fn run_shell_command(hosts: &str, command: &str) -> Option<String> {
         readonly: false,
         json: false,
         waitforconnection: true,
-        login: LoginOptions::default(),
+        login: PasswordLoginOptions::default(),
         jaas: None,
         command: Vec::new(),
     };

@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use menagerie::shell::{LoginOptions, Shell, ShellOptions, ShellOutputDestination};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
 use menagerie_recipes::codec::Text;
 use menagerie_recipes::election::Election;
 use menagerie_recipes::queue::{Queue, QueueLayout};
@@ -20,7 +20,7 @@ async fn run_recipes_command(service: &TestService, path: &str) -> TestResult<Ve
         timeout: 30_000,
         readonly: false,
         waitforconnection: true,
-        login: LoginOptions::default(),
+        login: PasswordLoginOptions::default(),
         jaas: None,
         client_configuration: None,
         json: false,

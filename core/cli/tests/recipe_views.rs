@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use menagerie::shell::{LoginOptions, Shell, ShellOptions, ShellOutputDestination};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::CreateMode;
@@ -26,7 +26,7 @@ impl ShellFixture {
             timeout: 30_000,
             readonly: false,
             waitforconnection: false,
-            login: LoginOptions::default(),
+            login: PasswordLoginOptions::default(),
             jaas: None,
             client_configuration: None,
             json: false,

@@ -367,7 +367,7 @@ const MAX_REAP_BATCH: usize = 10_000;
 /// The state for deleting empty containers and expired TTL znodes, like ZooKeeper's `ContainerManager`. The leader
 /// scans for them periodically and deletes them at a limited rate.
 #[derive(Debug)]
-pub(super) struct ZnodeReaper {
+pub(super) struct ContainerAndTtlReaper {
     found: VecDeque<String>,
     /// Progress of the current scan, which can span several event-loop iterations.
     scan: ReaperScanProgress,
@@ -388,9 +388,9 @@ enum ReaperScanProgress {
     After(Option<ReaperCursor>),
 }
 
-impl ZnodeReaper {
+impl ContainerAndTtlReaper {
     pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig) -> Self {
-        ZnodeReaper {
+        ContainerAndTtlReaper {
             found: VecDeque::new(),
             scan: ReaperScanProgress::Idle,
             since_ms: 0,

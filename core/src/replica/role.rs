@@ -7,7 +7,7 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
-use super::leader::{RevalidationReply, ZnodeReaper};
+use super::leader::{ContainerAndTtlReaper, RevalidationReply};
 use super::learner::{PendingLearnerRequest, PendingRevalidations, SessionTouchTimer};
 use super::local_sessions::ClosedSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
@@ -156,7 +156,7 @@ pub(super) struct ReplicaLeaderState {
     /// Sessions queued for closing.
     pub(super) close_queue: SessionCloseQueue,
     pub(super) closed_sessions: ClosedSessions,
-    pub(super) reaper: ZnodeReaper,
+    pub(super) reaper: ContainerAndTtlReaper,
     pub(super) protection: SessionPasswordProtection,
 }
 
@@ -176,7 +176,7 @@ impl ReplicaLeaderState {
             revalidation_replies: VecDeque::new(),
             close_queue: SessionCloseQueue::default(),
             closed_sessions: ClosedSessions::default(),
-            reaper: ZnodeReaper::new(now, config),
+            reaper: ContainerAndTtlReaper::new(now, config),
             protection: SessionPasswordProtection::Off { has_warned: false },
         }
     }

@@ -187,7 +187,7 @@ impl<T: 'static> GroupWatcher<T> {
     pub(super) async fn open(client: Client, path: String, codec: DynCodec<T>) -> Result<Self, Error> {
         let (children, list) =
             (ChildrenCache::incremental(client, path), GroupMemberList(RedBlackTreeMapSync::new_sync()));
-        ZnodeStateWatcher::open(GroupMemberListSource { children, list, codec }).await.map(GroupWatcher)
+        ZnodeStateWatcher::open(GroupMemberListAssembler { children, list, codec }).await.map(GroupWatcher)
     }
 
     /// Returns the most recently observed member list.
@@ -216,13 +216,13 @@ impl<T: 'static> fmt::Debug for GroupWatcher<T> {
 }
 
 /// Builds the member list from the group's cached children.
-struct GroupMemberListSource<T> {
+struct GroupMemberListAssembler<T> {
     children: ChildrenCache,
     list: GroupMemberList<T>,
     codec: DynCodec<T>,
 }
 
-impl<T: 'static> ZnodeStateSource for GroupMemberListSource<T> {
+impl<T: 'static> ZnodeStateSource for GroupMemberListAssembler<T> {
     type State = GroupMemberList<T>;
 
     fn client(&self) -> &Client {
@@ -230,7 +230,7 @@ impl<T: 'static> ZnodeStateSource for GroupMemberListSource<T> {
     }
 
     async fn read(&mut self) -> Result<GroupMemberList<T>, Error> {
-        let GroupMemberListSource { children, list: GroupMemberList(members), codec } = self;
+        let GroupMemberListAssembler { children, list: GroupMemberList(members), codec } = self;
         let update = |id: &str, child: Option<(&Bytes, &Stat)>| match child.map(|child| peer(id, child, codec)) {
             // Leave the map untouched if nothing changed, because `is_same` compares it by identity.
             member if member.as_ref() == members.get(id) => {}

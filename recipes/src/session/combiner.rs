@@ -38,9 +38,9 @@ struct CallCombinerQueueState<Q, R> {
 type CallCombinerKey = (String, String, String);
 
 /// A session's running workers, stored as a client extension.
-struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, RunningCallCombiner<Q, R>>>);
+struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, CallCombinerTaskHandle<Q, R>>>);
 
-struct RunningCallCombiner<Q, R> {
+struct CallCombinerTaskHandle<Q, R> {
     queue: Arc<CallCombinerQueue<Q, R>>,
     /// The number of calls that have not returned, including answered ones.
     calls: usize,
@@ -86,7 +86,7 @@ where
         let worker = workers.entry(key.clone()).or_insert_with(|| {
             let (stop, stop_rx) = oneshot::channel();
             stopped = Some(stop_rx);
-            RunningCallCombiner { queue: Arc::new(CallCombinerQueue::new()), calls: 0, _stop: stop }
+            CallCombinerTaskHandle { queue: Arc::new(CallCombinerQueue::new()), calls: 0, _stop: stop }
         });
         worker.calls += 1;
         Arc::clone(&worker.queue)

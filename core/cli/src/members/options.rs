@@ -14,7 +14,7 @@ use menagerie_core::server::config::ConfigError;
 
 use super::poller::EnsemblePoller;
 use crate::image;
-use crate::shell::LoginOptions;
+use crate::shell::PasswordLoginOptions;
 
 /// The options that name one or more servers.
 #[derive(Debug, Clone, clap::Args)]
@@ -39,7 +39,7 @@ pub(crate) struct EnsembleConnectOptions {
     servers: TargetServerOptions,
 
     #[command(flatten)]
-    login: LoginOptions,
+    login: PasswordLoginOptions,
 
     /// Authenticate with SASL, using the `Client` section of this JAAS file
     #[arg(long, value_name = "FILE")]

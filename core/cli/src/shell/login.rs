@@ -12,7 +12,7 @@ const PASSWORD_VARIABLE: &str = "MENAGERIE_PASSWORD";
 
 /// Command-line options for logging in with a user name and a password.
 #[derive(Clone, Default, clap::Args)]
-pub struct LoginOptions {
+pub struct PasswordLoginOptions {
     /// Log in as digest:USER or sasl:USER. The password comes from --password-file, the environment, or a prompt
     #[arg(long = "login", value_name = "SCHEME:USER", conflicts_with = "jaas")]
     identity: Option<String>,
@@ -30,7 +30,7 @@ pub struct LoginOptions {
     password: Arc<OnceLock<String>>,
 }
 
-impl LoginOptions {
+impl PasswordLoginOptions {
     /// Makes `builder` log in, if an option asks for it. The first call may block on a prompt.
     ///
     /// # Errors
@@ -65,9 +65,9 @@ impl LoginOptions {
     }
 }
 
-impl std::fmt::Debug for LoginOptions {
+impl std::fmt::Debug for PasswordLoginOptions {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LoginOptions").field("identity", &self.identity).finish_non_exhaustive()
+        f.debug_struct("PasswordLoginOptions").field("identity", &self.identity).finish_non_exhaustive()
     }
 }
 

@@ -46,7 +46,7 @@ use style::TerminalStyle;
 
 pub use error::{ShellError, exit_code};
 pub use interpreter::{Shell, ShellFlow, ShellOutputDestination};
-pub use login::LoginOptions;
+pub use login::PasswordLoginOptions;
 pub use options::{ShellOptions, accept_single_dashes};
 pub use output::OutputWriter;
 pub use watches::EventPrinter;

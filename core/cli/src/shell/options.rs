@@ -10,7 +10,7 @@ use menagerie_core::security::kerberos::KerberosEnvironment;
 
 use super::error::ShellError;
 use super::help;
-use super::login::LoginOptions;
+use super::login::PasswordLoginOptions;
 use crate::text::positive;
 
 /// Command-line options of the shell.
@@ -29,7 +29,7 @@ pub struct ShellOptions {
 
     /// The user to log in as, and the source of the password
     #[command(flatten)]
-    pub login: LoginOptions,
+    pub login: PasswordLoginOptions,
 
     /// Authenticate with SASL, using the `Client` section of this JAAS file
     #[arg(long, value_name = "FILE")]

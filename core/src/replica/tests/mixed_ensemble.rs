@@ -58,7 +58,7 @@ fn multi_of_a_session_that_has_moved_closes_the_connection() {
     ensemble.member(follower).send(CONN, session, OpCode::Multi, &MultiRequest { ops });
     let (xid, now) = (ensemble.member(follower).xid, ensemble.now);
     // Propose ZooKeeper's answer before this leader receives the request.
-    let rejection = crate::replica::validate::failed_multi(2, 0, ErrorCode::SessionMoved);
+    let rejection = validate::failed_multi(2, 0, ErrorCode::SessionMoved);
     ensemble.member(leader).replica.propose(now, session, xid, rejection, TxnOrigin::Internal);
     ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN));

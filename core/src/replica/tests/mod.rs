@@ -20,7 +20,7 @@ use std::sync::{Arc, Mutex};
 
 use bytes::{Bytes, BytesMut};
 
-use super::leader::ZnodeReaper;
+use super::leader::ContainerAndTtlReaper;
 use super::read::{self, ReadRequestCaller};
 use super::*;
 use crate::state::tree::DataTree;
@@ -463,7 +463,7 @@ fn reaper_obeys_the_rate_limit_and_the_never_used_timeout() {
     let mut member = TestReplica::new();
     member.replica.config.container_max_per_minute = 2;
     member.replica.config.container_max_never_used_ms = 59_000;
-    member.replica.leading.reaper = ZnodeReaper::new(member.now, &member.replica.config);
+    member.replica.leading.reaper = ContainerAndTtlReaper::new(member.now, &member.replica.config);
     let session = member.connect(CONN, 0, None).session_id;
     for path in ["/a", "/b", "/c"] {
         member.call(session, OpCode::CreateContainer, &create(path, 4));
@@ -491,7 +491,7 @@ fn znode_written_after_the_scan_is_not_reaped() {
     let mut member = TestReplica::new();
     member.replica.config.container_max_per_minute = 1;
     member.replica.config.container_check_interval_ms = 30_000;
-    member.replica.leading.reaper = ZnodeReaper::new(member.now, &member.replica.config);
+    member.replica.leading.reaper = ContainerAndTtlReaper::new(member.now, &member.replica.config);
     let session = member.connect(CONN, 0, None).session_id;
     let at = |member: &mut TestReplica, at_ms: u64| {
         member.now = MonotonicAndWallTime { monotonic_ms: at_ms, wall_ms: 1_000 + at_ms as i64 };

@@ -76,7 +76,7 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
         seed: options.seed,
     };
     let mut processes = StormClientProcesses::start(config, options.recipes.clone())?;
-    let mut progress = StormProgressReporter::new(RecipeHistoryFileReader::open(folder.path())?);
+    let mut progress = RecipeStormProgressReporter::new(RecipeHistoryFileReader::open(folder.path())?);
     inject_faults(options, &mut ensemble, &mut processes, &journal, &mut progress)?;
 
     println!("faults stopped; waiting for {actors} clients to finish");
@@ -118,7 +118,7 @@ fn inject_faults(
     ensemble: &mut ProcessEnsemble,
     processes: &mut StormClientProcesses,
     journal: &RecipeHistoryRecorder,
-    progress: &mut StormProgressReporter,
+    progress: &mut RecipeStormProgressReporter,
 ) -> TestResult {
     let (stop, mut rng) = (FaultInjectionStopFlag::default(), fastrand::Rng::with_seed(options.seed));
     let (for_members, for_clients) = (rng.fork(), rng.fork());
@@ -182,14 +182,14 @@ async fn finish_scenarios(
 }
 
 /// Reads the history file while the test runs, and reports the clients' progress.
-struct StormProgressReporter {
+struct RecipeStormProgressReporter {
     reader: RecipeHistoryFileReader,
     history: RecipeHistory,
 }
 
-impl StormProgressReporter {
+impl RecipeStormProgressReporter {
     fn new(reader: RecipeHistoryFileReader) -> Self {
-        StormProgressReporter { reader, history: RecipeHistory::default() }
+        RecipeStormProgressReporter { reader, history: RecipeHistory::default() }
     }
 
     fn read(&mut self) -> std::io::Result<()> {

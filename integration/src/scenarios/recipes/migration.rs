@@ -15,10 +15,10 @@ const ROUND: i64 = 8_000 * MS;
 /// The `migration` scenario: actors run programs of different versions, and each migration step must be applied once
 /// and in order. The version of a program is the number of steps that it knows.
 #[derive(Debug)]
-pub struct MigrationRecipeScenario;
+pub struct VersionedMigrationScenario;
 
 #[async_trait]
-impl RecipeScenario for MigrationRecipeScenario {
+impl RecipeScenario for VersionedMigrationScenario {
     fn name(&self) -> &'static str {
         NAME
     }

@@ -71,7 +71,7 @@ pub fn all(variant: Option<u64>) -> Vec<Box<dyn RecipeScenario>> {
         Box::new(rate_limit::RateLimitScenario),
         Box::new(cache::CacheScenario),
         Box::new(master_worker::MasterWorkerScenario),
-        Box::new(migration::MigrationRecipeScenario),
+        Box::new(migration::VersionedMigrationScenario),
         Box::new(schema::SchemaScenario),
     ]
 }
