@@ -95,7 +95,7 @@ pub(super) struct Learner {
     timeout_at_ms: u64,
     /// Whether packets are read from the leader. False while the local disk backlog is too large.
     is_reading: bool,
-    /// Whether this learner needs a SNAP sync because the leader's TRUNC goes below the oldest local snapshot.
+    /// Whether this learner needs a SNAP sync because it cannot apply the leader's TRUNC or DIFF.
     wants_snapshot: bool,
     /// The configuration stored in the snapshot being received.
     snapshot_members: Option<EnsembleConfig>,
@@ -286,8 +286,8 @@ impl Learner {
             | LearnerStage::PersistingAcceptedEpoch { .. }
             | LearnerStage::ReceivingSnapshot { .. } => Err(RoleExitReason::Unexpected(packet.kind())),
         };
-        if let Err(reason @ RoleExitReason::TruncBelowOldestSnapshot { .. }) = result
-            && !self.is_copying()
+        if let Err(reason) = result
+            && self.is_solved_by_snapshot(reason)
         {
             return self.request_snapshot(core, now_ms, reason);
         }
@@ -298,10 +298,21 @@ impl Learner {
         Ok(())
     }
 
+    /// Returns whether `reason` would end every sync from this leader's log, but not a sync by snapshot.
+    fn is_solved_by_snapshot(&self, reason: RoleExitReason) -> bool {
+        match reason {
+            _ if self.is_copying() => false,
+            RoleExitReason::TruncBelowOldestSnapshot { .. } => true,
+            // A ZooKeeper 3.9.3 leader can omit transactions from a DIFF (ZOOKEEPER-4925).
+            RoleExitReason::Gap { .. } => self.stage == LearnerStage::Syncing,
+            _ => false,
+        }
+    }
+
     /// Reconnects to the same leader to request a snapshot, by reporting `NO_HISTORY` in the next ACKEPOCH.
     ///
-    /// No local data has been changed yet. The leader's quorum may depend on this member's first ACKEPOCH, which
-    /// reported its full log, so the log is kept until the snapshot arrives.
+    /// The leader's quorum may depend on this member's first ACKEPOCH, which reported its full log, so the log is kept
+    /// until the snapshot arrives.
     fn request_snapshot(
         &mut self,
         core: &mut ZabPeerCore,
@@ -309,7 +320,7 @@ impl Learner {
         reason: RoleExitReason,
     ) -> Result<(), RoleExitReason> {
         let Some(link) = self.link.take().filter(|_| !self.wants_snapshot) else { return Err(reason) };
-        tracing::warn!(%reason, "cannot truncate the log as the leader requested; requesting a snapshot");
+        tracing::warn!(%reason, "cannot sync from the leader's log; requesting a snapshot");
         core.emit(ZabOutput::Disconnect { link });
         self.stage = LearnerStage::Connecting { retry_at_ms: Some(now_ms + MIN_RECONNECT_DELAY_MS) };
         self.to_ack.clear();
