@@ -41,7 +41,9 @@ impl DirectoryOwner {
             return None;
         }
         let groups = self.groups();
-        let switched = move || set_thread_user(self.uid, self.gid, &groups).ok().map(|()| check());
+        // `id` prints the primary group first. The directory's group may still be root.
+        let gid = groups.first().copied().unwrap_or(self.gid);
+        let switched = move || set_thread_user(self.uid, gid, &groups).ok().map(|()| check());
         std::thread::scope(|scope| {
             let thread = std::thread::Builder::new().name("owner-check".to_owned()).spawn_scoped(scope, switched);
             thread.ok()?.join().ok()?

@@ -112,7 +112,6 @@ error_codes! {
     ThrottledOp = -127, "THROTTLEDOP";
 }
 
-/// Formats ZooKeeper's name for the code, or `UNKNOWN(<number>)`.
 impl ErrorCode {
     /// Returns the usual cause of this error and the next step, for the messages of the command-line programs.
     #[doc(hidden)]
@@ -145,6 +144,7 @@ impl ErrorCode {
     }
 }
 
+/// Formats ZooKeeper's name for the code, or `UNKNOWN(<number>)`.
 impl std::fmt::Display for ErrorCode {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {

@@ -1,8 +1,9 @@
 //! Checks an [`EnsembleSurvey`] for problems that affect a rolling migration, and suggests a remedy for each. Performs
 //! no I/O.
 
-use std::path::Path;
+use std::path::PathBuf;
 
+use menagerie_core::security::sasl::JaasConfig;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
@@ -45,13 +46,16 @@ const PATH_KEY_ENDINGS: [&str; 9] = [
     "dataDir",
     "dataLogDir",
     "dynamicConfigFile",
-    "java.security.auth.login.config",
+    JAAS_FILE_KEY,
     "java.security.krb5.conf",
     "Store.location",
     "Store.keyLocation",
     "Store.passwordPath",
     ".crlFile",
 ];
+
+/// The key of the JAAS file, whose value can also be a URL.
+const JAAS_FILE_KEY: &str = "java.security.auth.login.config";
 
 const WHITELIST_SETTING: &str = "4lw.commands.whitelist=srvr,mntr,conf,hash";
 
@@ -431,8 +435,7 @@ impl FindingCollector {
 /// Returns the keys of a member's `zoo.cfg` whose value is a relative path, each with that path.
 fn relative_paths(local: &LocalMemberInfo) -> impl Iterator<Item = (&str, &str)> {
     local.keys.iter().map(|(key, value)| (key.as_str(), value.trim())).filter(|(key, value)| {
-        PATH_KEY_ENDINGS.iter().any(|ending| key.ends_with(ending))
-            && !value.is_empty()
-            && Path::new(value).is_relative()
+        let path = if key.ends_with(JAAS_FILE_KEY) { JaasConfig::file_path(value) } else { PathBuf::from(*value) };
+        PATH_KEY_ENDINGS.iter().any(|ending| key.ends_with(ending)) && !value.is_empty() && path.is_relative()
     })
 }

@@ -298,6 +298,14 @@ fn json_report_contains_members_and_steps() {
     assert_eq!(value["steps"][3]["role"], "the leader");
 }
 
+#[test]
+fn absolute_jaas_url_is_not_a_blocker() {
+    let mut survey = healthy();
+    let setting = ("java.security.auth.login.config".to_owned(), "file:/conf/file".to_owned());
+    survey.local.get_mut(&1).unwrap().keys.push(setting);
+    assert!(blockers(&survey).is_empty());
+}
+
 /// Regression test: relative paths were checked in the tool's working directory, so they passed although a server that
 /// starts elsewhere would not find the files.
 #[test]

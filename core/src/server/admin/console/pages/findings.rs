@@ -53,7 +53,8 @@ fn conflict(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Option
 fn compared(member: &MemberDisplayStatus) -> Option<ComparedServer<'_>> {
     let report = member.report();
     let role = report.map(|report| report.role.as_str()).or(member.mode())?;
-    Some(ComparedServer { name: member.label(), id: Some(member.id), role, report, has_listed_address: true })
+    // A member's listed client address can be a loopback address, at which this server would query itself.
+    Some(ComparedServer { name: member.label(), id: Some(member.id), role, report, has_listed_address: false })
 }
 
 fn observation(member: &MemberDisplayStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {
