@@ -382,6 +382,11 @@ impl Replica {
         self.has_runnable_backlog() && self.backlog.is_over_limit()
     }
 
+    /// Returns whether some of Zab's disk writes, such as `InstallSnapshot`, may be waiting for the backlog to drain.
+    pub fn has_delayed_disk_writes(&self) -> bool {
+        self.backlog.has_barrier()
+    }
+
     /// Updates the current time. If more than a tick has passed, the server was stalled and could not receive pings. A
     /// leader, or a member in read-only mode, then extends all session deadlines by the length of the stall. Every
     /// member does so for its local sessions.

@@ -90,7 +90,8 @@ pub enum ZabInput {
         link: LinkId,
     },
     /// The snapshot after a SNAP packet arrived completely, including its signature. The caller keeps it until
-    /// [`super::DiskWrite::InstallSnapshot`] names the link, or the link closes.
+    /// [`super::DiskWrite::InstallSnapshot`] names the link, or until the link has closed and all outputs so far have
+    /// been executed.
     SnapshotReceived {
         /// The connection on which the snapshot arrived.
         link: LinkId,

@@ -116,6 +116,11 @@ impl EventLoop {
         }
         self.replica.run_pending();
         self.dispatch_outputs()?;
+        if let Some(peers) = &mut self.peers
+            && !self.replica.has_delayed_disk_writes()
+        {
+            peers.release_closed_links();
+        }
         let until = self.replica.work_done().saturating_add(CLIENT_WORK_BUDGET);
         while self.replica.work_done() < until
             && !self.replica.is_overloaded()

@@ -44,6 +44,8 @@ pub(crate) struct ZabNetworkDriver {
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
     own: LocalReconfigResources,
+    /// Closed links that wait for [`ZabNetworkDriver::release_closed_links`].
+    closed_links: Vec<LinkId>,
 }
 
 impl ZabNetworkDriver {
@@ -53,7 +55,7 @@ impl ZabNetworkDriver {
         (history, snapshot_size_factor): (LogHistoryReaders, f64),
         own: LocalReconfigResources,
     ) -> Self {
-        ZabNetworkDriver { quorum, received, history, snapshot_size_factor, own }
+        ZabNetworkDriver { quorum, received, history, snapshot_size_factor, own, closed_links: Vec::new() }
     }
 
     /// Returns the quorum transport.
@@ -71,16 +73,21 @@ impl ZabNetworkDriver {
         self.quorum.wake();
     }
 
-    /// Updates per-link state before Zab receives `input`. A new link may receive a snapshot from now on. For a closed
-    /// link, stops its log reader and discards any received snapshot.
+    /// Updates per-link state before Zab receives `input`. A new link may receive a snapshot from now on.
     pub(crate) fn on_input(&mut self, input: &zab::ZabInput) {
         match input {
             zab::ZabInput::Connected { link, .. } | zab::ZabInput::Accepted { link } => self.received.open(*link),
-            zab::ZabInput::LinkClosed { link } => {
-                self.history.stop(*link);
-                self.received.close(*link);
-            }
+            zab::ZabInput::LinkClosed { link } => self.closed_links.push(*link),
             _ => {}
+        }
+    }
+
+    /// Stops the log readers and discards the received snapshots of closed links. Call it only when all of Zab's
+    /// outputs have been executed, because a delayed `InstallSnapshot` still needs its snapshot.
+    pub(crate) fn release_closed_links(&mut self) {
+        for link in self.closed_links.drain(..) {
+            self.history.stop(link);
+            self.received.close(link);
         }
     }
 
@@ -239,7 +246,7 @@ impl SnapshotSource for LearnerSyncSnapshot {
     }
 }
 
-/// Snapshots received from a leader, keyed by link. Only open links have an entry.
+/// Snapshots received from a leader, keyed by link. A link's entry is removed after the link has closed.
 pub(crate) struct ReceivedSnapshots {
     snapshot_dir: PathBuf,
     options: StorageRecoveryOptions,
@@ -310,7 +317,14 @@ impl ReceivedSnapshotStore for ReceivedSnapshots {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+    use std::path::Path;
+    use std::time::Duration;
+
     use super::*;
+    use crate::executor::TaskSpawner;
+    use crate::server::config::{ServerConfig, ServerTlsConfig};
+    use crate::server::disk::history::TxnLogReadSettings;
+    use crate::server::quorum::{PeerInputSink, QuorumTransportSettings};
 
     const LINK: LinkId = 7;
 
@@ -351,5 +365,63 @@ mod tests {
         let ended = store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingReader { image: &image, store: &store });
         assert!(ended.is_err() && store.take(LINK).is_none());
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the snapshot file is deleted");
+    }
+
+    /// Returns a driver whose member list is empty, so that it opens no ports.
+    async fn driver(directory: &Path) -> ZabNetworkDriver {
+        let (events, _) = crate::server::mailbox::open();
+        let received = ReceivedSnapshots::new(directory.to_owned(), StorageRecoveryOptions::default(), events.clone());
+        let (received, timeout) = (Arc::new(received), Duration::from_secs(1));
+        let settings = QuorumTransportSettings {
+            server_id: 1,
+            ensemble: EnsembleConfig::default(),
+            listen_on_all: false,
+            multi_address: false,
+            bind_attempts: 1,
+            connect_timeout: timeout,
+            greeting_timeout: timeout,
+            init_timeout: timeout,
+            leader_timeout: timeout,
+            auth: None,
+            allowed_observers: BTreeMap::new(),
+            max_packet_bytes: 1 << 20,
+            tls: ServerTlsConfig::default(),
+        };
+        let inputs: PeerInputSink = Arc::new(|_| {});
+        let store = Arc::clone(&received);
+        let quorum = QuorumTransport::start(settings, inputs, store, TaskSpawner::for_tests()).await.unwrap();
+        let location = TxnLogReadSettings {
+            snapshot_dir: directory.to_owned(),
+            log_dir: directory.to_owned(),
+            max_entry_bytes: 1 << 20,
+        };
+        let write_throttle = WriteThrottle::new(&ServerConfig::default().throttle);
+        let own =
+            LocalReconfigResources { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };
+        ZabNetworkDriver::new(Arc::new(quorum), received, (LogHistoryReaders::new(location, events), 0.0), own)
+    }
+
+    /// Regression test: the replica delays `InstallSnapshot` until it has applied its backlog. If the link closed in
+    /// the meantime, the snapshot was discarded and the server stopped.
+    #[tokio::test]
+    async fn snapshot_can_be_installed_after_its_link_has_closed() {
+        let (directory, zxid) = (tempfile::tempdir().unwrap(), Zxid::new(1, 5));
+        let mut driver = driver(directory.path()).await;
+        driver.on_input(&zab::ZabInput::Connected { link: LINK, leader: 2 });
+        driver.received.receive(LINK, zxid, &mut &image(&DataTree::new())[..]).unwrap();
+        driver.on_input(&zab::ZabInput::SnapshotReceived { link: LINK });
+        driver.on_input(&zab::ZabInput::LinkClosed { link: LINK });
+        assert!(driver.to_disk_operation(&DiskWrite::InstallSnapshot { link: LINK, zxid }).is_ok());
+    }
+
+    #[tokio::test]
+    async fn releasing_a_closed_link_deletes_its_snapshot() {
+        let directory = tempfile::tempdir().unwrap();
+        let mut driver = driver(directory.path()).await;
+        driver.on_input(&zab::ZabInput::Connected { link: LINK, leader: 2 });
+        driver.received.receive(LINK, Zxid::new(1, 5), &mut &image(&DataTree::new())[..]).unwrap();
+        driver.on_input(&zab::ZabInput::LinkClosed { link: LINK });
+        driver.release_closed_links();
+        assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0);
     }
 }

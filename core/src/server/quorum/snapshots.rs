@@ -25,7 +25,8 @@ pub(crate) trait ReceivedSnapshotStore: Send + Sync + 'static {
     /// buffered, so small reads are cheap. If the leader disconnects, `image` ends early, like a truncated file.
     ///
     /// The stored snapshot is valid only after [`ZabInput::SnapshotReceived`](crate::zab::ZabInput::SnapshotReceived)
-    /// for the link, and can be discarded after [`ZabInput::LinkClosed`](crate::zab::ZabInput::LinkClosed).
+    /// for the link. It can be discarded after [`ZabInput::LinkClosed`](crate::zab::ZabInput::LinkClosed), once Zab's
+    /// earlier outputs have been executed.
     ///
     /// # Errors
     /// The data is not a valid snapshot, or there is no space for it. The link is then closed.
