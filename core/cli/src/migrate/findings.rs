@@ -282,6 +282,11 @@ impl FindingCollector {
         let mut numbers = version.split('.').map(|number| number.parse::<u32>().unwrap_or(0));
         match (numbers.next().unwrap_or(0), numbers.next().unwrap_or(0)) {
             (3, 8) => {}
+            (3, 9) if numbers.next() == Some(3) => {
+                let description = "runs Apache 3.9.3, which can omit transactions when it syncs a restarted member \
+                    (ZOOKEEPER-4925)";
+                self.add_blocker(id, description, "upgrade the ensemble to 3.9.4 or later first");
+            }
             (3, minor) if minor >= 5 => {
                 let description = format!("runs Apache {version}; mixed ensembles are tested with 3.8.0");
                 self.add_warning(id, description, "rehearse the migration on a copy of the ensemble first");

@@ -320,3 +320,17 @@ fn relative_path_is_a_blocker() {
         }
     }
 }
+
+/// Regression test: ZooKeeper 3.9.3 can lose transactions when a member restarts (ZOOKEEPER-4925), but it got only the
+/// warning for an untested version.
+#[test]
+fn zookeeper_3_9_3_is_a_blocker() {
+    for (version, expected) in [("3.9.2-abc", 0), ("3.9.3-abc", 1), ("3.9.4-abc", 0), ("3.8.3-abc", 0)] {
+        let mut survey = healthy();
+        *server_info_mut(&mut survey, 3) = server_info(3, version, "follower", 0x1_0000_0123);
+        let found = blockers(&survey);
+        assert_eq!(found.len(), expected, "{version}: {found:?}");
+        assert!(found.iter().all(|finding| finding.description.contains("ZOOKEEPER-4925")), "{found:?}");
+        assert!(!findings::has_blocker(&findings::find(&survey, ServerImplementation::Apache)), "{version}");
+    }
+}
