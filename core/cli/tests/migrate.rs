@@ -145,7 +145,45 @@ fn tls_store_is_opened_as_the_owner_of_the_data() {
     fs::set_permissions(&store, fs::Permissions::from_mode(0o600)).unwrap();
     let tls = format!("secureClientPort=8\nssl.clientAuth=none\nssl.keyStore.location={}", store.display());
     fs::write(&file, format!("dataDir={}\nclientPort=7\n{tls}\n", data.display())).unwrap();
+    for path in [home.path(), file.as_path()] {
+        fs::set_permissions(path, fs::Permissions::from_mode(0o755)).unwrap();
+    }
     let output = menagerie().args(["migrate", "--json"]).arg(&file).output().unwrap();
     let report = String::from_utf8_lossy(&output.stdout);
     assert!(report.contains("keys.pem: Permission denied") && report.contains("user 65534"), "{output:?}");
+}
+
+/// Regression test: root read the configuration and the data files with its own permissions, so a file that the
+/// server's user cannot read was found only after the member had been stopped.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
+fn configuration_and_data_are_opened_as_the_owner_of_the_data() {
+    let set_mode = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    let home = tempfile::tempdir().unwrap();
+    let [file, jaas, data, log] =
+        ["zoo.cfg", "jaas.conf", "version-2", "version-2/log.1"].map(|name| home.path().join(name));
+    fs::create_dir(&data).unwrap();
+    if !rustix::process::geteuid().is_root() || chown(&data, Some(65534), Some(65534)).is_err() {
+        eprintln!("skipped: only root can give a directory to another user");
+        return;
+    }
+    let sasl = format!("java.security.auth.login.config={}", jaas.display());
+    fs::write(&file, format!("dataDir={}\nclientPort=7\n{sasl}\n", home.path().display())).unwrap();
+    fs::write(&jaas, "Server { org.apache.zookeeper.server.auth.DigestLoginModule required user_ann=\"a\"; };")
+        .unwrap();
+    fs::write(&log, "").unwrap();
+    for path in [home.path(), file.as_path(), jaas.as_path(), log.as_path()] {
+        set_mode(path, 0o755);
+    }
+    let run = || {
+        let output = menagerie().args(["migrate", "--json"]).arg(&file).output().unwrap();
+        String::from_utf8(output.stdout).unwrap()
+    };
+    assert!(!run().contains("user 65534"));
+    for path in [&file, &jaas, &log] {
+        set_mode(path, 0o600);
+        let report = run();
+        assert!(report.contains("user 65534"), "{}: {report}", path.display());
+        set_mode(path, 0o644);
+    }
 }

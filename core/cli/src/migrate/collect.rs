@@ -149,23 +149,28 @@ fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberInfo>, Vec<(PathBu
 fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
     // Make the path absolute, because it is passed to commands that may run in another directory.
     let file = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
-    let config = ServerConfig::from_args(&[file.display().to_string()]).map_err(|error| error.to_string())?;
-    let text = fs::read(&file).map_err(|error| error.to_string())?;
-    let keys = properties::parse(&text).map_err(|error| error.to_string())?;
-    let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
-    let id = config.server_id.unwrap_or(0);
-    let disk = disk_usage(&config);
-    let tls_error = check_tls_stores(&config).err();
-    Ok((id, LocalMemberInfo { file, config, keys, disk, tls_error }))
+    let found = inspect_member(&file)?;
+    let id = found.config.server_id.unwrap_or(0);
+    // Root repeats the checks as the owner of the data, which is the user of the new server.
+    let Some(owner) = DirectoryOwner::of(&found.config.data_dir.join("version-2")) else { return Ok((id, found)) };
+    let Some(checked) = owner.run_check(|| inspect_member(&file)) else { return Ok((id, found)) };
+    let name_user = |error: &str| format!("{error}, as user {}, the owner of the data directory", owner.uid);
+    let mut found = checked.map_err(|error| name_user(&error))?;
+    for error in found.disk.unreadable.iter_mut().map(|(_, error)| error).chain(&mut found.tls_error) {
+        *error = name_user(error);
+    }
+    Ok((id, found))
 }
 
-/// Loads the TLS stores. Root then loads them again as the owner of the data, which is the user of the new server.
-fn check_tls_stores(config: &ServerConfig) -> Result<(), String> {
-    let load = || config.check_tls_stores().map_err(|error| error.to_string());
-    load()?;
-    let Some(owner) = DirectoryOwner::of(&config.data_dir.join("version-2")) else { return Ok(()) };
-    let loaded = owner.run_check(load).unwrap_or(Ok(()));
-    loaded.map_err(|error| format!("{error}, as user {}, the owner of the data directory", owner.uid))
+/// Loads a member's configuration and opens its data files and TLS stores, with the calling thread's permissions.
+fn inspect_member(file: &Path) -> Result<LocalMemberInfo, String> {
+    let config = ServerConfig::from_args(&[file.display().to_string()]).map_err(|error| error.to_string())?;
+    let text = fs::read(file).map_err(|error| error.to_string())?;
+    let keys = properties::parse(&text).map_err(|error| error.to_string())?;
+    let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
+    let disk = disk_usage(&config);
+    let tls_error = config.check_tls_stores().err().map(|error| error.to_string());
+    Ok(LocalMemberInfo { file: file.to_owned(), config, keys, disk, tls_error })
 }
 
 fn disk_usage(config: &ServerConfig) -> DataDirCheckResult {

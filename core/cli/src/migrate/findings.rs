@@ -382,7 +382,8 @@ impl FindingCollector {
         let disk = &local.disk;
         for (path, reason) in &disk.unreadable {
             let description = format!("{} cannot be read: {reason}", path.display());
-            self.add_blocker(Some(id), description, "run this tool and the new server as the user that owns the files");
+            let remedy = "make it readable for the user that owns the data, and run this tool as that user or as root";
+            self.add_blocker(Some(id), description, remedy);
         }
         let needed = disk.snapshot_bytes.saturating_mul(2).saturating_add(LOG_SPACE_BYTES);
         if let Some(free) = disk.free_bytes.filter(|free| *free < needed) {

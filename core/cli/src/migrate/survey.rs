@@ -54,7 +54,7 @@ pub(super) struct LocalMemberInfo {
 /// The unreadable files, the free space and the largest snapshot in a member's data directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct DataDirCheckResult {
-    /// Files and directories that this process cannot read, each with the error.
+    /// Files and directories that cannot be read, each with the error.
     pub(super) unreadable: Vec<(PathBuf, String)>,
     /// Size of the largest snapshot, in bytes.
     pub(super) snapshot_bytes: u64,
