@@ -115,6 +115,10 @@ impl ParsedArgs {
                 .cloned()
                 .ok_or_else(|| format!("{} requires a value: {description}", flag.with_dashes()))?,
         };
+        if self.text(flag.name).is_some_and(|earlier| earlier != value) {
+            let expected = flag.value.unwrap_or_default();
+            return Err(format!("{} is given more than once, but takes one value: {expected}", flag.with_dashes()));
+        }
         self.flags.insert(flag.name, value);
         Ok(())
     }

@@ -234,4 +234,17 @@ mod tests {
         assert_eq!((json("ls --json /"), json("ls / --json"), json("ls /")), (Ok(true), Ok(true), Ok(false)));
         assert!(json("quit --json").is_err());
     }
+
+    /// Regression test: only the last value of a repeated option was used, so `reconfig` silently skipped changes.
+    #[test]
+    fn option_with_two_values_is_a_usage_error() {
+        for line in ["reconfig -add server.4=a --add=server.5=b", "reconfig -remove 4 -remove 5", "set -v 1 -sv2 /a x"]
+        {
+            match parse(line) {
+                Err(CommandParseError::Usage { detail, .. }) => assert!(detail.contains("more than once"), "{detail}"),
+                other => panic!("{line}: {other:?}"),
+            }
+        }
+        assert_eq!(parse("set -s -v 1 -s -v 1 /a x").unwrap(), parse("set -s -v 1 /a x").unwrap());
+    }
 }
