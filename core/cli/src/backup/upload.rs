@@ -56,6 +56,10 @@ struct RestoreStatusResponse {
     epoch: u32,
     zxid: i64,
     serving: bool,
+    /// The id of the server's leader, which may be the server itself. `None` if it has no leader.
+    leader_id: Option<i64>,
+    /// The epoch of that leader.
+    leader_epoch: Option<u32>,
 }
 
 pub(super) async fn run(
@@ -200,6 +204,7 @@ fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool) -> Res
     if listed.len() < statuses.len() {
         return Err("two of the URLs lead to the same member".to_owned());
     }
+    check_leaders(statuses)?;
     let missing: Vec<i64> = config.members.keys().copied().filter(|id| !listed.contains(id)).collect();
     if !missing.is_empty() && !allow_missing {
         return Err(format!(
@@ -211,4 +216,50 @@ fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool) -> Res
         return Err(format!("without the members {missing:?}, the listed ones do not form a quorum"));
     }
     Ok(())
+}
+
+/// Checks that all members that have a leader have the same one. Within one ensemble, this fails only while the
+/// leader is changing. Host names cannot identify an ensemble, because its members may use different ones.
+fn check_leaders(statuses: &[RestoreStatusResponse]) -> Result<(), String> {
+    let mut leaders =
+        statuses.iter().filter_map(|status| Some((status.server_id?, (status.leader_id?, status.leader_epoch?))));
+    let Some((first, leader)) = leaders.next() else { return Ok(()) };
+    let Some((second, other)) = leaders.find(|(_, other)| *other != leader) else { return Ok(()) };
+    let label = |(id, epoch): (i64, u32)| format!("leader {id} in epoch {epoch}");
+    Err(format!(
+        "member {first} has {}, but member {second} has {}. Check that all URLs lead to one ensemble, or try again if \
+         its leader has just changed",
+        label(leader),
+        label(other)
+    ))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use serde_json::json;
+
+    use super::*;
+
+    /// Regression test: a mistyped URL that led to a member of another ensemble with the same ids and ports passed the
+    /// checks, so that member's data was replaced.
+    #[test]
+    fn members_with_different_leaders_are_refused() {
+        let status = |id: i64, leader: Option<(i64, u32)>| -> RestoreStatusResponse {
+            let fields = json!({
+                "server_id": id,
+                "members": "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\nversion=0",
+                "epoch": 9,
+                "zxid": 0,
+                "serving": leader.is_some(),
+                "leader_id": leader.map(|(id, _)| id),
+                "leader_epoch": leader.map(|(_, epoch)| epoch),
+            });
+            serde_json::from_value(fields).unwrap()
+        };
+        for (third, is_accepted) in [(Some((2, 5)), true), (None, true), (Some((2, 6)), false), (Some((1, 5)), false)] {
+            let statuses = [status(1, Some((2, 5))), status(2, Some((2, 5))), status(3, third)];
+            assert_eq!(check_members(&statuses, false).is_ok(), is_accepted, "{third:?}");
+        }
+    }
 }

@@ -78,11 +78,17 @@ fn restore(context: &ServerContext, request: &mut HttpRequest) -> Result<HttpRes
     Ok(response)
 }
 
-/// Reports the membership, epoch, last zxid and serving state. `menagerie restore` uses them to plan a restore and to
-/// wait until it has finished.
+/// Reports the membership, leader, epoch, last zxid and serving state. `menagerie restore` uses them to plan a restore
+/// and to wait until it has finished.
 fn status(context: &ServerContext) -> Result<HttpResponse, AdminError> {
     let is_member = context.config.is_distributed();
-    let is_serving = !is_member || *context.roles.borrow() != ZabRole::Looking;
+    let role = *context.roles.borrow();
+    let is_serving = !is_member || role != ZabRole::Looking;
+    let (leader_id, leader_epoch) = match role {
+        ZabRole::Looking => (None, None),
+        ZabRole::Leading { epoch } => (context.config.server_id, Some(epoch)),
+        ZabRole::Following { leader, epoch } | ZabRole::Observing { leader, epoch } => (Some(leader), Some(epoch)),
+    };
     let members = is_member.then(|| context.members().to_string());
     let zxid = context.shared.tree().last_zxid();
     let fields = json!({
@@ -91,6 +97,8 @@ fn status(context: &ServerContext) -> Result<HttpResponse, AdminError> {
         "epoch": highest_epoch(context)?,
         "zxid": zxid.0,
         "serving": is_serving && !context.is_restored(),
+        "leader_id": leader_id,
+        "leader_epoch": leader_epoch,
     });
     Ok(success("restore", &fields))
 }
