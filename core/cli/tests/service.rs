@@ -185,10 +185,14 @@ fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
         assert_eq!(service.process.wait().unwrap().code(), Some(2));
     }
     // After one start with the same voters, the list is static and may be changed by hand.
-    for settings in [&same, &other, &dynamic] {
+    for settings in [&same, &other] {
         let log = service.restart(settings);
         assert!(log.contains(LISTENING), "{log}");
     }
+    // The list in the data does not name the voters that were added by hand.
+    assert!(service.restart(&dynamic).contains("zoo.cfg lists no other voter"));
+    fs::remove_file(service.home.path().join("version-2/ensembleMember")).unwrap();
+    assert!(service.restart(&dynamic).contains(LISTENING));
     assert!(!service.restart(&other).contains(LISTENING));
     fs::remove_file(service.home.path().join("version-2/dynamicMembership")).unwrap();
     assert!(service.restart(&other).contains(LISTENING));
@@ -202,13 +206,14 @@ fn member_does_not_start_without_the_other_voters() {
     let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
     let (three, standalone) =
         (format!("{alone}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"), client_port(clients));
+    let dynamic = format!("{alone}reconfigEnabled=true\n");
     // An ensemble of one has no other history, so it may become standalone.
     let mut service = SystemdServiceProcess::start(&alone);
     assert!(service.restart(&standalone).contains(SERVING));
     // The second file is absent from a copy of `version-2`.
     for file in ["version-2/ensembleMember", "myid"] {
         assert!(service.restart(&three).contains(LISTENING));
-        for settings in [&standalone, &alone] {
+        for settings in [&standalone, &alone, &dynamic] {
             let log = service.restart(settings);
             assert!(log.contains("zoo.cfg lists no other voter"), "{log}");
             assert_eq!(service.process.wait().unwrap().code(), Some(2));

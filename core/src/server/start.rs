@@ -124,24 +124,40 @@ fn recover_and_check_members(
 ) -> Result<RecoveredState, ServerError> {
     let (marker, directory) = (MemberMarker::EnsembleMember, version_dir(&config.data_dir));
     let has_other_voters = member.is_some_and(|member| member.ensemble.has_other_participant(member.server_id));
-    // With `reconfigEnabled`, a member learns the voters from its data.
-    let is_alone = !has_other_voters && (member.is_none() || !config.reconfig_enabled);
     // This comes before recovery, which may change the files. Recovery also reports a directory that cannot be read.
-    let is_former_member = is_alone && marker.exists(disk().as_ref(), &directory).unwrap_or(false);
+    let is_former_member = !has_other_voters && marker.exists(disk().as_ref(), &directory).unwrap_or(false);
+    // A member with `reconfigEnabled` may learn the voters from its data, so it is checked after recovery.
+    let is_dynamic = member.is_some() && config.reconfig_enabled;
     // A directory without `myid` is a copy, such as a backup.
-    if is_former_member && config.server_id.is_some() {
+    if is_former_member && !is_dynamic && config.server_id.is_some() {
         return Err(ServerError::MissingVoters { marker: marker.path(&directory) });
     }
     let recovered = recover(config, member)?;
     if let Some(member) = member {
+        if is_former_member && is_dynamic && !has_voters_in_data(member, &recovered.tree, &directory)? {
+            return Err(ServerError::MissingVoters { marker: marker.path(&directory) });
+        }
         check_reconfig(config, &member.ensemble, &recovered)?;
     }
     if has_other_voters {
         create_marker(marker, &directory)?;
-    } else if is_former_member {
+    } else if is_former_member && !is_dynamic {
         marker.set(disk().as_ref(), &directory, false)?;
     }
     Ok(recovered)
+}
+
+/// Returns whether a member with `reconfigEnabled`, whose `zoo.cfg` lists no other voter, finds its real voters in
+/// `tree`. Either a newer list names other voters, or a reconfig has removed them.
+fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path) -> Result<bool, storage::Error> {
+    let Some(stored) = stored_membership(tree) else { return Ok(false) };
+    if stored.has_other_participant(member.server_id) {
+        return Ok(stored.version > member.ensemble.version);
+    }
+    // A crash just after that reconfig can leave `ensembleMember` behind. The stored list is outdated if the member has
+    // run with a static list since.
+    let is_same_reconfig = stored.version == member.ensemble.version && Zxid(stored.version).counter() != 0;
+    Ok(is_same_reconfig && MemberMarker::DynamicMembership.exists(disk().as_ref(), directory)?)
 }
 
 /// Fails if `reconfigEnabled` was removed since the last start, and the data holds a reconfig with other quorums than
