@@ -251,6 +251,22 @@ fn deleted_myid_and_marker_files_are_recreated() {
     assert!(service.restart(&three).contains(LISTENING));
 }
 
+/// `myid` holds no transactions, so a failure to recreate it must not prevent the final snapshot.
+#[test]
+fn stop_saves_the_data_although_myid_cannot_be_recreated() {
+    let line = member_line(1, port::free().unwrap());
+    let mut service =
+        SystemdServiceProcess::start(&format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{line}"));
+    let home = service.home.path().to_owned();
+    let output = menagerie().args(["health", "--wait", "60"]).arg(home.join("zoo.cfg")).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    // A directory takes the name of the temporary file.
+    fs::create_dir(home.join("tmp.myid")).unwrap();
+    fs::remove_file(home.join("myid")).unwrap();
+    service.stop();
+    assert!(!home.join("myid").exists());
+}
+
 /// Regression test: a member that refused its leader for lack of `reconfigEnabled` was said to lack a majority.
 #[test]
 fn status_names_a_missing_reconfig_enabled() {

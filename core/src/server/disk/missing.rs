@@ -77,6 +77,8 @@ pub(crate) struct MissingFileCheck {
     locks: BTreeMap<DirId, DirLock>,
     /// The path and the value of `myid`, if this server is a member and had that file at startup.
     my_id: Option<(PathBuf, i64)>,
+    /// Whether the last check could not write `myid` or a marker file. Repeated failures are not logged.
+    has_logged_write_error: bool,
     next_check: Instant,
 }
 
@@ -88,7 +90,16 @@ impl MissingFileCheck {
         status.markers().extend(MemberMarker::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists()));
         let my_id = config.server_id.filter(|_| config.is_distributed() && id_file.exists()).map(|id| (id_file, id));
         let next_check = Instant::now() + CHECK_INTERVAL;
-        MissingFileCheck { status, parents, original, current: original, locks: BTreeMap::new(), my_id, next_check }
+        MissingFileCheck {
+            status,
+            parents,
+            original,
+            current: original,
+            locks: BTreeMap::new(),
+            my_id,
+            has_logged_write_error: false,
+            next_check,
+        }
     }
 
     pub(super) fn is_due(&self) -> bool {
@@ -110,7 +121,7 @@ impl MissingFileCheck {
         let is_log_missing = store.is_log_missing();
         let recreated = self.recreate_dirs(durable).and_then(|has_new_dir| {
             let is_rewritten = store.rewrite_missing(with_epochs)?;
-            self.recreate_member_files()?;
+            self.recreate_member_files();
             Ok(is_rewritten || has_new_dir)
         });
         self.next_check = Instant::now() + if recreated.is_ok() { CHECK_INTERVAL } else { RETRY_INTERVAL };
@@ -132,22 +143,29 @@ impl MissingFileCheck {
         Ok(recreated.is_ok())
     }
 
-    /// Recreates missing marker files and `myid`. They hold no transactions, so their loss needs no scrub.
-    fn recreate_member_files(&self) -> Result<(), Error> {
+    /// Recreates missing marker files and `myid`. They hold no transactions, so their loss needs no scrub, and a
+    /// failure must not prevent the repair of the data. The next check tries again.
+    fn recreate_member_files(&mut self) {
         // A symbolic link counts as present even if its target is missing, so that it is not replaced.
         let is_missing = |path: &Path| path.symlink_metadata().is_err_and(|error| error.kind() == ErrorKind::NotFound);
         let (markers, snapshot_dir) = (self.status.markers(), version_dir(&self.parents[0]));
+        let mut results = Vec::new();
         for marker in markers.iter().filter(|marker| is_missing(&marker.path(&snapshot_dir))) {
-            marker.set(disk().as_ref(), &snapshot_dir, true)?;
-            tracing::warn!(file = %marker.path(&snapshot_dir).display(), "recreated a deleted file");
+            results.push((marker.path(&snapshot_dir), marker.set(disk().as_ref(), &snapshot_dir, true)));
         }
         if let Some((path, id)) = &self.my_id
             && is_missing(path.as_path())
         {
-            storage::write_my_id(disk().as_ref(), path, *id)?;
-            tracing::warn!(file = %path.display(), "recreated a deleted file");
+            results.push((path.clone(), storage::write_my_id(disk().as_ref(), path, *id)));
         }
-        Ok(())
+        for (path, result) in &results {
+            match result {
+                Ok(()) => tracing::warn!(file = %path.display(), "recreated a missing file"),
+                Err(_) if self.has_logged_write_error => {}
+                Err(error) => tracing::warn!(%error, "cannot recreate myid or a marker file; retrying"),
+            }
+        }
+        self.has_logged_write_error = results.iter().any(|(_, result)| result.is_err());
     }
 
     /// Creates each missing `version-2`, and locks each new directory. Returns whether there was one.
