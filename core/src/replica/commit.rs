@@ -84,7 +84,7 @@ impl Replica {
                 self.clients.connections.remove(conn);
                 // Close the session's connection without a reply, unless it requested the close and gets its reply
                 // below.
-                if !matches!(origin, TxnOrigin::Request { conn: requester, .. } if *requester == conn) {
+                if !matches!(origin, TxnOrigin::Request { conn: from, op: OpCode::CloseSession, .. } if *from == conn) {
                     self.outputs.push_back(ReplicaOutput::Close { conn });
                 }
             }
@@ -107,6 +107,8 @@ impl Replica {
                 self.on_disconnected(conn);
                 self.outputs.push_back(ReplicaOutput::Close { conn });
             }
+            // A close from the session's previous connection had the same cxid as this request, which was not applied.
+            TxnOrigin::Request { op, .. } if closed && op != OpCode::CloseSession => {}
             // Send no more replies on a connection that is being closed.
             TxnOrigin::Request { conn, .. } if !closed && !self.clients.connections.contains(conn) => {}
             TxnOrigin::Request { conn, xid, op, ref steps } => {

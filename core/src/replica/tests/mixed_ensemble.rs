@@ -47,6 +47,26 @@ fn close_from_a_zookeeper_learner_ends_a_session_that_has_moved() {
     assert!(ensemble.was_closed(leader, 8));
 }
 
+/// A learner matches commits to requests by session and cxid, and two connections of a session can use the same cxid.
+#[test]
+fn close_from_the_previous_connection_does_not_answer_a_write_with_the_same_cxid() {
+    let mut ensemble = mixed_ensemble();
+    let (leader, old) = (ensemble.leader(), ensemble.follower());
+    let new = [1, 2, 3].into_iter().find(|id| ![leader, old].contains(id)).unwrap();
+    let session = ensemble.connect(old, CONN, 0).unwrap().session_id;
+    assert_eq!(ensemble.connect(new, 8, session).unwrap().session_id, session);
+    ensemble.lagging = Some((new, Vec::new()));
+    ensemble.call(old, CONN, session, OpCode::CloseSession, &PathRecord::default());
+    ensemble.call(new, 8, session, OpCode::Create, &create("/a", 0));
+    assert_eq!(ensemble.members[&old].xid, ensemble.members[&new].xid);
+    for input in ensemble.lagging.take().unwrap().1 {
+        ensemble.zab_input(new, input);
+    }
+    ensemble.run_until_idle();
+    assert!(ensemble.reply_codes(new).is_empty());
+    assert!(ensemble.was_closed(new, 8));
+}
+
 /// Regression test: a ZooKeeper leader reports `SESSIONMOVED` for a multi as the error of its first operation. The
 /// follower passed that on and kept the connection open, so the client never reconnected and every later multi failed.
 #[test]
