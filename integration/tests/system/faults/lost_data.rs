@@ -318,7 +318,9 @@ async fn recovery_fsyncs_the_log_and_its_directory() -> TestResult {
     let mut strace = Command::new("strace");
     strace.args(["-f", "-y", "-e", "trace=fsync,fdatasync"]).arg(serve.get_program()).args(serve.get_args());
     let trace = String::from_utf8(strace.output()?.stderr)?;
-    assert!(trace.contains("version-2/log.1>") && trace.contains("version-2>"), "{trace}");
+    // After recovery, the member writes a marker file, which also fsyncs the directory.
+    let (recovery, _) = trace.split_once("ensembleMember").unwrap_or((trace.as_str(), ""));
+    assert!(recovery.contains("version-2/log.1>") && recovery.contains("version-2>"), "{trace}");
     Ok(())
 }
 
