@@ -58,7 +58,8 @@ pub enum MultiOpOutcome {
     Created {
         /// The znode's path, including the sequence number if it is sequential.
         path: String,
-        /// The znode's `Stat`. Servers before 3.8.2 do not return it.
+        /// The znode's `Stat`. A ZooKeeper server may omit it, unless both it and its leader run ZooKeeper 3.8.2 or
+        /// later. A Menagerie server always returns it.
         stat: Option<Stat>,
     },
     /// The data was set.
