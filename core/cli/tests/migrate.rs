@@ -8,7 +8,7 @@ use std::fs;
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::fs::{PermissionsExt, chown};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Stdio;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
@@ -18,8 +18,12 @@ use rustix::process::Signal;
 
 use crate::program::{menagerie, read_until, send_signal, stderr_lines};
 
-/// Answers one four-letter word as a healthy member would.
-fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str) {
+/// Changes a stub member's response. The arguments are the member's id and the response of a healthy Menagerie member.
+/// Only the response to `hash` is empty.
+type ResponseEdit = fn(usize, String) -> String;
+
+/// Answers one four-letter word as a healthy member would, with the changes of `edit`.
+fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str, edit: ResponseEdit) {
     let mut word = [0; 4];
     stream.read_exact(&mut word).unwrap();
     let version = "3.9.5-menagerie-0.1.0";
@@ -32,14 +36,42 @@ fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str) {
         b"conf" => format!("serverId={id}\nmembership: \n{list}version=0"),
         _ => String::new(),
     };
-    stream.write_all(text.as_bytes()).unwrap();
+    stream.write_all(edit(id, text).as_bytes()).unwrap();
 }
 
-/// Writes an empty snapshot, because a member cannot start from a data directory without one.
-fn write_snapshot(directory: &Path) {
-    let (tree, disk) = (DataTree::new(), RealDisk);
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
-    snapshot::write(&disk, directory, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+/// Writes a snapshot, because a member cannot start from a data directory without one.
+fn write_snapshot(directory: &Path, tree: &DataTree) {
+    let (cursor, options) = (SnapshotCursor::new(tree), SnapshotOptions::default());
+    snapshot::write(&RealDisk, directory, cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap();
+}
+
+/// Starts three stub members, and creates the files of `server.1` in `home`. Returns the path of its `zoo.cfg`, which
+/// includes `settings`.
+fn stub_ensemble(home: &Path, settings: &str, edit: ResponseEdit) -> PathBuf {
+    let members: Vec<_> = (1..=3).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
+    let list = members.iter().fold(String::new(), |mut list, (id, listener)| {
+        let client = listener.local_addr().unwrap();
+        writeln!(list, "server.{id}=127.0.0.1:{id}:1{id}:participant;{client}").unwrap();
+        list
+    });
+    for (id, listener) in members {
+        let list = list.clone();
+        std::thread::spawn(move || {
+            listener.incoming().for_each(|stream| answer_four_letter_word(stream.unwrap(), id, &list, edit));
+        });
+    }
+    let (file, data) = (home.join("zoo.cfg"), home.join("data"));
+    fs::create_dir_all(data.join("version-2")).unwrap();
+    write_snapshot(&data.join("version-2"), &DataTree::new());
+    fs::write(data.join("myid"), "1").unwrap();
+    fs::write(&file, format!("dataDir={}\ninitLimit=10\nsyncLimit=5\n{list}{settings}\n", data.display())).unwrap();
+    file
+}
+
+/// Runs `menagerie migrate`, and returns its exit code and all of its output.
+fn run_migrate(file: &Path, options: &[&str]) -> (Option<i32>, String) {
+    let output = menagerie().arg("migrate").arg(file).args(options).output().unwrap();
+    (output.status.code(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 
 /// Regression test: on a signal during a step, `migrate` exited silently and left the member stopped.
@@ -47,23 +79,7 @@ fn write_snapshot(directory: &Path) {
 fn signal_during_a_step_prints_rollback_instructions() {
     for (signal, code) in [(Signal::TERM, 143), (Signal::INT, 130)] {
         let home = tempfile::tempdir().unwrap();
-        let members: Vec<_> = (1..=3).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
-        let list = members.iter().fold(String::new(), |mut list, (id, listener)| {
-            let client = listener.local_addr().unwrap();
-            writeln!(list, "server.{id}=127.0.0.1:{id}:1{id}:participant;{client}").unwrap();
-            list
-        });
-        for (id, listener) in members {
-            let list = list.clone();
-            std::thread::spawn(move || {
-                listener.incoming().for_each(|stream| answer_four_letter_word(stream.unwrap(), id, &list));
-            });
-        }
-        let (file, data) = (home.path().join("zoo.cfg"), home.path().join("data"));
-        fs::create_dir_all(data.join("version-2")).unwrap();
-        write_snapshot(&data.join("version-2"));
-        fs::write(data.join("myid"), "1").unwrap();
-        fs::write(&file, format!("dataDir={}\ninitLimit=10\nsyncLimit=5\n{list}", data.display())).unwrap();
+        let file = stub_ensemble(home.path(), "", |_, text| text);
         let mut migrate = menagerie();
         migrate.arg("migrate").arg(&file).args([
             "--apply",
@@ -186,4 +202,26 @@ fn configuration_and_data_are_opened_as_the_owner_of_the_data() {
         assert!(report.contains("user 65534"), "{}: {report}", path.display());
         set_mode(path, 0o644);
     }
+}
+
+/// Regression test: `--apply` exited with 0 and checked nothing if the local member already ran the new server, even
+/// if the previous run had failed because that server was standalone, had diverged or could not be compared.
+#[test]
+fn repeated_apply_verifies_the_replaced_member() {
+    let table: [(&str, ResponseEdit); 3] = [
+        ("its mode is standalone", |id, text| {
+            if id == 1 { text.replace("follower", "standalone").replace("0x100000007", "0x0") } else { text }
+        }),
+        ("had different trees", |id, text| if text.is_empty() { format!("100000000: {id}\n") } else { text }),
+        ("its tree could not be compared", |_, text| text),
+    ];
+    for (expected, edit) in table {
+        let home = tempfile::tempdir().unwrap();
+        let (code, output) = run_migrate(&stub_ensemble(home.path(), "", edit), &["--apply", "--timeout", "1"]);
+        assert!(code == Some(1) && output.contains(expected), "{expected}: {output}");
+    }
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", |_, text| text);
+    let (code, output) = run_migrate(&file, &["--apply", "--without-digests"]);
+    assert!(code == Some(0) && output.contains("healthy"), "{output}");
 }

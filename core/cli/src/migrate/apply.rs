@@ -16,7 +16,7 @@ use super::findings::{self, MigrationFinding};
 use super::interrupt::{InterruptListener, InterruptibleError};
 use super::options::MigrateOptions;
 use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
-use super::plan::{MemberReplacementStep, MigrationPlan, plan};
+use super::plan::{self, MemberReplacementStep, MigrationPlan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
 use super::severity::FindingSeverity;
@@ -26,7 +26,8 @@ use super::{acl_schemes, digests, files, text};
 /// Interval between checks while waiting for a member to stop or catch up.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Replaces the members of this host, stopping at the first problem.
+/// Replaces the members of this host, stopping at the first problem. Members that already run `goal` are verified
+/// first, because the run that replaced them may have failed.
 ///
 /// # Errors
 /// Returns the reason why the migration stopped.
@@ -36,7 +37,7 @@ pub(super) async fn apply(
     goal: ServerImplementation,
     reporter: &MigrationReporter,
 ) -> Result<(), EnsembleMigrationError> {
-    let mut reported_warnings = Vec::new();
+    let (mut reported_warnings, mut verified) = (Vec::new(), Vec::new());
     let mut interrupts = InterruptListener::listen();
     let to_idle_error = |ended| match ended {
         InterruptibleError::Signal(signal) => {
@@ -47,7 +48,17 @@ pub(super) async fn apply(
     loop {
         let surveyed = async { Ok::<_, Infallible>(collect_survey(targets).await) };
         let survey = interrupts.run_until_interrupted(surveyed).await.map_err(to_idle_error)?;
-        let plan = plan(&survey, goal, &options.commands);
+        let unverified = survey.members.iter().find(|&(id, member)| {
+            survey.local.contains_key(id) && member.implementation() == Some(goal) && !verified.contains(id)
+        });
+        if let Some((&id, member)) = unverified {
+            let step = &plan::step(&survey, id, member, goal, &options.commands);
+            let runner = MigrationStepRunner { step, local: None, goal, options, targets, reporter };
+            runner.verify_replaced(&mut interrupts).await?;
+            verified.push(id);
+            continue;
+        }
+        let plan = plan::plan(&survey, goal, &options.commands);
         let Some(step) = next_local_step(&plan, options.any_order)? else {
             check_local_members(&survey, goal)?;
             reporter.finished(&plan);
@@ -74,6 +85,7 @@ pub(super) async fn apply(
         reporter.warnings(&found);
         reported_warnings.append(&mut found);
         MigrationStepRunner { step, local, goal, options, targets, reporter }.run(&mut interrupts).await?;
+        verified.push(step.id);
     }
 }
 
@@ -151,9 +163,18 @@ impl MigrationStepRunner<'_> {
         interrupts.run_until_interrupted(stopped).await.map_err(|ended| self.to_error(ended, false))?;
         let started = async {
             self.shell("start", &self.step.start).await?;
-            self.wait_until_healthy().await
+            self.wait_until_healthy(&format!("`{}`", self.step.start)).await
         };
         let result = interrupts.run_until_interrupted(started).await.map_err(|ended| self.to_error(ended, true))?;
+        self.reporter.step_succeeded(self.step, &result);
+        Ok(())
+    }
+
+    /// Performs only the checks that end a step, for a member that was replaced before this run.
+    async fn verify_replaced(&self, interrupts: &mut InterruptListener) -> Result<(), EnsembleMigrationError> {
+        self.reporter.verification_started(self.step.id, self.goal);
+        let healthy = self.wait_until_healthy("the check began");
+        let result = interrupts.run_until_interrupted(healthy).await.map_err(|ended| self.to_error(ended, true))?;
         self.reporter.step_succeeded(self.step, &result);
         Ok(())
     }
@@ -208,8 +229,9 @@ impl MigrationStepRunner<'_> {
         checked.map(drop).map_err(|reason| format!("the member is stopped and was not restarted: {reason}"))
     }
 
-    /// Waits until the restarted member is healthy, and returns its state and how its tree was verified.
-    async fn wait_until_healthy(&self) -> Result<ReplacedMemberStatus, String> {
+    /// Waits until the restarted member is healthy, and returns its state and how its tree was verified. For the
+    /// error message, `since` names the event with which the wait began.
+    async fn wait_until_healthy(&self, since: &str) -> Result<ReplacedMemberStatus, String> {
         let deadline = Instant::now() + self.timeout();
         let mut catch_up = RestartedMemberProgress::default();
         loop {
@@ -217,7 +239,7 @@ impl MigrationStepRunner<'_> {
             match self.check_health(&survey, &mut catch_up) {
                 Ok(result) => return Ok(result),
                 Err(reason) if Instant::now() > deadline => {
-                    return Err(format!("{} s after `{}`: {reason}", self.options.timeout, self.step.start));
+                    return Err(format!("{} s after {since}: {reason}", self.options.timeout));
                 }
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
             }
@@ -240,27 +262,41 @@ impl MigrationStepRunner<'_> {
                 info.implementation, self.goal
             ));
         }
+        if !info.is_in_ensemble() {
+            return Err(format!(
+                "its mode is {}, so it is not part of the ensemble: does the new server use the same zoo.cfg?",
+                info.mode
+            ));
+        }
         if info.zxid < target {
             return Err(format!("it is at zxid {} and has not caught up to {target}", info.zxid));
         }
         // The digest mismatch count must be equal in two consecutive checks, because a rising count means that the tree
         // has diverged. A member that does not report the count is treated as reporting 0.
         let mismatches = info.digest_mismatches().unwrap_or(0);
-        if catch_up.mismatches.replace(mismatches) != Some(mismatches) {
-            return Err(
-                "its tree digest has not yet settled on the leader's (zk_digest_mismatches_count is rising)".to_owned()
-            );
-        }
+        let is_settled = catch_up.mismatches.replace(mismatches) == Some(mismatches);
         let found = findings::find(survey, self.goal);
         if let Some(finding) = found.iter().find(|finding| finding.severity == FindingSeverity::Blocker) {
             let prefix = finding.member.map(|id| format!("server.{id}: ")).unwrap_or_default();
             return Err(format!("{prefix}{} (action: {})", finding.description, finding.remedy));
         }
         let compared_at = digests::compared_at(survey, self.step.id, leader);
-        if compared_at.unwrap_or(0) == 0 && !self.options.without_digests {
+        if compared_at.is_none() && !self.options.without_digests {
+            return Err(
+                "its tree could not be compared, because it or the leader does not answer `hash`. Add `hash` to \
+                        4lw.commands.whitelist, or pass --without-digests"
+                    .to_owned(),
+            );
+        }
+        if compared_at == Some(0) && !self.options.without_digests {
             return Err("its tree could not be compared: `hash` lists a digest for every 128th zxid, and it has none \
                         in common with the other members. Retry after 128 more writes, or pass --without-digests"
                 .to_owned());
+        }
+        if !is_settled {
+            return Err(
+                "its tree digest has not yet settled on the leader's (zk_digest_mismatches_count is rising)".to_owned()
+            );
         }
         Ok(ReplacedMemberStatus { mode: info.mode.clone(), zxid: info.zxid, leader, compared_at })
     }

@@ -8,7 +8,7 @@ use menagerie_core::wire::ensemble::MemberRole;
 
 use super::commands::MemberStartStopCommands;
 use super::server_info::ServerImplementation;
-use super::survey::EnsembleSurvey;
+use super::survey::{EnsembleSurvey, MemberStatus};
 
 /// The ordered steps of a rolling migration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -59,25 +59,34 @@ pub(super) fn plan(
     });
     let (done, todo): (Vec<_>, Vec<_>) =
         order.into_iter().partition(|(_, member)| member.implementation() == Some(goal));
-    let steps = todo.into_iter().map(|(&id, member)| {
-        let local = survey.local.get(&id);
-        let config = local.map(|local| local.file.clone());
-        let directories =
-            local.map(|local| [&local.config.data_dir, &local.config.data_log_dir].map(|dir| dir.join("version-2")));
-        let max_entry_bytes = local.map(|local| local.config.max_entry_bytes());
-        let file = config.as_deref();
-        MemberReplacementStep {
-            id,
-            role_label: member.role_label(),
-            address: member.address.clone(),
-            directories,
-            max_entry_bytes: max_entry_bytes.filter(|bytes| *bytes != DEFAULT_MAX_ENTRY_BYTES),
-            stop: commands.stop(goal.other(), id, file),
-            start: commands.start(goal, id, file),
-            rollback: [commands.stop(goal, id, file), commands.start(goal.other(), id, file)],
-            keeps_quorum: survey.has_quorum_without(Some(id)),
-            config,
-        }
-    });
+    let steps = todo.into_iter().map(|(&id, member)| step(survey, id, member, goal, commands));
     MigrationPlan { goal, steps: steps.collect(), done: done.into_iter().map(|(id, _)| *id).collect() }
+}
+
+/// Returns the step that replaces member `id` with `goal`.
+pub(super) fn step(
+    survey: &EnsembleSurvey,
+    id: i64,
+    member: &MemberStatus,
+    goal: ServerImplementation,
+    commands: &MemberStartStopCommands,
+) -> MemberReplacementStep {
+    let local = survey.local.get(&id);
+    let config = local.map(|local| local.file.clone());
+    let directories =
+        local.map(|local| [&local.config.data_dir, &local.config.data_log_dir].map(|dir| dir.join("version-2")));
+    let max_entry_bytes = local.map(|local| local.config.max_entry_bytes());
+    let file = config.as_deref();
+    MemberReplacementStep {
+        id,
+        role_label: member.role_label(),
+        address: member.address.clone(),
+        directories,
+        max_entry_bytes: max_entry_bytes.filter(|bytes| *bytes != DEFAULT_MAX_ENTRY_BYTES),
+        stop: commands.stop(goal.other(), id, file),
+        start: commands.start(goal, id, file),
+        rollback: [commands.stop(goal, id, file), commands.start(goal.other(), id, file)],
+        keeps_quorum: survey.has_quorum_without(Some(id)),
+        config,
+    }
 }

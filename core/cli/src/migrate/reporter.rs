@@ -43,6 +43,13 @@ impl MigrationReporter {
         );
     }
 
+    pub(super) fn verification_started(self, id: i64, goal: ServerImplementation) {
+        self.emit(
+            || format!("server.{id} already runs {goal}: checking that it is healthy"),
+            || json!({ "event": "verify", "member": id, "goal": goal.to_string() }),
+        );
+    }
+
     pub(super) fn action(self, id: i64, label: &str, command: &str) {
         self.emit(
             || format!("  {label:<8}  {command}"),
