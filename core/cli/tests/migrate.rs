@@ -225,3 +225,27 @@ fn repeated_apply_verifies_the_replaced_member() {
     let (code, output) = run_migrate(&file, &["--apply", "--without-digests"]);
     assert!(code == Some(0) && output.contains("healthy"), "{output}");
 }
+
+/// Regression test: write access was not checked. With `reconfigEnabled=true`, ZooKeeper serves although it cannot write
+/// next to `zoo.cfg`, but Menagerie stops, so the member stayed down after its replacement.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
+fn unwritable_directories_are_blockers() {
+    let set_mode = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "reconfigEnabled=true", |_, text| text);
+    let data = home.path().join("data/version-2");
+    if rustix::process::geteuid().is_root() && chown(&data, Some(65534), Some(65534)).is_err() {
+        eprintln!("skipped: cannot give a directory to another user");
+        return;
+    }
+    for path in [home.path(), &file, &data, &home.path().join("data"), &home.path().join("data/myid")] {
+        set_mode(path, 0o555);
+    }
+    let (forward, back) = (run_migrate(&file, &[]).1, run_migrate(&file, &["--back"]).1);
+    for path in [home.path(), &data, &home.path().join("data")] {
+        set_mode(path, 0o755);
+    }
+    assert!(forward.contains("version-2 cannot be written") && forward.contains("reconfigEnabled"), "{forward}");
+    assert!(back.contains("version-2 cannot be written") && !back.contains("reconfigEnabled"), "{back}");
+}

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, io};
@@ -13,6 +14,7 @@ use menagerie_core::server::{FourLetterClient, ServerConfig};
 use menagerie_core::storage::{Disk, RealDisk};
 use menagerie_core::wire::HostPort;
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
+use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
 use super::survey::{DataDirCheckResult, EnsembleSurvey, LocalMemberInfo, MemberStatus};
@@ -156,7 +158,9 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
     let Some(checked) = owner.run_check(|| inspect_member(&file)) else { return Ok((id, found)) };
     let name_user = |error: &str| format!("{error}, as user {}, the owner of the data directory", owner.uid);
     let mut found = checked.map_err(|error| name_user(&error))?;
-    for error in found.disk.unreadable.iter_mut().map(|(_, error)| error).chain(&mut found.tls_error) {
+    let disk = &mut found.disk;
+    let inaccessible = disk.unreadable.iter_mut().chain(&mut disk.unwritable).chain(&mut disk.unwritable_config_dir);
+    for error in inaccessible.map(|(_, error)| error).chain(&mut found.tls_error) {
         *error = name_user(error);
     }
     Ok((id, found))
@@ -176,14 +180,27 @@ fn inspect_member(file: &Path) -> Result<LocalMemberInfo, String> {
 fn disk_usage(config: &ServerConfig) -> DataDirCheckResult {
     let mut found = DataDirCheckResult::default();
     let (data, logs) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
+    // The server runs as the owner of the data, so another user's write access says nothing.
+    let is_owner = fs::metadata(&data).is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw());
+    if is_owner {
+        found.unwritable_config_dir = config.config_file.as_deref().and_then(Path::parent).and_then(write_error);
+    }
     for directory in if RealDisk.is_same_dir(&data, &logs) { vec![&data] } else { vec![&data, &logs] } {
         if let Err(error) = scan_directory(directory, &mut found) {
             found.unreadable.push((directory.clone(), error.to_string()));
+        } else if is_owner {
+            found.unwritable.extend(write_error(directory));
         }
         let free = free_bytes(directory);
         found.free_bytes = found.free_bytes.into_iter().chain(free).min();
     }
     found
+}
+
+/// Returns `directory` and the error, if the calling thread may not create files in it.
+fn write_error(directory: &Path) -> Option<(PathBuf, String)> {
+    let error = rustix::fs::access(directory, Access::WRITE_OK | Access::EXEC_OK).err()?;
+    Some((directory.to_owned(), error.to_string()))
 }
 
 fn scan_directory(directory: &Path, found: &mut DataDirCheckResult) -> io::Result<()> {

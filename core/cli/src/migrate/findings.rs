@@ -385,6 +385,10 @@ impl FindingCollector {
             let remedy = "make it readable for the user that owns the data, and run this tool as that user or as root";
             self.add_blocker(Some(id), description, remedy);
         }
+        for (path, reason) in &disk.unwritable {
+            let description = format!("{} cannot be written: {reason}", path.display());
+            self.add_blocker(Some(id), description, "make it writable for the user that owns the data");
+        }
         let needed = disk.snapshot_bytes.saturating_mul(2).saturating_add(LOG_SPACE_BYTES);
         if let Some(free) = disk.free_bytes.filter(|free| *free < needed) {
             let mib = |bytes: u64| bytes >> 20;
@@ -398,6 +402,17 @@ impl FindingCollector {
         }
         if goal == ServerImplementation::Apache {
             return;
+        }
+        if let Some((path, reason)) = &disk.unwritable_config_dir
+            && local.config.reconfig_enabled
+            && local.config.is_distributed()
+        {
+            let description = format!(
+                "{} cannot be written: {reason}. With reconfigEnabled=true, Menagerie stops if it cannot save the \
+                 member list there",
+                path.display()
+            );
+            self.add_blocker(Some(id), description, "make that directory writable for the user that owns the data");
         }
         // A store with a relative path was looked for in this tool's working directory, so its error means nothing.
         if let Some(error) = &local.tls_error

@@ -51,11 +51,15 @@ pub(super) struct LocalMemberInfo {
     pub(super) tls_error: Option<String>,
 }
 
-/// The unreadable files, the free space and the largest snapshot in a member's data directories.
+/// The inaccessible files, the free space and the largest snapshot in a member's directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct DataDirCheckResult {
     /// Files and directories that cannot be read, each with the error.
     pub(super) unreadable: Vec<(PathBuf, String)>,
+    /// Data directories that cannot be written, each with the error.
+    pub(super) unwritable: Vec<(PathBuf, String)>,
+    /// The directory of `zoo.cfg` and the error, if it cannot be written.
+    pub(super) unwritable_config_dir: Option<(PathBuf, String)>,
     /// Size of the largest snapshot, in bytes.
     pub(super) snapshot_bytes: u64,
     /// Free space in bytes: the lower of the values for the snapshot and log directories. `None` if unknown.

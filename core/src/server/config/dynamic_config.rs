@@ -29,6 +29,11 @@ impl DynamicConfigFiles {
         DynamicConfigFiles { config_file, server_id }
     }
 
+    /// Returns the directory that holds `zoo.cfg` and the dynamic files.
+    pub(crate) fn directory(&self) -> &Path {
+        self.config_file.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."))
+    }
+
     /// Writes a proposed membership, including its version, to `<zoo.cfg>.dynamic.next`.
     pub(crate) fn propose(&self, members: &EnsembleConfig) -> io::Result<()> {
         self.write(&self.path_with_suffix(".dynamic.next"), members.to_string().as_bytes())
@@ -77,8 +82,7 @@ impl DynamicConfigFiles {
         file.sync_data()?;
         drop(file);
         disk.rename(&temporary, path)?;
-        let parent = path.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
-        disk.sync_dir(parent)
+        disk.sync_dir(self.directory())
     }
 
     fn path_with_suffix(&self, suffix: &str) -> PathBuf {

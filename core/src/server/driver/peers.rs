@@ -185,7 +185,12 @@ impl ZabNetworkDriver {
     ) -> Result<(), EventLoopStoppedError> {
         let Some(files) = &self.own.files else { return Ok(()) };
         write(files).map_err(|error| {
-            tracing::error!(%error, ?files, "cannot write the dynamic configuration; stopping the server");
+            tracing::error!(
+                %error,
+                directory = %files.directory().display(),
+                "cannot write the dynamic configuration; stopping the server. With reconfigEnabled=true, the server \
+                 saves the member list next to zoo.cfg: let its user write to that directory, and restart it"
+            );
             EventLoopStoppedError
         })
     }
