@@ -249,3 +249,20 @@ fn unwritable_directories_are_blockers() {
     assert!(forward.contains("version-2 cannot be written") && forward.contains("reconfigEnabled"), "{forward}");
     assert!(back.contains("version-2 cannot be written") && !back.contains("reconfigEnabled"), "{back}");
 }
+
+/// Regression test: `--back` stopped a member although ZooKeeper could not parse its `zoo.cfg`, or would ignore
+/// `jute.maxbuffer` in it.
+#[test]
+fn rollback_reports_settings_that_zookeeper_does_not_read() {
+    for (setting, expected_code, expected) in [
+        ("autopurge.purgeInterval=1d", 1, "autopurge.purgeInterval=1d: "),
+        ("tickTime=0x7d0", 1, "tickTime=0x7d0: "),
+        ("jute.maxbuffer=4000000", 0, "-Djute.maxbuffer=4000000"),
+        ("autopurge.purgeInterval=1d\nautopurge.purgeInterval=24", 0, "No blockers"),
+    ] {
+        let home = tempfile::tempdir().unwrap();
+        let file = stub_ensemble(home.path(), &format!("4lw.commands.whitelist=*\n{setting}"), |_, text| text);
+        let (code, output) = run_migrate(&file, &["--back"]);
+        assert!(code == Some(expected_code) && output.contains(expected), "{setting}: {output}");
+    }
+}

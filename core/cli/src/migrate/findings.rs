@@ -11,7 +11,7 @@ use menagerie_core::zab::QuorumVerifier;
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
 use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, LocalMemberInfo, MemberStatus};
-use super::{digests, features};
+use super::{digests, features, rollback_settings};
 
 /// A blocker, warning or note produced by the migration checks.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -401,6 +401,7 @@ impl FindingCollector {
             );
         }
         if goal == ServerImplementation::Apache {
+            self.0.extend(rollback_settings::find(id, local));
             return;
         }
         if let Some((path, reason)) = &disk.unwritable_config_dir

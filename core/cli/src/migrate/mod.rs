@@ -25,6 +25,7 @@ mod options;
 mod outcome;
 mod plan;
 mod reporter;
+mod rollback_settings;
 mod server_info;
 mod severity;
 mod survey;

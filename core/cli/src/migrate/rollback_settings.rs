@@ -1,0 +1,73 @@
+//! Finds settings in a `zoo.cfg` that work in Menagerie, but that ZooKeeper rejects or does not read from the file.
+
+use std::collections::BTreeMap;
+
+use super::findings::MigrationFinding;
+use super::severity::FindingSeverity::{Blocker, Warning};
+use super::survey::LocalMemberInfo;
+
+/// Keys that ZooKeeper's `QuorumPeerConfig` and `QuorumCnxManager` parse with `Integer.parseInt`, which accepts neither
+/// a unit nor a hexadecimal number.
+const DECIMAL_KEYS: [&str; 15] = [
+    "autopurge.purgeInterval",
+    "autopurge.snapRetainCount",
+    "clientPort",
+    "clientPortListenBacklog",
+    "cnxTimeout",
+    "connectToLearnerMasterLimit",
+    "initLimit",
+    "maxClientCnxns",
+    "maxSessionTimeout",
+    "minSessionTimeout",
+    "observerMasterPort",
+    "quorum.cnxn.threads.size",
+    "secureClientPort",
+    "syncLimit",
+    "tickTime",
+];
+
+/// Keys that ZooKeeper reads only as JVM flags. It adds `zookeeper.` to the other keys of `zoo.cfg` and sets them as
+/// system properties, but these properties have no such prefix.
+const FLAG_ONLY_KEYS: [&str; 7] = [
+    "java.security.auth.login.config",
+    "java.security.krb5.conf",
+    "jute.maxbuffer",
+    "readonlymode.enabled",
+    "znode.container.checkIntervalMs",
+    "znode.container.maxNeverUsedIntervalMs",
+    "znode.container.maxPerMinute",
+];
+
+/// Returns a blocker for each value with which ZooKeeper would not start, and a warning for each key that it needs as a
+/// JVM flag. Those are only warnings, because this tool cannot see the flags of the start command.
+pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
+    let mut found = Vec::new();
+    let mut add = |severity, description: String, remedy: String| {
+        found.push(MigrationFinding { severity, member: Some(id), description, remedy });
+    };
+    // If a key is repeated, the last value wins.
+    let mut settings = BTreeMap::new();
+    for (key, value) in &local.keys {
+        settings.insert(key.as_str(), value.trim());
+    }
+    for (key, value) in settings {
+        if DECIMAL_KEYS.contains(&key) && value.parse::<i32>().is_err() {
+            let unit = if key == "autopurge.purgeInterval" { " of hours" } else { "" };
+            let description = format!("{key}={value}: ZooKeeper would not start with this value");
+            add(Blocker, description, format!("write a decimal number{unit} in zoo.cfg; no restart is needed"));
+        } else if FLAG_ONLY_KEYS.contains(&key) && !value.eq_ignore_ascii_case("false") {
+            let description = format!("{key}={value}: ZooKeeper ignores this key in zoo.cfg");
+            add(
+                Warning,
+                description,
+                format!("make sure that ZooKeeper starts with -D{key}={value} in SERVER_JVMFLAGS"),
+            );
+        }
+    }
+    let mut members = local.config.ensemble.iter().flat_map(|list| list.members.values());
+    if members.any(|member| member.secure_client.is_some()) {
+        let description = "a server.N line names a secure client port, which ZooKeeper 3.9 and earlier cannot parse";
+        add(Blocker, description.to_owned(), "remove it from the member list, and set secureClientPort".to_owned());
+    }
+    found
+}
