@@ -59,7 +59,8 @@ impl ZabPeer {
                 retry_ms,
                 "refusing a leader with an unrelated or older history; this member keeps its data and does not serve. \
                  If this member has the right data, stop all members and replace version-2 on the others with a copy \
-                 of this member's. If the leader has the right data, stop this member and move its version-2 aside"
+                 of this member's. If the leader has the right data, stop this member and move its version-2 aside. \
+                 Do this in both dataDir and dataLogDir"
             );
         }
     }

@@ -209,7 +209,7 @@ fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool) -> Res
     if !missing.is_empty() && !allow_missing {
         return Err(format!(
             "the members {missing:?} are not listed in --server. If they are gone, add --allow-missing-members, and \
-             move their data aside before you start them again"
+             move their version-2 aside, in both dataDir and dataLogDir, before you start them again"
         ));
     }
     if !QuorumVerifier::of(config).is_met(|id| listed.contains(&id)) {

@@ -61,8 +61,8 @@ const WHITELIST_SETTING: &str = "4lw.commands.whitelist=srvr,mntr,conf,hash";
 
 /// The remedy for a member whose tree has diverged. The conditions in the text matter: an empty member that votes, or
 /// that is needed for a quorum, could elect a leader that lacks acknowledged writes.
-const RESYNC_REMEDY: &str = "make sure the other members form a quorum without it, stop it, move its data directory \
-    aside, and start it with an empty one, its myid, and db.autocreate=false; it then syncs from the leader";
+const RESYNC_REMEDY: &str = "make sure the other members form a quorum without it, stop it, move version-2 aside \
+    in both its dataDir and its dataLogDir, and start it with db.autocreate=false; it then syncs from the leader";
 
 /// Returns all findings for migrating the ensemble to `goal`, most severe first.
 pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<MigrationFinding> {

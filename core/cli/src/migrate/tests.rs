@@ -334,3 +334,12 @@ fn zookeeper_3_9_3_is_a_blocker() {
         assert!(!findings::has_blocker(&findings::find(&survey, ServerImplementation::Apache)), "{version}");
     }
 }
+
+/// Regression test: the advice for a diverged member omitted `dataLogDir`. ZooKeeper does not start with logs but no
+/// snapshot.
+#[test]
+fn advice_for_a_diverged_member_names_both_directories() {
+    let mut survey = healthy();
+    server_info_mut(&mut survey, 2).digests = digests("100000080: 99\n");
+    assert!(blockers(&survey)[0].remedy.contains("dataLogDir"));
+}
