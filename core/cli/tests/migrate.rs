@@ -14,6 +14,8 @@ use std::process::Stdio;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::RealDisk;
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
+use menagerie_core::wire::{Acl, Zxid};
 use rustix::process::Signal;
 
 use crate::program::{menagerie, read_until, send_signal, stderr_lines};
@@ -264,5 +266,40 @@ fn rollback_reports_settings_that_zookeeper_does_not_read() {
         let file = stub_ensemble(home.path(), &format!("4lw.commands.whitelist=*\n{setting}"), |_, text| text);
         let (code, output) = run_migrate(&file, &["--back"]);
         assert!(code == Some(expected_code) && output.contains(expected), "{setting}: {output}");
+    }
+}
+
+/// Makes a stub member answer as ZooKeeper.
+const AS_ZOOKEEPER: ResponseEdit = |_, text| text.replace("3.9.5-menagerie-0.1.0", "3.8.0-5a02a05");
+
+/// Regression test: settings that ZooKeeper had as JVM flags were lost without a warning, although the data showed that
+/// they were in use.
+#[test]
+fn settings_that_the_data_needs_are_reported() {
+    let create = |path: &str, data: &[u8]| {
+        let data = Some(data.to_vec().into());
+        CreateTxn { path: path.to_owned(), data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 }
+    };
+    let history = [
+        Txn::CreateTtl(create("/ttl", b""), 60_000),
+        Txn::Create(false, create("/large", &[0; 1500])),
+        Txn::Create(false, create("/zookeeper/quota/large", b"")),
+        Txn::Create(false, create("/zookeeper/quota/large/zookeeper_limits", b"count=-1,bytes=-1=;countHardLimit=4")),
+    ];
+    let mut tree = DataTree::new();
+    for (zxid, txn) in (1..).map(Zxid).zip(history) {
+        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+        tree.apply(&header, &txn, &mut Vec::new());
+    }
+    for (settings, is_reported) in
+        [("jute.maxbuffer=1024", true), ("extendedTypesEnabled=true\nenforceQuota=true", false)]
+    {
+        let home = tempfile::tempdir().unwrap();
+        let file = stub_ensemble(home.path(), settings, AS_ZOOKEEPER);
+        write_snapshot(&home.path().join("data/version-2"), &tree);
+        let (_, output) = run_migrate(&file, &[]);
+        for expected in ["/ttl is a TTL znode", "/large has a hard quota", "/large holds 1500 bytes"] {
+            assert_eq!(output.contains(expected), is_reported, "{expected}: {output}");
+        }
     }
 }

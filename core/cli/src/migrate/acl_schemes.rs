@@ -9,11 +9,11 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::path;
 
-use super::files;
 use super::findings::MigrationFinding;
 use super::server_info::ServerImplementation;
 use super::severity::FindingSeverity;
 use super::survey::EnsembleSurvey;
+use super::{data_settings, files};
 
 /// The znodes whose ACLs use a particular scheme.
 struct AclSchemeUsage {
@@ -22,7 +22,8 @@ struct AclSchemeUsage {
     path: String,
 }
 
-/// Returns a blocker for each ACL scheme that is in use but would be unavailable, and a warning if ACLs are missing.
+/// Returns a blocker for each ACL scheme that is in use but would be unavailable, and warnings for missing ACLs and
+/// for settings that the data needs.
 ///
 /// All members have the same tree, so the first local member with readable files is enough. If no local member's files
 /// are readable, returns a blocker for each of them instead, because such a member could not be restarted.
@@ -33,6 +34,7 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
             Ok(recovered) => {
                 let mut findings = schemes(&local.config, &recovered.tree);
                 findings.extend(missing_acls_finding(*id, recovered.report.missing_acls));
+                findings.extend(data_settings::find(*id, &local.config, &recovered.tree));
                 return findings;
             }
             Err(reason) => unreadable.push(unrecoverable_finding(*id, &reason)),
@@ -42,11 +44,13 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
 }
 
 /// Checks the files of a member that is about to be stopped. Returns a blocker if it could not restart or would lose
-/// transactions. Otherwise, when migrating to Menagerie, returns a blocker for each ACL scheme that is in use but would
-/// be unavailable, as [`find`] does.
+/// transactions. Otherwise, when migrating to Menagerie, checks the ACL schemes and the settings that the data
+/// needs, as [`find`] does.
 pub(super) fn find_in_files(id: i64, config: &ServerConfig, goal: ServerImplementation) -> Vec<MigrationFinding> {
     match files::check(config) {
-        Ok(tree) if goal == ServerImplementation::Menagerie => schemes(config, &tree),
+        Ok(tree) if goal == ServerImplementation::Menagerie => {
+            [schemes(config, &tree), data_settings::find(id, config, &tree)].concat()
+        }
         Ok(_) => Vec::new(),
         Err(reason) => vec![unrecoverable_finding(id, &reason)],
     }

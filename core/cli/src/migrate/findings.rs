@@ -443,13 +443,13 @@ impl FindingCollector {
                 "run this command on each host with its zoo.cfg before you begin",
             );
         }
-        let description = "settings passed to Apache's JVM as -Dzookeeper.… (in zookeeper-env.sh, java.env or a \
+        let description = "settings passed to Apache's JVM as -D flags (in zookeeper-env.sh, java.env or a \
             systemd unit) are not in zoo.cfg";
         self.add(
             FindingSeverity::Note,
             None,
             description,
-            "copy the ones you need, such as jute.maxbuffer, into zoo.cfg without the prefix",
+            "copy the ones you need, such as jute.maxbuffer, into zoo.cfg, without -D or -Dzookeeper. in front",
         );
     }
 }

@@ -15,6 +15,7 @@ mod acl_schemes;
 mod apply;
 mod collect;
 mod commands;
+mod data_settings;
 mod digests;
 mod features;
 mod files;
