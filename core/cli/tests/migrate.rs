@@ -303,3 +303,14 @@ fn settings_that_the_data_needs_are_reported() {
         }
     }
 }
+
+/// Regression test: the check found no blockers if `hash` was allowed only by a JVM flag, but `--apply` then refused.
+#[test]
+fn check_and_apply_agree_about_the_whitelist() {
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", AS_ZOOKEEPER);
+    let (code, output) = run_migrate(&file, &[]);
+    assert!(code == Some(1) && output.contains("its zoo.cfg does not allow `hash`"), "{output}");
+    let (code, output) = run_migrate(&file, &["--without-digests"]);
+    assert_eq!(code, Some(0), "{output}");
+}

@@ -85,6 +85,9 @@ pub async fn run(options: MigrateOptions) -> u8 {
     if goal == ServerImplementation::Menagerie && !plan.steps.is_empty() {
         findings.extend(acl_schemes::find(&survey));
     }
+    if !options.without_digests && !plan.steps.is_empty() && survey.members.len() > 1 {
+        findings.extend(findings::find_digest_blockers(&survey));
+    }
     let report = if options.json {
         format!("{}\n", json::report(&survey, &findings, &plan))
     } else if survey.members.len() > 1 {

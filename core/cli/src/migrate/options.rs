@@ -38,7 +38,7 @@ pub struct MigrateOptions {
 
     /// Proceed even if trees cannot be compared, because members do not answer `hash` or have no digest for a common
     /// zxid
-    #[arg(long, requires = "apply")]
+    #[arg(long)]
     pub without_digests: bool,
 
     /// Time limit for a member to stop, and for its replacement to start and catch up

@@ -39,6 +39,7 @@ async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
         client.set_data("/held", "x", Version::Any).await?;
     }
 
+    block_in_place(|| host.wait_until_responsive(3))?;
     let plan = host.migrate(&[])?;
     assert_eq!(plan.status.code(), Some(0), "{}", text(&plan));
     assert!(text(&plan).contains("Step 3 of 3") && text(&plan).contains("the leader, on"), "{}", text(&plan));
