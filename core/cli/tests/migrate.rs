@@ -228,8 +228,8 @@ fn repeated_apply_verifies_the_replaced_member() {
     assert!(code == Some(0) && output.contains("healthy"), "{output}");
 }
 
-/// Regression test: write access was not checked. With `reconfigEnabled=true`, ZooKeeper serves although it cannot write
-/// next to `zoo.cfg`, but Menagerie stops, so the member stayed down after its replacement.
+/// Regression test: write access was not checked. With `reconfigEnabled=true`, ZooKeeper serves although it cannot
+/// write next to `zoo.cfg`, but Menagerie stops, so the member stayed down after its replacement.
 #[test]
 #[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
 fn unwritable_directories_are_blockers() {

@@ -284,7 +284,7 @@ impl MigrationStepRunner<'_> {
         if compared_at.is_none() && !self.options.without_digests {
             return Err(
                 "its tree could not be compared, because it or the leader does not answer `hash`. Add `hash` to \
-                        4lw.commands.whitelist, or pass --without-digests"
+                 4lw.commands.whitelist, or pass --without-digests"
                     .to_owned(),
             );
         }

@@ -39,7 +39,7 @@ const FLAG_ONLY_KEYS: [&str; 7] = [
 ];
 
 /// Returns a blocker for each value with which ZooKeeper would not start, and a warning for each key that it needs as a
-/// JVM flag. Those are only warnings, because this tool cannot see the flags of the start command.
+/// JVM flag. A missing flag is no blocker, because this tool cannot see the flags of the start command.
 pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
     let mut found = Vec::new();
     let mut add = |severity, description: String, remedy: String| {
