@@ -6,9 +6,9 @@ use super::findings::MigrationFinding;
 use super::severity::FindingSeverity::{Blocker, Warning};
 use super::survey::LocalMemberInfo;
 
-/// Keys that ZooKeeper's `QuorumPeerConfig` and `QuorumCnxManager` parse with `Integer.parseInt`, which accepts neither
-/// a unit nor a hexadecimal number.
-const DECIMAL_KEYS: [&str; 15] = [
+/// Keys that `QuorumPeerConfig` and `QuorumCnxManager` parse with `Integer.parseInt` in ZooKeeper 3.8 and 3.9. That
+/// method accepts neither a unit nor a hexadecimal number.
+const DECIMAL_KEYS: [&str; 16] = [
     "autopurge.purgeInterval",
     "autopurge.snapRetainCount",
     "clientPort",
@@ -19,6 +19,7 @@ const DECIMAL_KEYS: [&str; 15] = [
     "maxClientCnxns",
     "maxSessionTimeout",
     "minSessionTimeout",
+    "multiAddress.reachabilityCheckTimeoutMs",
     "observerMasterPort",
     "quorum.cnxn.threads.size",
     "secureClientPort",
@@ -53,7 +54,7 @@ pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
     for (key, value) in settings {
         if DECIMAL_KEYS.contains(&key) && value.parse::<i32>().is_err() {
             let unit = if key == "autopurge.purgeInterval" { " of hours" } else { "" };
-            let description = format!("{key}={value}: ZooKeeper would not start with this value");
+            let description = format!("{key}={value}: ZooKeeper 3.9 and earlier do not start with this value");
             add(Blocker, description, format!("write a decimal number{unit} in zoo.cfg; no restart is needed"));
         } else if FLAG_ONLY_KEYS.contains(&key) && !value.eq_ignore_ascii_case("false") {
             let description = format!("{key}={value}: ZooKeeper ignores this key in zoo.cfg");
