@@ -314,3 +314,13 @@ fn check_and_apply_agree_about_the_whitelist() {
     let (code, output) = run_migrate(&file, &["--without-digests"]);
     assert_eq!(code, Some(0), "{output}");
 }
+
+/// A repeated `--apply` can fail because another member is down. A rollback of the local member would then stop the
+/// ensemble.
+#[test]
+fn rollback_instructions_warn_if_the_quorum_needs_the_member() {
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", |id, text| if id == 2 { String::new() } else { text });
+    let (code, output) = run_migrate(&file, &["--apply", "--timeout", "1"]);
+    assert!(code == Some(1) && output.contains("would lose the quorum"), "{output}");
+}

@@ -51,7 +51,10 @@ pub(super) async fn apply(
         let unverified = survey.members.iter().find(|&(id, member)| {
             survey.local.contains_key(id) && member.implementation() == Some(goal) && !verified.contains(id)
         });
-        if let Some((&id, member)) = unverified {
+        // A single server has no other member to be compared with.
+        if let Some((&id, member)) = unverified
+            && survey.members.len() > 1
+        {
             let step = &plan::step(&survey, id, member, goal, &options.commands);
             let runner = MigrationStepRunner { step, local: None, goal, options, targets, reporter };
             runner.verify_replaced(&mut interrupts).await?;

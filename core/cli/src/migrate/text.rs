@@ -159,5 +159,10 @@ fn digest_summary(survey: &EnsembleSurvey) -> String {
 pub(super) fn rollback_instructions(step: &MemberReplacementStep, goal: ServerImplementation, started: bool) -> String {
     let other = goal.other();
     let first = if started { format!("  {}\n", step.rollback[0]) } else { String::new() };
-    format!("To roll back to {other} on the same files, run:\n{first}  {}", step.rollback[1])
+    let caution = if step.keeps_quorum {
+        ""
+    } else {
+        "Stopping this member now would lose the quorum: first start any member that is down.\n"
+    };
+    format!("{caution}To roll back to {other} on the same files, run:\n{first}  {}", step.rollback[1])
 }
