@@ -449,7 +449,7 @@ impl FindingCollector {
             FindingSeverity::Note,
             None,
             description,
-            "copy the ones you need, such as jute.maxbuffer, into zoo.cfg, without -D or -Dzookeeper. in front",
+            "copy the ones you need, such as jute.maxbuffer, into zoo.cfg without the prefix `-Dzookeeper.` or `-D`",
         );
     }
 }

@@ -80,7 +80,7 @@ waits until the new server has caught up, and compares the tree digests. At the 
 stops and prints the rollback commands.
 
 To enable all checks, set this on every member: 4lw.commands.whitelist=srvr,mntr,conf,hash
-Without `hash`, trees cannot be compared, and --apply refuses to start without --without-digests.
+Without `hash`, trees cannot be compared. That is a blocker, unless you pass --without-digests.
 
 Exit codes: 0 no blockers, or done; 1 blocked, or a step failed; 2 bad arguments; 3 no member is
 reachable (1 with --apply). --apply exits with 130 after Ctrl-C and 143 after SIGTERM, and prints
