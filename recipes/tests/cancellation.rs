@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
     start_with_client,
 };
 use menagerie_core::client::Client;
@@ -225,15 +225,15 @@ async fn drop_after(
     }
     let context = format!("after {polls} polls with {failure:?}");
     let is_end = match polled {
-        LimitedPollOutcome::Ready(outcome) => {
+        PollTimesOutcome::Ready(outcome) => {
             let guard = outcome.map_err(|error| format!("{error} {context}"))?;
             let actual = if guard.is_some() { AcquireOutcome::Acquired } else { AcquireOutcome::Refused };
             assert_eq!(actual, expected, "{context}");
             true
         }
-        LimitedPollOutcome::LimitReached => false,
-        LimitedPollOutcome::Idle if expected == AcquireOutcome::Blocked => true,
-        LimitedPollOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
+        PollTimesOutcome::LimitReached => false,
+        PollTimesOutcome::Idle if expected == AcquireOutcome::Blocked => true,
+        PollTimesOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
     };
     let tree = || contender_znodes(holder, path);
     eventually(&format!("the znodes are removed {context}"), tree, |left| *left == nodes).await?;

@@ -6,14 +6,14 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
     lock_ignoring_poison, poll_times, soon, start_with_client, start_with_proxy,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::partition::{
-    PartitionAssignment, PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream,
+    MemberPartitionAssignment, PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream,
 };
 use menagerie_recipes::{Error, FencingToken, LossReason, Partition};
 use tokio::sync::{oneshot, watch};
@@ -36,7 +36,7 @@ struct PartitionWorker {
     holding: Arc<Mutex<HeldItemFencingTokens>>,
     /// Every item that the work has held, in order.
     history: Arc<Mutex<Vec<(String, FencingToken)>>>,
-    assignment: watch::Receiver<PartitionAssignment>,
+    assignment: watch::Receiver<MemberPartitionAssignment>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<Result<(), Error>>,
 }
@@ -430,8 +430,7 @@ async fn partition_is_cancel_safe_even_with_lost_replies() -> TestResult {
         let mut completed = false;
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
-            completed |=
-                matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(Ok(())));
+            completed |= matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(())));
             service.assert_no_orphans(&path).await?;
             service.assert_no_watches().await?;
             if completed {

@@ -11,7 +11,7 @@ use crate::support::{FaultProxy, TestResult, TestService, eventually, lock_ignor
 use menagerie_core::client::{Client, State, Version};
 use menagerie_core::wire::{CreateMode, path};
 use menagerie_recipes::Partition;
-use menagerie_recipes::partition::{PartitionAssignment, PartitionShareGuard};
+use menagerie_recipes::partition::{MemberPartitionAssignment, PartitionShareGuard};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -89,7 +89,7 @@ struct ChurnMember {
     name: &'static str,
     client: Client,
     proxy: FaultProxy,
-    assignment: watch::Receiver<PartitionAssignment>,
+    assignment: watch::Receiver<MemberPartitionAssignment>,
     stop: oneshot::Sender<()>,
     task: JoinHandle<TestResult>,
 }

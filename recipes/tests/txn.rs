@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::{
-    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
@@ -350,10 +350,10 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
         let run = transactions(&service, &client);
         let adding = run.run(|t| async move { add(&t, a, 1).await });
         let polled = poll_times(Box::pin(adding), polls, WAIT_TIMEOUT).await;
-        if matches!(polled, LimitedPollOutcome::Ready(_)) {
+        if matches!(polled, PollTimesOutcome::Ready(_)) {
             break;
         }
-        assert!(polls < 60 && matches!(polled, LimitedPollOutcome::LimitReached), "{polls}");
+        assert!(polls < 60 && matches!(polled, PollTimesOutcome::LimitReached), "{polls}");
         // An idle witness znode may remain, because the next commit reuses it.
         eventually("at most one witness remains", async || service.children(&witnesses).await, |left| left.len() <= 1)
             .await?;

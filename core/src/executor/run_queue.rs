@@ -32,7 +32,7 @@ pub(crate) enum ExecutorTaskClass {
 }
 
 /// The tasks that are ready to run, and the accounting that decides among them.
-pub(super) struct RunQueue<T> {
+pub(super) struct ExecutorRunQueue<T> {
     consensus: VecDeque<T>,
     clients: VecDeque<T>,
     /// Each task with the time at which it was woken.
@@ -48,9 +48,9 @@ pub(super) struct RunQueue<T> {
     busy_time: Duration,
 }
 
-impl<T> RunQueue<T> {
+impl<T> ExecutorRunQueue<T> {
     pub(super) fn new(max_client_threads: usize, now: Instant) -> Self {
-        RunQueue {
+        ExecutorRunQueue {
             consensus: VecDeque::new(),
             clients: VecDeque::new(),
             batches: VecDeque::new(),
@@ -93,7 +93,7 @@ impl<T> RunQueue<T> {
         }
     }
 
-    /// Takes the oldest task of `class`. Call [`RunQueue::finish`] after running it.
+    /// Takes the oldest task of `class`. Call [`ExecutorRunQueue::finish`] after running it.
     pub(super) fn pop(&mut self, class: ExecutorTaskClass) -> Option<T> {
         match class {
             ExecutorTaskClass::Consensus => self.consensus.pop_front(),

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use tokio::io::AsyncReadExt;
 
 use super::ExecutorTaskClass::{Batch, Client, Consensus, Log};
-use super::run_queue::RunQueue;
+use super::run_queue::ExecutorRunQueue;
 use super::*;
 
 const TIMEOUT: Duration = Duration::from_mins(1);
@@ -22,7 +22,7 @@ impl TaskSpawner {
 }
 
 /// Runs the next task for `took`, and returns it.
-fn run_next(queue: &mut RunQueue<u32>, now: &mut Instant, took: Duration) -> Option<u32> {
+fn run_next(queue: &mut ExecutorRunQueue<u32>, now: &mut Instant, took: Duration) -> Option<u32> {
     let class = queue.next_class(*now)?;
     let (task, started) = (queue.pop(class), *now);
     *now += took;
@@ -33,7 +33,7 @@ fn run_next(queue: &mut RunQueue<u32>, now: &mut Instant, took: Duration) -> Opt
 #[test]
 fn consensus_runs_first_and_batches_run_last() {
     let mut now = Instant::now();
-    let mut queue = RunQueue::new(1, now);
+    let mut queue = ExecutorRunQueue::new(1, now);
     for (class, task) in [(Batch, 4), (Client, 2), (Client, 3), (Consensus, 1)] {
         queue.push(class, task, || now);
     }
@@ -44,7 +44,7 @@ fn consensus_runs_first_and_batches_run_last() {
 #[test]
 fn batch_task_waits_for_one_long_client_task_at_most() {
     let mut now = Instant::now();
-    let mut queue = RunQueue::new(1, now);
+    let mut queue = ExecutorRunQueue::new(1, now);
     (1..3_000).for_each(|task| queue.push(Client, task, || now));
     queue.push(Batch, 0, || now);
     let order = [(); 3].map(|()| run_next(&mut queue, &mut now, Duration::from_millis(5)));
@@ -54,7 +54,7 @@ fn batch_task_waits_for_one_long_client_task_at_most() {
 #[test]
 fn consensus_flood_leaves_half_the_time_to_clients() {
     let mut now = Instant::now();
-    let mut queue = RunQueue::new(1, now);
+    let mut queue = ExecutorRunQueue::new(1, now);
     let mut client_runs = 0;
     for _ in 0..1_000 {
         queue.push(Consensus, 0, || now);
@@ -69,7 +69,7 @@ fn consensus_flood_leaves_half_the_time_to_clients() {
 #[test]
 fn consensus_and_event_loop_together_leave_time_to_clients() {
     let mut now = Instant::now();
-    let mut queue = RunQueue::new(1, now);
+    let mut queue = ExecutorRunQueue::new(1, now);
     for class in [Consensus, Batch, Client] {
         queue.push(class, 0, || now);
     }
@@ -90,7 +90,7 @@ fn consensus_and_event_loop_together_leave_time_to_clients() {
 #[test]
 fn threads_are_added_only_while_client_tasks_use_up_the_running_ones() {
     let mut now = Instant::now();
-    let mut queue = RunQueue::new(4, now);
+    let mut queue = ExecutorRunQueue::new(4, now);
     let mut wants_second_thread = |pause| {
         for _ in 0..300 {
             queue.push(Client, 0, || now);

@@ -16,7 +16,7 @@ use std::time::{Duration, Instant};
 use async_task::Runnable;
 use tokio::runtime::{Builder, Handle, Runtime};
 
-use super::run_queue::{ExecutorTaskClass, RunQueue};
+use super::run_queue::{ExecutorRunQueue, ExecutorTaskClass};
 
 /// The time after which a thread that is still in one task counts as blocked.
 pub(super) const STALL_TIMEOUT: Duration = Duration::from_millis(2);
@@ -43,7 +43,7 @@ pub(super) struct ExecutorThreadPool {
 }
 
 struct ExecutorThreadPoolState {
-    queue: RunQueue<Runnable>,
+    queue: ExecutorRunQueue<Runnable>,
     /// The runtime whose I/O driver is polled. The thread that polls takes it, so it is `None` meanwhile.
     driver: Option<Runtime>,
     /// Interrupts the thread that is blocked in the I/O driver.
@@ -88,7 +88,7 @@ impl ExecutorThreadPool {
         let driver = Builder::new_current_thread().enable_io().enable_time().thread_name("menagerie-block").build()?;
         let (runtime, now) = (driver.handle().clone(), Instant::now());
         let state = ExecutorThreadPoolState {
-            queue: RunQueue::new(max_client_threads, now),
+            queue: ExecutorRunQueue::new(max_client_threads, now),
             driver: Some(driver),
             poller: None,
             last_poll: now,

@@ -210,9 +210,9 @@ mod tests {
     const NEEDED: [&str; 4] = ["snapshot.100000002", "log.100000001", "log.100000004", "log.200000001"];
 
     /// Counts the verified bytes, and ends the scrub at a limit.
-    struct ByteLimitPacer(u64);
+    struct StopAfterBytesPacer(u64);
 
-    impl ScrubPacer for ByteLimitPacer {
+    impl ScrubPacer for StopAfterBytesPacer {
         fn before_file(&mut self, _: &Path) {}
 
         fn after_read(&mut self, bytes: u64) -> bool {
@@ -252,7 +252,7 @@ mod tests {
     }
 
     fn scrub(files: &ScrubTarget) -> Option<Box<FileDamage>> {
-        files.scrub(&DURABLE, &mut ByteLimitPacer(u64::MAX)).err()
+        files.scrub(&DURABLE, &mut StopAfterBytesPacer(u64::MAX)).err()
     }
 
     #[test]
@@ -291,8 +291,8 @@ mod tests {
         let ((disk, files), path) = (fixture(), Path::new("/d/log.200000001"));
         let bytes = disk.contents(path).unwrap();
         disk.insert_file(path, &bytes[..bytes.len() - 5]);
-        assert!(files.scrub(&[DURABLE[0], Zxid::new(2, 2)], &mut ByteLimitPacer(u64::MAX)).is_ok());
-        assert!(files.scrub(&DURABLE, &mut ByteLimitPacer(1)).is_ok());
+        assert!(files.scrub(&[DURABLE[0], Zxid::new(2, 2)], &mut StopAfterBytesPacer(u64::MAX)).is_ok());
+        assert!(files.scrub(&DURABLE, &mut StopAfterBytesPacer(1)).is_ok());
         assert!(scrub(&files).is_some());
     }
 
@@ -302,7 +302,7 @@ mod tests {
         disk.insert_file(Path::new("/d/log.100000004"), b"not a transaction log");
         let damage = scrub(&files).unwrap();
         write_snapshot(&disk, DURABLE[1]);
-        let fresh = files.scrub_replacement(None, &mut ByteLimitPacer(u64::MAX)).unwrap().unwrap();
+        let fresh = files.scrub_replacement(None, &mut StopAfterBytesPacer(u64::MAX)).unwrap().unwrap();
         assert_eq!(files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap(), [Path::new("/d/damaged")]);
         assert_eq!(disk.list(Path::new("/d/damaged")).unwrap().len(), NEEDED.len());
         assert!(scrub(&files).is_none());

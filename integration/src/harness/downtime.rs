@@ -7,12 +7,12 @@ use std::time::{Duration, Instant};
 
 /// Tracks when writes are acknowledged. Several writers can share one meter.
 #[derive(Debug, Default)]
-pub struct DowntimeMeter {
-    state: Mutex<DowntimeMeterState>,
+pub struct WriteDowntimeMeter {
+    state: Mutex<WriteDowntimeMeterState>,
 }
 
 #[derive(Debug, Default)]
-struct DowntimeMeterState {
+struct WriteDowntimeMeterState {
     acknowledged: u64,
     last_ack: Option<Instant>,
     longest: Duration,
@@ -20,7 +20,7 @@ struct DowntimeMeterState {
     recovered_at: Option<Instant>,
 }
 
-impl DowntimeMeter {
+impl WriteDowntimeMeter {
     /// Records the acknowledgement of a write that was sent at `sent_at`.
     pub fn record_ack(&self, sent_at: Instant) {
         let now = Instant::now();
@@ -69,7 +69,7 @@ impl DowntimeMeter {
         state.longest = Duration::ZERO;
     }
 
-    fn lock(&self) -> std::sync::MutexGuard<'_, DowntimeMeterState> {
+    fn lock(&self) -> std::sync::MutexGuard<'_, WriteDowntimeMeterState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -80,7 +80,7 @@ mod tests {
 
     #[test]
     fn write_sent_before_the_fault_does_not_count_as_recovery() {
-        let meter = DowntimeMeter::default();
+        let meter = WriteDowntimeMeter::default();
         let before = Instant::now();
         std::thread::sleep(Duration::from_millis(1));
         meter.mark_fault();

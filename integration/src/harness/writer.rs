@@ -11,7 +11,7 @@ use menagerie_core::client::{Client, Error, Version};
 use menagerie_core::wire::CreateMode;
 use tokio::task::JoinSet;
 
-use super::downtime::DowntimeMeter;
+use super::downtime::WriteDowntimeMeter;
 use crate::TestResult;
 
 /// Number of creates in each pipelined batch. A batch also contains one `setData`.
@@ -41,7 +41,7 @@ pub struct WriteVerifyingClient {
     payloads_used: u64,
     created: BTreeMap<String, ObservedWriteOutcome>,
     counter: SetDataTally,
-    meter: Arc<DowntimeMeter>,
+    meter: Arc<WriteDowntimeMeter>,
 }
 
 /// The expected state of a znode that only this writer sets, without a version check. The znode's version counts the
@@ -73,7 +73,7 @@ impl WriteVerifyingClient {
     }
 
     /// Reports every later acknowledgement to `meter`.
-    pub fn report_to(&mut self, meter: &Arc<DowntimeMeter>) {
+    pub fn report_to(&mut self, meter: &Arc<WriteDowntimeMeter>) {
         self.meter = Arc::clone(meter);
     }
 

@@ -13,7 +13,7 @@ use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
 use crate::wait_queue::queue::{WaitQueue, WaitQueueEntry};
 
-/// The naming scheme for an election's znodes. All candidates in an election must use the same profile.
+/// The naming scheme for an election's znodes. All candidates in an election must use the same scheme.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {

@@ -40,7 +40,7 @@ pub(crate) struct NodeReconciler {
     seen_before_create: Zxid,
     cleanup: Option<CleanupGuard>,
     /// Held for an ephemeral znode while `in_doubt` is set.
-    create_permit: Option<CreatePermit>,
+    create_permit: Option<PendingCreatePermit>,
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
     backoff: ResettingBackoff,
@@ -265,7 +265,7 @@ impl NodeReconciler {
     /// previous value of `in_doubt`.
     async fn begin_create(&mut self) -> bool {
         if self.is_ephemeral() && self.create_permit.is_none() {
-            self.create_permit = Some(CreatePermit::acquire(&self.spec.client, &self.spec.path).await);
+            self.create_permit = Some(PendingCreatePermit::acquire(&self.spec.client, &self.spec.path).await);
         }
         (self.czxid, self.is_synced) = (None, false);
         if !self.in_doubt {
@@ -346,19 +346,19 @@ impl NodeReconciler {
     }
 }
 
-/// The paths for which a [`CreatePermit`] exists, stored as a client extension.
+/// The paths for which a [`PendingCreatePermit`] exists, stored as a client extension.
 struct PendingCreates(watch::Sender<BTreeSet<String>>);
 
 /// The exclusive right, within one session, to have an unconfirmed create at a path.
 ///
 /// After a lost reply, a reconciler recognizes its ephemeral znode by the session and the czxid. That cannot
 /// distinguish two concurrent creates of the same session.
-struct CreatePermit {
+struct PendingCreatePermit {
     pending: watch::Sender<BTreeSet<String>>,
     path: String,
 }
 
-impl CreatePermit {
+impl PendingCreatePermit {
     async fn acquire(client: &Client, path: &str) -> Self {
         let pending = client.extension(|| PendingCreates(watch::Sender::new(BTreeSet::new()))).0.clone();
         let (path, mut changes) = (client.complete_path(path), pending.subscribe());
@@ -366,11 +366,11 @@ impl CreatePermit {
             // This cannot fail, because `pending` keeps the channel open.
             let _ = changes.changed().await;
         }
-        CreatePermit { pending, path }
+        PendingCreatePermit { pending, path }
     }
 }
 
-impl Drop for CreatePermit {
+impl Drop for PendingCreatePermit {
     fn drop(&mut self) {
         self.pending.send_if_modified(|paths| paths.remove(&self.path));
     }

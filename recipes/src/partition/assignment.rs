@@ -22,7 +22,7 @@ use crate::common::fnv::FnvHasher;
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub struct PartitionAssignment {
+pub struct MemberPartitionAssignment {
     /// The number of assignments that this member has computed. It is 0 before the first one.
     pub round: u64,
     /// The IDs of the members that the items were divided among, sorted.

@@ -11,7 +11,7 @@ use menagerie_core::client::Client;
 use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
-use super::assignment::{PartitionAssignment, assign_items};
+use super::assignment::{MemberPartitionAssignment, assign_items};
 use super::item_task::{PartitionItemTask, PartitionMemberOptions, PartitionShareSender};
 use super::membership::{MembershipStream, PartitionGroupMembers};
 use super::share::PartitionShareRecallSignal;
@@ -28,7 +28,7 @@ pub(super) enum AssignorCommand {
 /// The future of a `PartitionItemTask`. Resolves to the item's name and the task's outcome.
 type PartitionItemTaskFuture = Pin<Box<dyn Future<Output = (String, Result<(), Error>)> + Send>>;
 
-pub(super) struct PartitionAssignor {
+pub(super) struct PartitionMemberTask {
     /// This member's znode in the `members` directory.
     pub(super) node: NodeKeeper,
     pub(super) membership_stream: MembershipStream,
@@ -38,7 +38,7 @@ pub(super) struct PartitionAssignor {
     /// All items of the partition, including the items assigned to other members.
     pub(super) items: BTreeSet<String>,
     pub(super) item_tasks: PartitionItemTasks,
-    pub(super) assignment: watch::Sender<PartitionAssignment>,
+    pub(super) assignment: watch::Sender<MemberPartitionAssignment>,
 }
 
 /// The running `PartitionItemTask`s of one member.
@@ -93,7 +93,7 @@ impl PartitionItemTasks {
     }
 }
 
-impl PartitionAssignor {
+impl PartitionMemberTask {
     /// Runs until the member leaves, its handle is dropped or a fatal error occurs.
     pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<AssignorCommand>) {
         let mut status = self.node.status();
@@ -160,7 +160,7 @@ impl PartitionAssignor {
             .collect();
         let member_ids = members.iter().map(|member| member.id.clone()).collect();
         self.assignment.send_modify(|assignment| {
-            *assignment = PartitionAssignment {
+            *assignment = MemberPartitionAssignment {
                 round: assignment.round + 1,
                 members: member_ids,
                 items: BTreeSet::clone(&assigned_items),

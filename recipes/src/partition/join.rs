@@ -10,8 +10,8 @@ use tokio::sync::{mpsc, watch};
 use tracing::{Instrument, debug_span};
 
 use super::PartitionShareStream;
-use super::assignment::PartitionAssignment;
-use super::assignor::{PartitionAssignor, PartitionItemTasks};
+use super::assignment::MemberPartitionAssignment;
+use super::assignor::{PartitionItemTasks, PartitionMemberTask};
 use super::item_task::PartitionMemberOptions;
 use super::membership::{PartitionGroupMembers, watch_members};
 use super::shares::check_items;
@@ -144,12 +144,12 @@ impl PartitionJoinBuilder {
         let options = PartitionMemberOptions { directory, id, parents, loss_policy, release_within, rebalance_delay };
         let (offer_sender, offers) = mpsc::unbounded_channel();
         let (commands, command_receiver) = mpsc::unbounded_channel();
-        let (assignment, assignment_receiver) = watch::channel(PartitionAssignment::default());
+        let (assignment, assignment_receiver) = watch::channel(MemberPartitionAssignment::default());
         let membership_stream = watch_members(client.clone(), members, rebalance_delay);
         let (options, item_tasks) = (Arc::new(options), PartitionItemTasks::new(offer_sender));
         let membership = PartitionGroupMembers { client: client.bind_session(), members: Vec::new() };
         client.spawn(
-            PartitionAssignor { node, membership_stream, membership, options, items, item_tasks, assignment }
+            PartitionMemberTask { node, membership_stream, membership, options, items, item_tasks, assignment }
                 .run(command_receiver),
         );
         Ok(PartitionShareStream::new(member_path, offers, commands, assignment_receiver))

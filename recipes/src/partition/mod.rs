@@ -66,7 +66,7 @@ mod membership;
 mod share;
 mod shares;
 
-pub use assignment::PartitionAssignment;
+pub use assignment::MemberPartitionAssignment;
 pub use handle::{Partition, PartitionHandle};
 pub use join::PartitionJoinBuilder;
 pub use share::PartitionShareGuard;

@@ -9,7 +9,7 @@ use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot, watch};
 
 use super::PartitionShareGuard;
-use super::assignment::PartitionAssignment;
+use super::assignment::MemberPartitionAssignment;
 use super::assignor::AssignorCommand;
 use super::share::PartitionShareOffer;
 use crate::common::error::{Error, LossReason};
@@ -47,7 +47,7 @@ pub struct PartitionShareStream {
     path: String,
     offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
     commands: mpsc::UnboundedSender<AssignorCommand>,
-    assignment: watch::Receiver<PartitionAssignment>,
+    assignment: watch::Receiver<MemberPartitionAssignment>,
 }
 
 impl PartitionShareStream {
@@ -55,7 +55,7 @@ impl PartitionShareStream {
         path: String,
         offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
         commands: mpsc::UnboundedSender<AssignorCommand>,
-        assignment: watch::Receiver<PartitionAssignment>,
+        assignment: watch::Receiver<MemberPartitionAssignment>,
     ) -> Self {
         PartitionShareStream { path, offers, commands, assignment }
     }
@@ -66,7 +66,7 @@ impl PartitionShareStream {
     }
 
     /// Returns a receiver that tracks this member's assignment.
-    pub fn assignment(&self) -> watch::Receiver<PartitionAssignment> {
+    pub fn assignment(&self) -> watch::Receiver<MemberPartitionAssignment> {
         self.assignment.clone()
     }
 
@@ -250,7 +250,7 @@ async fn while_held(lost: LossSignal, work: impl Future<Output = ()>) {
 #[derive(Debug, Clone)]
 pub struct PartitionMemberHandle {
     commands: mpsc::WeakUnboundedSender<AssignorCommand>,
-    assignment: watch::Receiver<PartitionAssignment>,
+    assignment: watch::Receiver<MemberPartitionAssignment>,
 }
 
 impl PartitionMemberHandle {
@@ -269,7 +269,7 @@ impl PartitionMemberHandle {
     }
 
     /// Returns a receiver that tracks this member's assignment.
-    pub fn assignment(&self) -> watch::Receiver<PartitionAssignment> {
+    pub fn assignment(&self) -> watch::Receiver<MemberPartitionAssignment> {
         self.assignment.clone()
     }
 }

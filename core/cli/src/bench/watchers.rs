@@ -39,7 +39,7 @@ pub(super) async fn run(
 ) -> Result<BenchReport, BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
     let watchers = interrupt.run_until_interrupted(prepare(options, client, bench_root, &data)).await?;
-    let tracker = Arc::new(WatchFanOutTracker::new(watchers.len()));
+    let tracker = Arc::new(WatchDeliveryCountdown::new(watchers.len()));
     let (window, controller) = MeasurementWindow::new();
     let events = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
@@ -88,7 +88,7 @@ async fn change(
     client: &Client,
     path: &str,
     data: Bytes,
-    tracker: &WatchFanOutTracker,
+    tracker: &WatchDeliveryCountdown,
     mut window: MeasurementWindow,
 ) -> BenchErrorCounts {
     let mut errors = BenchErrorCounts::new();
@@ -112,7 +112,7 @@ async fn change(
 }
 
 /// Tracks how many watchers have yet to receive the event for the current change.
-struct WatchFanOutTracker {
+struct WatchDeliveryCountdown {
     state: Mutex<WatchFanOutState>,
     all_notified: Notify,
 }
@@ -126,7 +126,7 @@ struct WatchFanOutState {
     missing: usize,
 }
 
-impl WatchFanOutTracker {
+impl WatchDeliveryCountdown {
     fn new(watchers: usize) -> Self {
         let state = WatchFanOutState { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
         Self { state: Mutex::new(state), all_notified: Notify::new() }
@@ -178,7 +178,7 @@ impl BenchWatcherClient {
     async fn listen(
         mut self,
         mut latencies: Histogram<u64>,
-        tracker: Arc<WatchFanOutTracker>,
+        tracker: Arc<WatchDeliveryCountdown>,
         mut window: MeasurementWindow,
         events: Arc<AtomicU64>,
     ) -> (Histogram<u64>, BenchErrorCounts) {

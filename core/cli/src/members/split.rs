@@ -24,7 +24,7 @@ pub(super) fn mark(members: &mut [MemberStatus], confirmed: &[String]) {
     }
 }
 
-/// Returns the conflicts of `members`, without repetitions.
+/// Returns the distinct messages that explain why some of `members` are not in the same ensemble.
 pub(crate) fn conflicts(members: &[MemberStatus]) -> Vec<&str> {
     let mut all: Vec<&str> = members.iter().filter_map(|member| member.conflict.as_deref()).collect();
     all.sort_unstable();

@@ -32,7 +32,7 @@ struct StoredScheduleTick {
 }
 
 /// One displayed row of a schedule: its next tick (scheduled start time), or one record from its history of runs.
-pub(super) struct ScheduleTickSummary {
+pub(super) struct ScheduleDisplayRow {
     pub(super) role: RecipeZnodeRole,
     /// The time of the tick, as text.
     pub(super) scheduled: Bytes,
@@ -54,7 +54,7 @@ impl StoredSchedule {
     }
 
     /// Returns the next tick, followed by the history from newest to oldest.
-    pub(super) fn into_ticks(self, now_ms: i64) -> Vec<ScheduleTickSummary> {
+    pub(super) fn into_ticks(self, now_ms: i64) -> Vec<ScheduleDisplayRow> {
         let zone = self.time_zone.map(|zone| format!(" in {zone}")).unwrap_or_default();
         let ahead_ms = unix_ms(&self.next).map(|next_ms| next_ms.saturating_sub(now_ms));
         let role = if ahead_ms.is_some_and(|ms| ms < -MAX_DELAY_MS) {
@@ -68,13 +68,13 @@ impl StoredSchedule {
             None => String::new(),
         };
         let details = format!("{}{zone}{due}; {} started, {} missed", self.schedule, self.started, self.missed);
-        let next = ScheduleTickSummary { role, scheduled: self.next.into(), recorded_ms: None, details, count: 1 };
+        let next = ScheduleDisplayRow { role, scheduled: self.next.into(), recorded_ms: None, details, count: 1 };
         std::iter::once(next).chain(self.history.into_iter().rev().map(StoredScheduleTick::into_summary)).collect()
     }
 }
 
 impl StoredScheduleTick {
-    fn into_summary(self) -> ScheduleTickSummary {
+    fn into_summary(self) -> ScheduleDisplayRow {
         let role = match self.outcome.as_str() {
             "running" => RecipeZnodeRole::Running,
             "succeeded" => RecipeZnodeRole::Done,
@@ -92,7 +92,7 @@ impl StoredScheduleTick {
             _ => format!("on {}{took}", self.runner),
         };
         let details = if self.message.is_empty() { subject } else { format!("{subject}: {}", self.message) };
-        ScheduleTickSummary { role, scheduled: self.scheduled.into(), recorded_ms, details, count: self.ticks }
+        ScheduleDisplayRow { role, scheduled: self.scheduled.into(), recorded_ms, details, count: self.ticks }
     }
 }
 

@@ -12,7 +12,7 @@ use menagerie_core::client::Client;
 use tokio::task::block_in_place;
 
 use crate::TestResult;
-use crate::harness::downtime::DowntimeMeter;
+use crate::harness::downtime::WriteDowntimeMeter;
 use crate::harness::ensemble::client::write_past_digest;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
@@ -26,7 +26,7 @@ pub struct RollingMigrationHarness {
     /// The ensemble under test.
     pub ensemble: ProcessEnsemble,
     writers: BackgroundWriters,
-    meters: [Arc<DowntimeMeter>; WRITERS],
+    meters: [Arc<WriteDowntimeMeter>; WRITERS],
     lock_workload: LockWorkload,
     reader: Client,
 }
@@ -60,7 +60,7 @@ impl RollingMigrationHarness {
     pub async fn with_ensemble(ensemble: ProcessEnsemble) -> TestResult<Self> {
         let hosts = ensemble.connect_string();
         let mut writers = BackgroundWriters::connect(&hosts, WRITERS).await?;
-        let meters: [Arc<DowntimeMeter>; WRITERS] = Default::default();
+        let meters: [Arc<WriteDowntimeMeter>; WRITERS] = Default::default();
         writers.idle.iter_mut().zip(&meters).for_each(|(writer, meter)| writer.report_to(meter));
         let lock_workload = LockWorkload::start(&hosts).await?;
         let reader = ensemble.connect().await?;

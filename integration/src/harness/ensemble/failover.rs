@@ -11,7 +11,7 @@ use tokio::time::sleep;
 
 use super::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::TestResult;
-use crate::harness::downtime::DowntimeMeter;
+use crate::harness::downtime::WriteDowntimeMeter;
 use crate::harness::jaas::{SUPER_USER, super_user_setting};
 use crate::harness::software::ServerSoftware;
 use crate::harness::writer::{BackgroundWriters, expect_no_violations};
@@ -25,7 +25,7 @@ pub struct FailoverTest {
     pub ensemble: ProcessEnsemble,
     writers: BackgroundWriters,
     reader: Client,
-    meter: Arc<DowntimeMeter>,
+    meter: Arc<WriteDowntimeMeter>,
 }
 
 /// The way in which a round replaces the leader.
@@ -59,7 +59,7 @@ impl FailoverTest {
         let (key, digest) = super_user_setting();
         let ensemble =
             block_in_place(|| ProcessEnsembleBuilder::three(software)?.default_ticks().set(key, &digest).start())?;
-        let meter = Arc::new(DowntimeMeter::default());
+        let meter = Arc::new(WriteDowntimeMeter::default());
         let mut writers = BackgroundWriters::connect(&ensemble.connect_string(), WRITERS).await?;
         for writer in &mut writers.idle {
             writer.report_to(&meter);

@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use super::Worker;
-use super::context::{TaskAttempt, TaskContext, WorkerRegistrationState};
+use super::context::{SharedAttemptContext, TaskAttempt, TaskContext};
 use super::handler::{TaskHandlerResult, execute};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
@@ -42,7 +42,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct AssignmentInbox<'a> {
     worker: &'a Worker,
-    registration: Arc<WorkerRegistrationState>,
+    registration: Arc<SharedAttemptContext>,
     path: String,
     slots: &'a TaskHandlerLimiter,
     abandoned: watch::Receiver<usize>,
@@ -69,10 +69,10 @@ pub(super) struct AssignmentInbox<'a> {
 /// An assignment in the inbox.
 struct AssignmentInboxEntry {
     czxid: Zxid,
-    phase: AssignmentInboxPhase,
+    phase: TaskAssignmentPhase,
 }
 
-enum AssignmentInboxPhase {
+enum TaskAssignmentPhase {
     /// The handler is running or waiting for a slot.
     Active(ActiveTaskAttempt),
     Ending(Box<PreparedAssignmentEnd>),
@@ -96,14 +96,14 @@ impl Drop for ActiveTaskAttempt {
 impl AssignmentInboxEntry {
     fn pending_ops(&self) -> Option<&[MasterWorkerMultiOp]> {
         match &self.phase {
-            AssignmentInboxPhase::Active(active) => active.progress.as_deref(),
-            AssignmentInboxPhase::Ending(transition) => Some(transition.ops()),
+            TaskAssignmentPhase::Active(active) => active.progress.as_deref(),
+            TaskAssignmentPhase::Ending(transition) => Some(transition.ops()),
         }
     }
 
     /// Returns `true` if the entry has an attempt whose outcome is not stored yet.
     fn has_work(&self) -> bool {
-        !matches!(&self.phase, AssignmentInboxPhase::Ending(transition) if !transition.ends_attempt())
+        !matches!(&self.phase, TaskAssignmentPhase::Ending(transition) if !transition.ends_attempt())
     }
 }
 
@@ -155,7 +155,7 @@ impl<'a> AssignmentInbox<'a> {
     /// Creates the loop for a worker that has registered with `record`.
     pub(super) fn new(
         worker: &'a Worker,
-        registration: WorkerRegistrationState,
+        registration: SharedAttemptContext,
         record: &WorkerRecord,
         slots: &'a TaskHandlerLimiter,
     ) -> Self {
@@ -206,8 +206,8 @@ impl<'a> AssignmentInbox<'a> {
             self.backoff = Backoff::new();
         }
         let has_progress = |entry: &AssignmentInboxEntry| match &entry.phase {
-            AssignmentInboxPhase::Active(active) => active.attempt.has_progress(),
-            AssignmentInboxPhase::Ending(_) => false,
+            TaskAssignmentPhase::Active(active) => active.attempt.has_progress(),
+            TaskAssignmentPhase::Ending(_) => false,
         };
         let progress_due = self.entries.values().any(has_progress).then_some(self.next_progress);
         let deadline = progress_due.into_iter().chain(self.retry_at).min();
@@ -248,7 +248,7 @@ impl<'a> AssignmentInbox<'a> {
         if self.stale.is_empty() {
             return Ok(());
         }
-        let WorkerRegistrationState { client, paths, .. } = &*self.registration;
+        let SharedAttemptContext { client, paths, .. } = &*self.registration;
         let name = &self.worker.name;
         let pairs: Vec<_> =
             self.stale.iter().flat_map(|task| [paths.assignment(name, task), paths.task(task)]).collect();
@@ -291,7 +291,7 @@ impl<'a> AssignmentInbox<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((record, stat)) = unfinished else {
-            let phase = AssignmentInboxPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
+            let phase = TaskAssignmentPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
                 &self.registration.paths,
                 &worker,
                 &task,
@@ -312,7 +312,7 @@ impl<'a> AssignmentInbox<'a> {
     fn start(&mut self, assignment: TaskAssignment, czxid: Zxid) {
         let task = assignment.task.clone();
         if self.wanted_slots() == 0 {
-            let phase = AssignmentInboxPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
+            let phase = TaskAssignmentPhase::Ending(Box::new(assignment.hand_back(&self.registration.paths)));
             self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return;
         }
@@ -324,7 +324,7 @@ impl<'a> AssignmentInbox<'a> {
             if context.0.claim() { Some(execute(handler, context, slot).await) } else { None }
         });
         self.handler_tasks.insert(handler.id(), task.clone());
-        let phase = AssignmentInboxPhase::Active(ActiveTaskAttempt { attempt, handler, progress: None });
+        let phase = TaskAssignmentPhase::Active(ActiveTaskAttempt { attempt, handler, progress: None });
         self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
     }
 
@@ -341,7 +341,7 @@ impl<'a> AssignmentInbox<'a> {
             return;
         }
         for (task, entry) in &mut self.entries {
-            if let AssignmentInboxPhase::Active(active) = &mut entry.phase
+            if let TaskAssignmentPhase::Active(active) = &mut entry.phase
                 && let Some(fraction) = active.attempt.take_progress()
             {
                 let ops = [
@@ -364,22 +364,22 @@ impl<'a> AssignmentInbox<'a> {
         if let Some(task) = self.handler_tasks.remove(&id)
             && let Some(result) = result
             && let Some(entry) = self.entries.get_mut(&task)
-            && let AssignmentInboxPhase::Active(active) = &entry.phase
+            && let TaskAssignmentPhase::Active(active) = &entry.phase
             && active.handler.id() == id
         {
             let transition = active.attempt.assignment.clone().complete(&self.registration.paths, result);
-            entry.phase = AssignmentInboxPhase::Ending(Box::new(transition));
+            entry.phase = TaskAssignmentPhase::Ending(Box::new(transition));
         }
     }
 
     /// Cancels the active attempts that `select` accepts, and queues their hand-back.
     fn hand_back(&mut self, select: impl Fn(&TaskAttempt) -> bool) {
         for entry in self.entries.values_mut() {
-            if let AssignmentInboxPhase::Active(active) = &entry.phase
+            if let TaskAssignmentPhase::Active(active) = &entry.phase
                 && select(&active.attempt)
             {
                 let transition = active.attempt.assignment.clone().hand_back(&self.registration.paths);
-                entry.phase = AssignmentInboxPhase::Ending(Box::new(transition));
+                entry.phase = TaskAssignmentPhase::Ending(Box::new(transition));
             }
         }
     }
@@ -433,8 +433,8 @@ impl<'a> AssignmentInbox<'a> {
                 }
             }
             TaskBatchOutcome::TooLarge(limit) => match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
-                Some(AssignmentInboxPhase::Ending(transition)) => transition.shrink(paths, &limit),
-                Some(AssignmentInboxPhase::Active(active)) => active.progress = None,
+                Some(TaskAssignmentPhase::Ending(transition)) => transition.shrink(paths, &limit),
+                Some(TaskAssignmentPhase::Active(active)) => active.progress = None,
                 None => {}
             },
         }
@@ -443,8 +443,8 @@ impl<'a> AssignmentInbox<'a> {
 
     fn on_committed(&mut self, task: String) {
         match self.entries.get_mut(&task).map(|entry| &mut entry.phase) {
-            Some(AssignmentInboxPhase::Active(active)) => active.progress = None,
-            Some(AssignmentInboxPhase::Ending(transition)) => {
+            Some(TaskAssignmentPhase::Active(active)) => active.progress = None,
+            Some(TaskAssignmentPhase::Ending(transition)) => {
                 transition.report();
                 let is_final = transition.is_final();
                 self.entries.remove(&task);

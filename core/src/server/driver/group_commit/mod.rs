@@ -61,7 +61,7 @@ pub(super) struct UncommittedProposalCounts {
 pub(crate) struct GroupCommitPolicy {
     phase: GroupCommitPhase,
     window: ProposalRateWindow,
-    /// The number of windows until the phase ends.
+    /// The number of write-rate measurement windows left in the current phase.
     windows_left: u32,
     /// The number of consecutive trials that have succeeded, or failed, up to the last index of
     /// [`DELAYING_WINDOWS`] or [`BACKOFF_WINDOWS`]. One of the two is zero.

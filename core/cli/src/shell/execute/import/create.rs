@@ -11,7 +11,7 @@ use menagerie_core::wire::{ErrorCode, Stat};
 use super::super::super::contents::has_masked_digest;
 use super::super::super::progress::show_totals;
 use super::super::super::record::ExportedZnode;
-use super::{ImportJob, ImportOutcome, ShellExecutionError};
+use super::{ImportJob, ShellExecutionError, ZnodeImportOutcome};
 use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
@@ -123,7 +123,7 @@ impl ImportJob<'_> {
     }
 
     fn count_created(&mut self, index: usize, length: usize) {
-        self.count(index, ImportOutcome::Created);
+        self.count(index, ZnodeImportOutcome::Created);
         self.totals.bytes += length as u64;
     }
 
@@ -137,7 +137,7 @@ impl ImportJob<'_> {
         stat: &Stat,
     ) -> Result<(), ShellExecutionError> {
         if *existing == data {
-            self.count(index, ImportOutcome::Unchanged);
+            self.count(index, ZnodeImportOutcome::Unchanged);
             return Ok(());
         }
         if !self.options.overwrite {
@@ -149,7 +149,7 @@ impl ImportJob<'_> {
         {
             return self.record_failure(index, path, error);
         }
-        self.count(index, ImportOutcome::Updated);
+        self.count(index, ZnodeImportOutcome::Updated);
         Ok(())
     }
 }

@@ -8,7 +8,7 @@ use menagerie_core::wire::{Acl, Stat};
 use super::super::super::contents::{has_masked_digest, is_denied};
 use super::super::super::record::{ExportedZnode, counter};
 use super::super::diff::{is_same_acl, may_differ_only_in_masked_digests};
-use super::{ImportJob, ImportOutcome, ShellExecutionError, scratch_child};
+use super::{ImportJob, ShellExecutionError, ZnodeImportOutcome, scratch_child};
 use crate::shell::error::ShellError;
 
 /// Maximum number of requests in flight.
@@ -91,7 +91,7 @@ impl ImportJob<'_> {
             }
             return self.record_failure(index, &path, error);
         }
-        self.count(index, ImportOutcome::Updated);
+        self.count(index, ZnodeImportOutcome::Updated);
         Ok(())
     }
 

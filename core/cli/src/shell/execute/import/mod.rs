@@ -35,7 +35,7 @@ struct ImportJob<'a> {
     interim_acl: Option<Vec<Acl>>,
     totals: ImportTotals,
     /// The outcome of each znode so far, indexed by its position among the imported records.
-    outcomes: Vec<Option<ImportOutcome>>,
+    outcomes: Vec<Option<ZnodeImportOutcome>>,
     /// Paths of the missing znodes that have a masked digest and, in a dry run, of their descendants.
     uncreatable: BTreeSet<String>,
     /// Number of existing ACLs that match the export except for digests that the server masked.
@@ -46,7 +46,7 @@ struct ImportJob<'a> {
 
 /// The result of importing one znode. If the data and the ACL have different results, the greater one applies.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-enum ImportOutcome {
+enum ZnodeImportOutcome {
     Unchanged,
     Updated,
     Created,
@@ -67,13 +67,13 @@ struct ImportTotals {
 }
 
 impl ImportTotals {
-    fn counter_mut(&mut self, outcome: ImportOutcome) -> &mut u64 {
+    fn counter_mut(&mut self, outcome: ZnodeImportOutcome) -> &mut u64 {
         match outcome {
-            ImportOutcome::Unchanged => &mut self.unchanged,
-            ImportOutcome::Updated => &mut self.updated,
-            ImportOutcome::Created => &mut self.created,
-            ImportOutcome::Conflict => &mut self.conflicts,
-            ImportOutcome::Failed => &mut self.failed,
+            ZnodeImportOutcome::Unchanged => &mut self.unchanged,
+            ZnodeImportOutcome::Updated => &mut self.updated,
+            ZnodeImportOutcome::Created => &mut self.created,
+            ZnodeImportOutcome::Conflict => &mut self.conflicts,
+            ZnodeImportOutcome::Failed => &mut self.failed,
         }
     }
 }
@@ -211,7 +211,7 @@ impl ImportJob<'_> {
 
     /// Counts the znode at `index` under `outcome` instead of its previous outcome, unless that one is greater. A
     /// created or overwritten znode also stays in that total, because the write remains even if its ACL cannot be set.
-    fn count(&mut self, index: usize, outcome: ImportOutcome) {
+    fn count(&mut self, index: usize, outcome: ZnodeImportOutcome) {
         if self.outcomes.len() <= index {
             self.outcomes.resize(index + 1, None);
         }
@@ -220,7 +220,7 @@ impl ImportJob<'_> {
             return;
         }
         if let Some(previous) = previous
-            && !matches!(previous, ImportOutcome::Created | ImportOutcome::Updated)
+            && !matches!(previous, ZnodeImportOutcome::Created | ZnodeImportOutcome::Updated)
         {
             *self.totals.counter_mut(previous) -= 1;
         }
@@ -234,7 +234,7 @@ impl ImportJob<'_> {
         if error.is_retryable() || error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
             return Err(error.into());
         }
-        self.count(index, ImportOutcome::Failed);
+        self.count(index, ZnodeImportOutcome::Failed);
         self.was_denied |= is_denied(&error);
         if self.totals.failed <= MAX_REPORTED {
             note!("failed: {}", describe(&error, path));
@@ -245,11 +245,11 @@ impl ImportJob<'_> {
     /// Counts and reports a znode whose exported ACL cannot be set, because no password matches a masked digest.
     fn record_masked_digest(&mut self, index: usize, path: &str) {
         let data = match self.outcomes.get(index) {
-            Some(Some(ImportOutcome::Updated)) if self.options.dry_run => " (its data would be overwritten)",
-            Some(Some(ImportOutcome::Updated)) => " (its data was overwritten)",
+            Some(Some(ZnodeImportOutcome::Updated)) if self.options.dry_run => " (its data would be overwritten)",
+            Some(Some(ZnodeImportOutcome::Updated)) => " (its data was overwritten)",
             _ => "",
         };
-        self.count(index, ImportOutcome::Failed);
+        self.count(index, ZnodeImportOutcome::Failed);
         if self.totals.failed <= MAX_REPORTED {
             note!(
                 "failed: the exported ACL of {path} has a masked digest{data}; edit the ACL, or export with admin \
@@ -260,7 +260,7 @@ impl ImportJob<'_> {
 
     /// Counts and reports a znode that a real run would fail to create, because its parent would be missing.
     fn record_missing_parent(&mut self, index: usize, path: String) {
-        self.count(index, ImportOutcome::Failed);
+        self.count(index, ZnodeImportOutcome::Failed);
         if self.totals.failed <= MAX_REPORTED {
             note!("failed: the parent of {path} would not be created");
         }
@@ -269,7 +269,7 @@ impl ImportJob<'_> {
 
     /// Counts and reports a znode whose ACL a real run would fail to set.
     fn record_missing_admin_permission(&mut self, index: usize, path: &str) {
-        self.count(index, ImportOutcome::Failed);
+        self.count(index, ZnodeImportOutcome::Failed);
         self.was_denied = true;
         if self.totals.failed <= MAX_REPORTED {
             note!("failed: the ACL of {path} cannot be overwritten without admin permission");
@@ -278,7 +278,7 @@ impl ImportJob<'_> {
 
     /// Records that an existing znode differs from the export in `attribute` (its data or its ACL).
     fn record_conflict(&mut self, index: usize, path: &str, attribute: &str) {
-        self.count(index, ImportOutcome::Conflict);
+        self.count(index, ZnodeImportOutcome::Conflict);
         if self.totals.conflicts <= MAX_REPORTED {
             note!("conflict: {path} already exists and its {attribute} differs");
         }
