@@ -198,6 +198,39 @@ fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
     assert!(service.restart(&other).contains(LISTENING));
 }
 
+/// Regression test: when a standalone server's data came from an ensemble with `reconfigEnabled`, a new ensemble on
+/// that data silently replaced the voters in `zoo.cfg` with the old ones.
+#[test]
+fn outdated_list_in_the_data_does_not_replace_new_voters() {
+    let clients = port::free().unwrap();
+    let keys = "initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nreconfigEnabled=true\nskipACL=yes\n";
+    let own = member_line(1, clients);
+    let three = format!("{own}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
+    let mut service = SystemdServiceProcess::start(&format!("{keys}{own}"));
+    let server = format!("127.0.0.1:{clients}");
+    for args in [
+        ["health", "--server", &server, "--wait", "60"].as_slice(),
+        ["cli", "--server", &server, "reconfig", "-add", "server.4=127.0.0.1:5:6:observer"].as_slice(),
+    ] {
+        let output = menagerie().args(args).output().unwrap();
+        assert!(output.status.success(), "{output:?}");
+    }
+    assert!(service.restart(&client_port(clients)).contains(SERVING));
+    // A refusal must not remove the evidence for the next one.
+    for _ in 0..2 {
+        let log = service.restart(&format!("{keys}{three}"));
+        assert!(!log.contains(LISTENING) && log.contains("would replace the voters in zoo.cfg"), "{log}");
+        assert_eq!(service.process.wait().unwrap().code(), Some(2));
+    }
+    let file = service.home.path().join("zoo.cfg.dynamic.ffffffffff");
+    fs::write(&file, &three).unwrap();
+    let log = service.restart(&format!("{keys}dynamicConfigFile={}\n", file.display()));
+    assert!(log.contains(LISTENING) && !log.contains("newer member list"), "{log}");
+    // The member has now run with `reconfigEnabled`, so it trusts its data, but warns.
+    let log = service.restart(&format!("{keys}{three}"));
+    assert!(log.contains(LISTENING) && log.contains("newer member list"), "{log}");
+}
+
 /// Regression test: a member whose `zoo.cfg` had lost the other voters started by itself. It served the ensemble's
 /// clients from its own copy of the tree, and acknowledged writes with zxids that the ensemble used too.
 #[test]

@@ -57,6 +57,19 @@ pub enum ServerError {
         /// The file that records that the member last ran with `reconfigEnabled`.
         marker: PathBuf,
     },
+    /// `reconfigEnabled` is set, and a member list from before a standalone or static run would replace the configured
+    /// voters.
+    #[error(
+        "with reconfigEnabled=true, the member list in this server's data ({members}) would replace the voters in \
+         zoo.cfg. That list may be outdated, because the data was copied or last used without reconfig. If it is \
+         current, list the same voters in zoo.cfg. Otherwise, on every member, move the server.N lines to a file named \
+         zoo.cfg.dynamic.Effffffff, where E is the number in version-2/currentEpoch in hexadecimal, and set \
+         dynamicConfigFile to its path"
+    )]
+    OutdatedMembership {
+        /// The member list in the data, on one line.
+        members: String,
+    },
     /// The server last ran with other voters, and is now configured as a standalone server or an ensemble of one.
     #[error(
         "zoo.cfg lists no other voter, but this server last ran as a member of a larger ensemble. Starting alone could \
@@ -175,6 +188,7 @@ impl ServerError {
             | ServerError::NotSaved => 3,
             ServerError::Config(_)
             | ServerError::IgnoredReconfig { .. }
+            | ServerError::OutdatedMembership { .. }
             | ServerError::MissingVoters { .. }
             | ServerError::Tls { .. }
             | ServerError::Kerberos(_) => 2,

@@ -138,6 +138,9 @@ fn recover_and_check_members(
             return Err(ServerError::MissingVoters { marker: marker.path(&directory) });
         }
         check_reconfig(config, &member.ensemble, &recovered)?;
+    } else {
+        // The history now continues without the members that the data lists.
+        MemberMarker::DynamicMembership.set(disk().as_ref(), &directory, false)?;
     }
     if has_other_voters {
         create_marker(marker, &directory)?;
@@ -166,9 +169,21 @@ fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path
 ///
 /// The data alone does not show this mistake: `/zookeeper/config` keeps its last list after an ensemble has changed to
 /// static lists. A marker file therefore records that the last start had the key.
+///
+/// Also fails if `reconfigEnabled` was added since the last start, and such a leftover list would replace the voters of
+/// an unversioned `own`. Ignoring that list is not enough, because the log and the leader's snapshots contain it too.
 fn check_reconfig(config: &ServerConfig, own: &EnsembleConfig, recovered: &RecoveredState) -> Result<(), ServerError> {
     let (marker, directory) = (MemberMarker::DynamicMembership, version_dir(&config.data_dir));
     if config.reconfig_enabled {
+        // ZooKeeper writes no marker. Its lists have a version, and are behind its data while a reconfig is pending.
+        if own.version == 0
+            && !marker.exists(disk().as_ref(), &directory)?
+            && let Some(stored) = stored_membership(&recovered.tree)
+            && stored.version > 0
+            && !has_same_voters(&stored, own)
+        {
+            return Err(ServerError::OutdatedMembership { members: stored.to_string().replace('\n', " ") });
+        }
         create_marker(marker, &directory)?;
     } else if marker.exists(disk().as_ref(), &directory)? {
         // A version with counter 0 belongs to a list from `zoo.cfg`, not to a reconfig.
@@ -186,6 +201,15 @@ fn check_reconfig(config: &ServerConfig, own: &EnsembleConfig, recovered: &Recov
         }
     }
     Ok(())
+}
+
+/// Returns whether two member lists have the same quorums, and the same peer addresses for every voter.
+fn has_same_voters(left: &EnsembleConfig, right: &EnsembleConfig) -> bool {
+    let quorums = zab::QuorumVerifier::of(left);
+    let has_same_addresses = |id: &i64| {
+        left.members.get(id).map(|member| &member.addresses) == right.members.get(id).map(|member| &member.addresses)
+    };
+    quorums == zab::QuorumVerifier::of(right) && quorums.voters().iter().all(has_same_addresses)
 }
 
 /// Creates `marker` in `directory`, unless the disk is full. A server must be able to start then, so that it can purge.
@@ -477,6 +501,14 @@ fn ensemble_settings(mut zab: zab::ZabConfig, config: &ServerConfig, shared: &Sh
     if config.reconfig_enabled {
         zab.parse_reconfig = Some(replica::decode_reconfig);
         zab.next_ensemble = stored_membership(&shared.tree()).filter(|stored| stored.version > zab.ensemble.version);
+        if let Some(stored) = zab.next_ensemble.as_ref().filter(|stored| !has_same_voters(stored, &zab.ensemble)) {
+            tracing::warn!(
+                members = stored.to_string().replace('\n', " "),
+                "the data holds a newer member list with other voters, which replaces the list in zoo.cfg. If this \
+                 data was copied to form another ensemble, stop the server and see \"A copy on other machines\" in \
+                 the book's chapter on backups"
+            );
+        }
     }
     zab
 }
