@@ -254,6 +254,18 @@ async fn actions_and_refusals_are_audited_on_both_ports() -> TestResult {
     Ok(())
 }
 
+/// Regression test: every step of a restore had the same audit record, so the `abort` after a refused restore looked
+/// like a successful restore.
+#[test]
+fn audit_record_names_the_restore_step() -> TestResult {
+    let (server, http) = http::server(&[("audit.enable", "true")])?;
+    assert_eq!(http.send("POST", "/commands/restore?step=abort", Some(SUPER_USER), &[])?.status, 200);
+    assert!(wait::until(WAIT_TIMEOUT, || server.log().contains("operation=restore")));
+    let log = server.log().replace('\t', " ");
+    assert!(log.contains("operation=restore arguments=abort result=success"), "{log}");
+    Ok(())
+}
+
 #[test]
 fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult {
     let jaas = JaasFile::new("ann", "ann-secret")?;

@@ -19,10 +19,10 @@ pub(super) struct AdminCaller {
 }
 
 impl AdminCaller {
-    /// Writes the command's outcome to the audit log.
-    pub(super) fn audit(&self, context: &ServerContext, failure: Option<ErrorCode>) {
+    /// Writes the command's outcome to the audit log. `arguments` distinguishes the variants of a command.
+    pub(super) fn audit(&self, context: &ServerContext, arguments: Option<&str>, failure: Option<ErrorCode>) {
         let result = failure.map_or(audit::AuditOutcome::Success, audit::AuditOutcome::Failure);
-        context.audit.log(|| AuditRecord::for_client(0, &self.ids, self.ip, self.command, result));
+        context.audit.log(|| AuditRecord::for_client(0, &self.ids, self.ip, self.command, result).arguments(arguments));
     }
 }
 
@@ -74,7 +74,7 @@ pub(super) fn require_super_user(
         return Ok(caller);
     }
     context.metrics.auth_failed.add(1);
-    caller.audit(context, Some(ErrorCode::NoAuth));
+    caller.audit(context, None, Some(ErrorCode::NoAuth));
     Err(if caller.ids.is_empty() {
         let message = "Not authenticated: send `Authorization: digest user:password`, or `Authorization: x509` \
             with a certificate (admin.needClientAuth=true)";

@@ -62,7 +62,7 @@ pub(super) async fn handle(
             context.metrics.backups.restores_failed.add(1);
             tracing::warn!(error = %error.error, "restore from backup failed");
         });
-        caller.audit(context, restored.is_err().then_some(ErrorCode::SystemError));
+        caller.audit(context, request.query("step").as_deref(), restored.is_err().then_some(ErrorCode::SystemError));
         drop(guard);
         restored
     })

@@ -47,7 +47,11 @@ pub(super) async fn handle(
             context.metrics.backups.snapshots_failed.add(1);
             tracing::warn!(error = %error.error, "backup failed");
         });
-        caller.audit(context, result.is_err().then_some(ErrorCode::SystemError));
+        caller.audit(
+            context,
+            (!is_streamed).then_some("streaming=false"),
+            result.is_err().then_some(ErrorCode::SystemError),
+        );
         result
     })
     .await
