@@ -144,7 +144,9 @@ fn hint(failure: Option<ConnectFailure>, is_readonly: bool, address_option: &str
             "the server may have no quorum (check with `srvr`, or read with --readonly), or too many connections \
              from this host (maxClientCnxns)"
         }
-        Some(ConnectFailure::NoQuorum) => "start the other members, or read with --readonly where the servers allow it",
+        Some(ConnectFailure::NoQuorum) => {
+            "run `menagerie status` to see why, or read with --readonly where the servers allow it"
+        }
         Some(ConnectFailure::Behind(_)) => {
             "a server rejects a session that has seen newer data than it has: open a new session, and check that the \
              data is as expected"
@@ -190,6 +192,13 @@ mod tests {
         let line = TestCli::parse_from(["cli", "--server", server, "--timeout", "2000"]);
         let client = line.options.connect_lazily().unwrap();
         wait_for_session(&client, &line.options, SERVER_OPTION).await.unwrap_err().to_string()
+    }
+
+    /// Regression test: the hint said to start the other members, although they may be running. A member also has no
+    /// quorum if it refuses its leader or has lost data.
+    #[test]
+    fn no_quorum_hint_points_to_status() {
+        assert!(hint(Some(ConnectFailure::NoQuorum), false, SERVER_OPTION).contains("`menagerie status`"));
     }
 
     /// Regression test: a server without a quorum closes the connection, and the hint used to ask whether a server was
