@@ -23,6 +23,9 @@ pub(super) struct ZabPeerCore {
     pub(super) config: ZabConfig,
     pub(super) members: MembershipState,
     pub(super) epochs: Epochs,
+    /// The next epoch that this member leads must be above this one, which a voter has accepted. It is not persisted,
+    /// because forgetting it only costs another election.
+    pub(super) epoch_to_exceed: u32,
     pub(super) log: RecentLog,
     /// The zxid of the oldest snapshot on disk. The log cannot be truncated below it.
     pub(super) oldest_snapshot: Zxid,
@@ -41,6 +44,7 @@ impl ZabPeerCore {
             config,
             members,
             epochs,
+            epoch_to_exceed: 0,
             log,
             oldest_snapshot: Zxid::ZERO,
             outputs: VecDeque::new(),

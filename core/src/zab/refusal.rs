@@ -29,9 +29,13 @@ impl ZabPeer {
     /// Reports the refusal and starts the backoff, if the current role is about to end because of one.
     pub(super) fn note_refusal(&mut self, now_ms: u64, reason: RoleExitReason) {
         let RoleState::Learning(learner) = &self.state else { return };
-        let (leader, config) = (learner.leader(), &self.core.config);
+        let (leader, config, epochs) = (learner.leader(), &self.core.config, self.core.epochs);
         let (first_backoff_ms, is_reported) = match reason {
             RoleExitReason::LeaderBehind { .. } => (config.tick_ms, self.refusals.count >= QUIET_REFUSALS),
+            // The leader does not step down for a damaged member that has had a newer history.
+            RoleExitReason::StaleLeader { proposed, .. } if !epochs.has_history() && proposed < epochs.current() => {
+                (config.tick_ms, self.refusals.count >= QUIET_REFUSALS)
+            }
             RoleExitReason::WouldLoseCommitted { .. }
             | RoleExitReason::DifferentTransaction(_)
             | RoleExitReason::ConflictingSnapshot => (config.init_ms(), true),

@@ -1,5 +1,6 @@
 //! Tests of Zab, driven by scripts and by an in-memory network.
 
+pub(crate) mod epoch_gap;
 pub(crate) mod failover;
 pub(crate) mod logging;
 pub(crate) mod network;

@@ -18,6 +18,10 @@ pub mod version_flags {
     pub const PROTECTS_SESSIONS: i32 = 1 << 28;
     /// The learner does not have `reconfigEnabled`. The leader answers with the same flag only if it has that setting.
     pub const IGNORES_RECONFIG: i32 = 1 << 27;
+    /// The learner's `currentEpoch` is not above the epoch in the vote for this leader.
+    pub const NO_NEWER_HISTORY: i32 = 1 << 26;
+    /// The learner may have lost data, so it neither votes nor leads.
+    pub const HISTORY_LOST: i32 = 1 << 25;
     /// The follower offers to send its history to the elected leader, in case the leader's history is older.
     pub const OFFERS_HISTORY: i32 = 1 << 15;
 }

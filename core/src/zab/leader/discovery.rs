@@ -7,7 +7,7 @@ use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandler, Learne
 use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::ZabPeerCore;
-use crate::zab::epoch::NO_HISTORY;
+use crate::zab::epoch::{MAX_EPOCH_SKIP, NO_HISTORY};
 use crate::zab::{LinkId, RoleExitReason, ServerId, ZabOutput};
 
 /// The accepted epoch (-1) reported by a ZooKeeper member that has lost all its data.
@@ -41,9 +41,7 @@ impl Leader {
         let is_voter = core.members.quorums().is_voter(info.server_id);
         let decided = !matches!(self.phase, LeaderPhase::Discovery { .. });
         if decided && is_voter && accepted > self.epoch {
-            // This voter can never follow the current epoch. Step down, so that the next epoch is chosen above the
-            // voter's.
-            return Err(RoleExitReason::EpochSurpassed { epoch: self.epoch, accepted });
+            self.on_higher_epoch(core, accepted, info.protocol_version)?;
         }
         self.replace_older_link(core, link, info.server_id);
         self.defectors.remove(&info.server_id);
@@ -69,6 +67,22 @@ impl Leader {
             self.send_leader_info(core, link);
         }
         Ok(Ok(()))
+    }
+
+    /// Handles a voter that can never follow this leader, because it has accepted a higher epoch. Fails if the leader
+    /// must step down. `flags` is the voter's protocol version.
+    fn on_higher_epoch(&self, core: &mut ZabPeerCore, accepted: u32, flags: i32) -> Result<(), RoleExitReason> {
+        // Skipping epochs makes this leader's history outrank every history in the gap, such as a restored one. So
+        // skip only if the voter has no such history. Otherwise it must be able to win a later election.
+        if flags & version_flags::NO_NEWER_HISTORY != 0 {
+            // The voter may not connect again before the next epoch is chosen.
+            let limit = self.epoch.saturating_add(MAX_EPOCH_SKIP);
+            core.epoch_to_exceed = core.epoch_to_exceed.max(accepted.min(limit));
+        } else if flags & version_flags::HISTORY_LOST != 0 {
+            // This voter cannot win, so an election would not help. It will refuse LEADERINFO.
+            return Ok(());
+        }
+        Err(RoleExitReason::EpochSurpassed { epoch: self.epoch, accepted })
     }
 
     /// Closes any older connection with the same server id. A server has only one, so the older is dead even if no

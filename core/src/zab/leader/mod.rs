@@ -188,7 +188,8 @@ impl Leader {
     pub(super) fn new(core: &mut ZabPeerCore, now_ms: u64) -> Self {
         let accepted = core.epochs.accepted();
         let known = BTreeMap::from([(core.config.server_id, accepted)]);
-        let mut leader = Self::in_phase(core, now_ms, LeaderPhase::Discovery { accepted: known, highest: accepted });
+        let highest = accepted.max(core.epoch_to_exceed);
+        let mut leader = Self::in_phase(core, now_ms, LeaderPhase::Discovery { accepted: known, highest });
         leader.choose_epoch(core);
         leader.track_quorum(core, now_ms);
         leader

@@ -27,6 +27,12 @@ impl Learner {
         if self.transfer == HistoryTransferState::Offered {
             protocol_version |= version_flags::OFFERS_HISTORY;
         }
+        if core.epochs.current() <= self.vote_epoch {
+            protocol_version |= version_flags::NO_NEWER_HISTORY;
+        }
+        if !core.epochs.has_history() {
+            protocol_version |= version_flags::HISTORY_LOST;
+        }
         let info = LearnerInfo {
             server_id: core.config.server_id,
             protocol_version,

@@ -8,7 +8,7 @@ mod synchronization;
 use std::collections::VecDeque;
 
 use super::core::ZabPeerCore;
-use super::election::ElectionVote;
+use super::election::{ElectionVote, epoch_in_vote};
 use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput, ZabRole};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
@@ -83,6 +83,8 @@ pub(super) struct Learner {
     /// timeout. Giving up earlier would start a new election round, which would end that leader's turn.
     waits_for_turn: bool,
     serving: bool,
+    /// The epoch in the vote for the leader. The leader's `currentEpoch` is at least as high.
+    vote_epoch: u32,
     /// The leader's epoch, once accepted.
     epoch: u32,
     /// The zxid up to which the local log is known to match the leader's.
@@ -118,7 +120,8 @@ impl Learner {
         let leader = vote.leader;
         core.emit(ZabOutput::Connect { leader });
         let transfer = if offers_history { HistoryTransferState::Offered } else { HistoryTransferState::None };
-        Learner { transfer, waits_for_turn: vote.is_fallback(), ..Self::unconnected(core, now_ms, leader) }
+        let vote_epoch = epoch_in_vote(vote.peer_epoch);
+        Learner { transfer, vote_epoch, waits_for_turn: vote.is_fallback(), ..Self::unconnected(core, now_ms, leader) }
     }
 
     /// Requests the history of `donor`, which has offered it on `link`. The request is an ACKEPOCH. `is_static`
@@ -141,6 +144,7 @@ impl Learner {
             connect_attempts: 1,
             waits_for_turn: false,
             serving: false,
+            vote_epoch: 0,
             epoch: 0,
             matched: core.log.last(),
             snapshot_zxid: Zxid::ZERO,

@@ -1,0 +1,78 @@
+//! Tests of a voter that joins an established leader with a much higher `acceptedEpoch`.
+#![cfg(feature = "replica")]
+#![allow(clippy::unwrap_used, reason = "tests may panic")]
+
+use menagerie_core::wire::Zxid;
+use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::zab::{Epochs, RecentLog, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabPeer, ZabRole};
+
+use super::network::{TestMember, TestNetwork};
+
+const SEEDS: u64 = 20;
+const MAX_TIMERS: usize = 1_000;
+
+// The leader stepped down for this voter, but the next epoch was chosen before the voter had connected again. Each
+// election added one to the epoch, so closing a gap of 10,000 took more than an hour of elections.
+#[test]
+fn voter_with_an_older_history_costs_few_elections() {
+    let (damaged, empty) = (Epochs::new(10_003, 1).unwrap().with_history_lost(), Epochs::new(10_003, 0).unwrap());
+    for seed in 0..SEEDS {
+        for epochs in [damaged, empty] {
+            let mut net = ensemble_joined_by(epochs, Zxid::ZERO, seed);
+            run_until(&mut net, |net| net.members[&1].peer.epochs().current() > 10_003);
+            assert!(net.members[&2].peer.elections_ended() <= 4, "seed {seed}: {epochs:?}");
+        }
+    }
+}
+
+// A damaged voter forced the same elections if it had had a newer history, although it cannot win one.
+#[test]
+fn damaged_voter_with_a_newer_history_costs_no_election() {
+    for seed in 0..SEEDS {
+        let mut net = ensemble_joined_by(Epochs::new(10_003, 10_002).unwrap().with_history_lost(), Zxid::ZERO, seed);
+        run_until(&mut net, |net| net.members[&3].peer.has_refused_leader());
+        assert_eq!(net.members[&2].role, ZabRole::Leading { epoch: 2 }, "seed {seed}");
+    }
+}
+
+#[test]
+fn restored_voter_that_misses_the_election_is_not_outranked() {
+    for seed in 0..SEEDS {
+        let mut net = ensemble_joined_by(Epochs::new(1_001, 1_001).unwrap(), Zxid::new(1_001, 7), seed);
+        while net.members[&2].role != ZabRole::Looking {
+            assert!(net.step(), "seed {seed}: the leader did not step down");
+        }
+        net.kill(3);
+        run_until(&mut net, |net| net.leader().is_some());
+        assert!(net.members[&2].peer.epochs().current() < 1_001, "seed {seed}");
+    }
+}
+
+/// Lets member 2 lead member 1 in epoch 2, and then starts member 3 with `epochs` and a log that ends at `last`.
+fn ensemble_joined_by(epochs: Epochs, last: Zxid, seed: u64) -> TestNetwork {
+    let peers = (1..=2).map(|id| start(id, Epochs::new(1, 1).unwrap(), Zxid::new(1, 1), 0));
+    let mut net = TestNetwork::from_peers(peers, seed);
+    run_until(&mut net, |net| net.leader() == Some(2));
+    let peer = start(3, epochs, last, net.now_ms);
+    net.members.insert(3, TestMember { peer, role: ZabRole::Looking, committed: Vec::new() });
+    net.deliver(3, ZabInput::Tick);
+    net
+}
+
+fn start(id: ServerId, epochs: Epochs, last: Zxid, now_ms: u64) -> ZabPeer {
+    let ensemble: EnsembleConfig = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap();
+    let log = RecentLog::new(last, Vec::new(), 99, usize::MAX);
+    let recovered = RecoveredZabState { epochs, log, oldest_snapshot: Zxid::ZERO };
+    ZabPeer::new(ZabConfig::new(id, ensemble), recovered, now_ms).unwrap()
+}
+
+fn run_until(net: &mut TestNetwork, is_done: impl Fn(&TestNetwork) -> bool) {
+    net.settle();
+    for _ in 0..MAX_TIMERS {
+        if is_done(net) {
+            return;
+        }
+        net.advance_clock();
+    }
+    assert!(is_done(net), "the condition does not hold after {} ms", net.now_ms);
+}
