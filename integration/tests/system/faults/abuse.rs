@@ -24,6 +24,8 @@ const MAX_RSS_GROWTH_KIB: u64 = 160 << 10;
 /// Number of `getData` requests that each stalled reader sends without reading a reply.
 const READS_PER_CLIENT: usize = 3000;
 const VALUE_BYTES: usize = 500_000;
+/// The session timeout of clients that send no pings. Their sessions must outlast a test on a slow machine.
+const SILENT_SESSION_TIMEOUT_MS: i32 = 3_600_000;
 
 fn is_full_scale() -> bool {
     std::env::var_os("MENAGERIE_FULL").is_some()
@@ -43,8 +45,12 @@ struct AbuseFixture {
 
 impl AbuseFixture {
     fn start(settings: &[(&str, &str)]) -> TestResult<Self> {
-        let settings: Vec<_> =
-            [("maxSessionTimeout", "60000"), ("preAllocSize", "1024")].iter().chain(settings).copied().collect();
+        let max_timeout = SILENT_SESSION_TIMEOUT_MS.to_string();
+        let settings: Vec<_> = [("maxSessionTimeout", max_timeout.as_str()), ("preAllocSize", "1024")]
+            .iter()
+            .chain(settings)
+            .copied()
+            .collect();
         let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
         let healthy = HealthyClient::start(server.connect_string(), "healthy");
         std::thread::sleep(Duration::from_millis(200));
@@ -91,7 +97,7 @@ fn clients_that_stop_reading_replies_use_bounded_memory() -> TestResult {
     let read = request_frame(2, OpCode::GetData, &PathWatchRequest { path: "/big".to_owned(), watch: false });
     let mut readers = Vec::new();
     for _ in 0..scaled(100) {
-        let mut reader = RawConnection::with_session(port, 60_000)?;
+        let mut reader = RawConnection::with_session(port, SILENT_SESSION_TIMEOUT_MS)?;
         reader.send_bytes(&read.repeat(READS_PER_CLIENT))?;
         readers.push(reader);
     }
@@ -111,13 +117,13 @@ fn clients_that_stop_reading_events_are_disconnected() -> TestResult {
     let watch = AddWatchRequest { path: "/".to_owned(), mode: AddWatchMode::PersistentRecursive.code() };
     let mut readers = Vec::new();
     for _ in 0..scaled(20) {
-        let mut reader = RawConnection::with_session(port, 60_000)?;
+        let mut reader = RawConnection::with_session(port, SILENT_SESSION_TIMEOUT_MS)?;
         reader.request(1, OpCode::AddWatch, &watch)?;
         readers.push(reader);
     }
     // A long path makes the events large, so few writes are needed to fill the outgoing queues.
     let path = format!("/{}", "long".repeat(10_000));
-    let mut writer = RawConnection::with_session(port, 60_000)?;
+    let mut writer = RawConnection::with_session(port, SILENT_SESSION_TIMEOUT_MS)?;
     writer.request(1, OpCode::Create, &create_request(&path, ""))?;
     let set = SetDataRequest { path, data: None, version: -1 };
     let mut writes = 1;
