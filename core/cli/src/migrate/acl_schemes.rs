@@ -9,9 +9,8 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::path;
 
-use super::findings::MigrationFinding;
+use super::finding::{FindingSeverity, MigrationFinding};
 use super::server_info::ServerImplementation;
-use super::severity::FindingSeverity;
 use super::survey::EnsembleSurvey;
 use super::{data_settings, files};
 

@@ -12,14 +12,14 @@ use menagerie_core::wire::Zxid;
 use tokio::task::spawn_blocking;
 
 use super::collect::{MigrationSurveyTargets, collect_survey};
-use super::findings::{self, MigrationFinding};
+use super::finding::{FindingSeverity, MigrationFinding};
+use super::findings;
 use super::interrupt::{InterruptListener, InterruptibleError};
 use super::options::MigrateOptions;
 use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
 use super::plan::{self, MemberReplacementStep, MigrationPlan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
-use super::severity::FindingSeverity;
 use super::survey::EnsembleSurvey;
 use super::{acl_schemes, digests, files, text};
 

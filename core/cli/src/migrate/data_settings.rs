@@ -6,8 +6,7 @@ use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::path;
 use menagerie_core::wire::quota::{Quota, QuotaNode};
 
-use super::findings::MigrationFinding;
-use super::severity::FindingSeverity;
+use super::finding::{FindingSeverity, MigrationFinding};
 
 /// Returns a warning for each setting that `tree` needs and `config` lacks.
 pub(super) fn find(id: i64, config: &ServerConfig, tree: &DataTree) -> Vec<MigrationFinding> {

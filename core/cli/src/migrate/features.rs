@@ -1,6 +1,6 @@
 //! Detects `zoo.cfg` keys that enable ZooKeeper features which Menagerie lacks or implements differently.
 
-use super::severity::FindingSeverity::{self, Blocker, Warning};
+use super::finding::FindingSeverity::{self, Blocker, Warning};
 
 /// A ZooKeeper feature that affects a migration, and the key that enables it.
 struct IncompatibleFeature {

@@ -8,22 +8,10 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
 
+use super::finding::{FindingSeverity, MigrationFinding};
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
-use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, LocalMemberInfo, MemberStatus};
 use super::{digests, features, rollback_settings};
-
-/// A blocker, warning or note produced by the migration checks.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct MigrationFinding {
-    pub(super) severity: FindingSeverity,
-    /// The id of the affected member, or `None` if the finding is not specific to one.
-    pub(super) member: Option<i64>,
-    /// Description of the problem.
-    pub(super) description: String,
-    /// The action that the operator should take.
-    pub(super) remedy: String,
-}
 
 /// Number of outstanding requests on a member above which the operator is advised to wait for lower load.
 const MAX_OUTSTANDING: u64 = 100;

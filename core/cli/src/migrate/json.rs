@@ -3,10 +3,10 @@
 use menagerie_core::wire::ensemble::MemberRole;
 use serde_json::{Value, json};
 
-use super::findings::{MigrationFinding, has_blocker};
+use super::finding::{FindingSeverity, MigrationFinding};
+use super::findings::has_blocker;
 use super::plan::MigrationPlan;
 use super::server_info::FourLetterQueryResult;
-use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, MemberStatus};
 
 /// Returns the complete report as one JSON object.

@@ -19,6 +19,7 @@ mod data_settings;
 mod digests;
 mod features;
 mod files;
+mod finding;
 mod findings;
 mod interrupt;
 mod json;
@@ -28,7 +29,6 @@ mod plan;
 mod reporter;
 mod rollback_settings;
 mod server_info;
-mod severity;
 mod survey;
 #[cfg(test)]
 mod tests;

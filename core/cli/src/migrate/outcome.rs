@@ -3,7 +3,7 @@
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
-use super::findings::MigrationFinding;
+use super::finding::MigrationFinding;
 use super::interrupt::MigrationInterruptSignal;
 
 /// The reason why `--apply` stopped before finishing.

@@ -5,7 +5,7 @@ use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
-use super::findings::MigrationFinding;
+use super::finding::MigrationFinding;
 use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
 use super::plan::{MemberReplacementStep, MigrationPlan};
 use super::server_info::ServerImplementation;

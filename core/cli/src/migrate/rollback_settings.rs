@@ -2,8 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use super::findings::MigrationFinding;
-use super::severity::FindingSeverity::{Blocker, Warning};
+use super::finding::FindingSeverity::{Blocker, Warning};
+use super::finding::MigrationFinding;
 use super::survey::LocalMemberInfo;
 
 /// Keys that `QuorumPeerConfig` and `QuorumCnxManager` parse with `Integer.parseInt` in ZooKeeper 3.8 and 3.9. That

@@ -10,11 +10,11 @@ use menagerie_core::wire::ensemble::{EnsembleConfig, MemberRole};
 use menagerie_core::wire::{HostPort, Zxid};
 
 use super::commands::MemberStartStopCommands;
-use super::findings::{self, MigrationFinding};
+use super::finding::{FindingSeverity, MigrationFinding};
+use super::findings;
 use super::server_info::{
     ConfResponse, FourLetterQueryResult, FourLetterServerInfo, MntrResponse, ServerImplementation, digests,
 };
-use super::severity::FindingSeverity;
 use super::survey::{DataDirCheckResult, EnsembleSurvey, LocalMemberInfo, MemberStatus};
 use super::{json, plan, text};
 

@@ -7,10 +7,9 @@ use menagerie_core::wire::ensemble::MemberRole;
 
 use super::commands::shell_quote;
 use super::digests;
-use super::findings::MigrationFinding;
+use super::finding::{FindingSeverity, MigrationFinding};
 use super::plan::{MemberReplacementStep, MigrationPlan};
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
-use super::severity::FindingSeverity;
 use super::survey::{EnsembleSurvey, MemberStatus};
 
 /// Formats the member list, with one status line per member.

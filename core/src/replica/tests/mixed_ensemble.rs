@@ -100,7 +100,7 @@ fn client_that_has_seen_only_the_start_of_an_epoch_can_resume() {
     for id in [follower, leader] {
         for (conn, last_zxid_seen, is_accepted) in cases {
             let (session_id, password) = (opened.session_id, opened.password.clone());
-            let request = ConnectRequest { session_id, password, last_zxid_seen, ..ConnectRequest::default() };
+            let request = ConnectRequest { last_zxid_seen, session_id, password, ..ConnectRequest::default() };
             ensemble.input(id, ReplicaInput::Connect { conn, request });
             ensemble.run_until_idle();
             assert_eq!(ensemble.was_closed(id, conn), !is_accepted, "member {id}, zxid {last_zxid_seen}");
