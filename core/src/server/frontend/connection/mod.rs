@@ -270,6 +270,8 @@ impl ClientConnection {
                 Ok(Some(frame)) => {
                     requests += 1;
                     bytes += (LENGTH_BYTES + frame.len()) as u64;
+                    // Count first, so that `mntr` on another thread cannot show a watch without the request for it.
+                    self.host.context.metrics.packets_received.add(1);
                     self.submit(view, frame);
                 }
                 Ok(None) => break,
@@ -282,7 +284,6 @@ impl ClientConnection {
         }
         if requests > 0 {
             self.host.handle.stats().received += requests;
-            self.host.context.metrics.packets_received.add(requests);
             self.host.context.metrics.bytes_received.add(bytes);
         }
     }
