@@ -116,7 +116,7 @@ impl PartitionItemTask {
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
         let offer = PartitionShareOffer::new(share);
-        // A failed send means that `PartitionShareStream` was dropped, so the assignor is stopping too.
+        // A failed send means that `PartitionShareStream` was dropped, so the member task is stopping too.
         drop(self.offers.send(Ok(offer.clone())));
         let reply = tokio::select! {
             biased;

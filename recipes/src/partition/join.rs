@@ -11,8 +11,8 @@ use tracing::{Instrument, debug_span};
 
 use super::PartitionShareStream;
 use super::assignment::MemberPartitionAssignment;
-use super::assignor::{PartitionItemTasks, PartitionMemberTask};
 use super::item_task::PartitionMemberOptions;
+use super::member_task::{PartitionItemTasks, PartitionMemberTask};
 use super::membership::{PartitionGroupMembers, watch_members};
 use super::shares::check_items;
 use crate::common::error::Error;

@@ -58,10 +58,10 @@
 //! Tested with dropped connections, session expiry and cancellation, and in simulation with seeded fault injection.
 
 mod assignment;
-mod assignor;
 mod handle;
 mod item_task;
 mod join;
+mod member_task;
 mod membership;
 mod share;
 mod shares;

@@ -123,14 +123,14 @@ impl Deref for PartitionShareGuard {
     }
 }
 
-/// A signal that a share must be released, because its item was reassigned or the member is leaving. The assignor holds
-/// the sender, and dropping it also counts as a recall.
+/// A signal that a share must be released, because its item was reassigned or the member is leaving. The member task
+/// holds the sender, and dropping it also counts as a recall.
 #[derive(Debug, Clone)]
 pub(super) struct PartitionShareRecallSignal(pub(super) watch::Receiver<bool>);
 
 impl PartitionShareRecallSignal {
     pub(super) async fn wait(&self) {
-        // An error means that the assignor has stopped, which counts as a recall.
+        // An error means that the member task has stopped, which counts as a recall.
         drop(self.0.clone().wait_for(|is_recalled| *is_recalled).await);
     }
 

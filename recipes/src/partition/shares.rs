@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::PartitionShareGuard;
 use super::assignment::MemberPartitionAssignment;
-use super::assignor::AssignorCommand;
+use super::member_task::PartitionMemberCommand;
 use super::share::PartitionShareOffer;
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_name;
@@ -46,7 +46,7 @@ pub struct PartitionShareStream {
     /// The path of the member's znode.
     path: String,
     offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
-    commands: mpsc::UnboundedSender<AssignorCommand>,
+    commands: mpsc::UnboundedSender<PartitionMemberCommand>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
 }
 
@@ -54,7 +54,7 @@ impl PartitionShareStream {
     pub(super) fn new(
         path: String,
         offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
-        commands: mpsc::UnboundedSender<AssignorCommand>,
+        commands: mpsc::UnboundedSender<PartitionMemberCommand>,
         assignment: watch::Receiver<MemberPartitionAssignment>,
     ) -> Self {
         PartitionShareStream { path, offers, commands, assignment }
@@ -185,14 +185,14 @@ impl PartitionShareStream {
     /// Leaving starts when the future is first polled. Dropping the future after that does not cancel it.
     pub async fn leave(mut self) -> Result<(), Error> {
         let (reply, outcome) = oneshot::channel();
-        drop(self.commands.send(AssignorCommand::Leave(reply)));
+        drop(self.commands.send(PartitionMemberCommand::Leave(reply)));
         match outcome.await {
             Ok(left) => left,
             Err(_ended) => Err(self.terminal_error().await),
         }
     }
 
-    /// Waits for the assignor to stop and returns the error that stopped it.
+    /// Waits for the member task to stop and returns the error that stopped it.
     async fn terminal_error(&mut self) -> Error {
         while let Some(offered) = self.offers.recv().await {
             if let Err(error) = offered {
@@ -249,7 +249,7 @@ async fn while_held(lost: LossSignal, work: impl Future<Output = ()>) {
 /// ```
 #[derive(Debug, Clone)]
 pub struct PartitionMemberHandle {
-    commands: mpsc::WeakUnboundedSender<AssignorCommand>,
+    commands: mpsc::WeakUnboundedSender<PartitionMemberCommand>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
 }
 
@@ -263,7 +263,7 @@ impl PartitionMemberHandle {
         let items = check_items(items)?;
         if let Some(commands) = self.commands.upgrade() {
             // A failed send means that the member has left, so the items no longer matter.
-            drop(commands.send(AssignorCommand::Items(items)));
+            drop(commands.send(PartitionMemberCommand::Items(items)));
         }
         Ok(())
     }

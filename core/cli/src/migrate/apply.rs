@@ -11,9 +11,9 @@ use menagerie_core::server::ServerConfig;
 use menagerie_core::wire::Zxid;
 use tokio::task::spawn_blocking;
 
+use super::checks;
 use super::collect::{MigrationSurveyTargets, collect_survey};
 use super::finding::{FindingSeverity, MigrationFinding};
-use super::findings;
 use super::interrupt::{InterruptListener, InterruptibleError};
 use super::options::MigrateOptions;
 use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
@@ -21,7 +21,7 @@ use super::plan::{self, MemberReplacementStep, MigrationPlan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
 use super::survey::EnsembleSurvey;
-use super::{acl_schemes, digests, files, text};
+use super::{data_checks, digests, files, text};
 
 /// Interval between checks while waiting for a member to stop or catch up.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -67,7 +67,7 @@ pub(super) async fn apply(
             reporter.finished(&plan);
             return Ok(());
         };
-        let mut found = findings::find(&survey, goal);
+        let mut found = checks::find(&survey, goal);
         if !step.keeps_quorum {
             found.push(quorum_loss_finding(step.id));
         }
@@ -79,9 +79,9 @@ pub(super) async fn apply(
                 .map_err(to_idle_error)?,
         );
         if !options.without_digests {
-            found.extend(findings::find_digest_blockers(&survey));
+            found.extend(checks::find_digest_blockers(&survey));
         }
-        if findings::has_blocker(&found) {
+        if checks::has_blocker(&found) {
             return Err(EnsembleMigrationError::Blocked(found));
         }
         found.retain(|finding| finding.severity == FindingSeverity::Warning && !reported_warnings.contains(finding));
@@ -112,9 +112,9 @@ fn check_local_members(survey: &EnsembleSurvey, goal: ServerImplementation) -> R
     if survey.invalid_files.is_empty() && non_member.is_none() {
         return Ok(());
     }
-    let mut found = findings::find(survey, goal);
+    let mut found = checks::find(survey, goal);
     if let Some((_, local)) = non_member
-        && !findings::has_blocker(&found)
+        && !checks::has_blocker(&found)
     {
         let description = format!("{} does not describe a member of the ensemble", local.file.display());
         let remedy = "pass the zoo.cfg of a member on this host".to_owned();
@@ -130,8 +130,8 @@ async fn check_files(
     goal: ServerImplementation,
 ) -> Result<Vec<MigrationFinding>, Infallible> {
     let Some(config) = config else { return Ok(Vec::new()) };
-    let found = spawn_blocking(move || acl_schemes::find_in_files(id, &config, goal)).await;
-    Ok(found.unwrap_or_else(|panic| vec![acl_schemes::unrecoverable_finding(id, &panic.to_string())]))
+    let found = spawn_blocking(move || data_checks::find_in_files(id, &config, goal)).await;
+    Ok(found.unwrap_or_else(|panic| vec![data_checks::unrecoverable_finding(id, &panic.to_string())]))
 }
 
 fn quorum_loss_finding(id: i64) -> MigrationFinding {
@@ -278,7 +278,7 @@ impl MigrationStepRunner<'_> {
         // has diverged. A member that does not report the count is treated as reporting 0.
         let mismatches = info.digest_mismatches().unwrap_or(0);
         let is_settled = catch_up.mismatches.replace(mismatches) == Some(mismatches);
-        let found = findings::find(survey, self.goal);
+        let found = checks::find(survey, self.goal);
         if let Some(finding) = found.iter().find(|finding| finding.severity == FindingSeverity::Blocker) {
             let prefix = finding.member.map(|id| format!("server.{id}: ")).unwrap_or_default();
             return Err(format!("{prefix}{} (action: {})", finding.description, finding.remedy));

@@ -3,8 +3,8 @@
 use menagerie_core::wire::ensemble::MemberRole;
 use serde_json::{Value, json};
 
+use super::checks::has_blocker;
 use super::finding::{FindingSeverity, MigrationFinding};
-use super::findings::has_blocker;
 use super::plan::MigrationPlan;
 use super::server_info::FourLetterQueryResult;
 use super::survey::{EnsembleSurvey, MemberStatus};

@@ -11,16 +11,16 @@
 //! Surveys, findings and plans are plain values, and checking and planning are pure functions. Servers are queried only
 //! through four-letter words, as an operator would query them. The tool never writes to the ensemble.
 
-mod acl_schemes;
 mod apply;
+mod checks;
 mod collect;
 mod commands;
+mod data_checks;
 mod data_settings;
 mod digests;
 mod features;
 mod files;
 mod finding;
-mod findings;
 mod interrupt;
 mod json;
 mod options;
@@ -80,13 +80,13 @@ pub async fn run(options: MigrateOptions) -> u8 {
         return run_apply(&options, &targets, goal).await;
     }
     let survey = collect::collect_survey(&targets).await;
-    let mut findings = findings::find(&survey, goal);
+    let mut findings = checks::find(&survey, goal);
     let plan = plan::plan(&survey, goal, &options.commands);
     if goal == ServerImplementation::Menagerie && !plan.steps.is_empty() {
-        findings.extend(acl_schemes::find(&survey));
+        findings.extend(data_checks::find(&survey));
     }
     if !options.without_digests && !plan.steps.is_empty() && survey.members.len() > 1 {
-        findings.extend(findings::find_digest_blockers(&survey));
+        findings.extend(checks::find_digest_blockers(&survey));
     }
     let report = if options.json {
         format!("{}\n", json::report(&survey, &findings, &plan))
@@ -99,7 +99,7 @@ pub async fn run(options: MigrateOptions) -> u8 {
     let _ = io::stdout().write_all(report.as_bytes());
     match () {
         () if is_unreachable(&survey) => exit_code::UNREACHABLE,
-        () if findings::has_blocker(&findings) => exit_code::BLOCKED,
+        () if checks::has_blocker(&findings) => exit_code::BLOCKED,
         () => exit_code::OK,
     }
 }

@@ -9,9 +9,9 @@ use menagerie_core::server::config::FourLetterWhitelist;
 use menagerie_core::wire::ensemble::{EnsembleConfig, MemberRole};
 use menagerie_core::wire::{HostPort, Zxid};
 
+use super::checks;
 use super::commands::MemberStartStopCommands;
 use super::finding::{FindingSeverity, MigrationFinding};
-use super::findings;
 use super::server_info::{
     ConfResponse, FourLetterQueryResult, FourLetterServerInfo, MntrResponse, ServerImplementation, digests,
 };
@@ -83,7 +83,7 @@ fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut FourLetterServe
 
 fn full_report(survey: &EnsembleSurvey, goal: ServerImplementation) -> String {
     let plan = plan::plan(survey, goal, &commands());
-    [text::survey(survey), text::findings(&findings::find(survey, goal)), text::plan(&plan, survey)].join("\n")
+    [text::survey(survey), text::findings(&checks::find(survey, goal)), text::plan(&plan, survey)].join("\n")
 }
 
 /// Compares `actual` with the golden file `name`. With `MENAGERIE_UPDATE=1`, rewrites the file first.
@@ -97,7 +97,7 @@ fn assert_golden(name: &str, actual: &str) {
 }
 
 fn blockers(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
-    let mut found = findings::find(survey, ServerImplementation::Menagerie);
+    let mut found = checks::find(survey, ServerImplementation::Menagerie);
     found.retain(|finding| finding.severity == FindingSeverity::Blocker);
     found
 }
@@ -185,7 +185,7 @@ fn each_problem_yields_exactly_one_blocker() {
 fn missing_reconfig_enabled_is_reported() {
     use FindingSeverity::{Blocker, Warning};
     let reported = |survey: &EnsembleSurvey| {
-        let mut found = findings::find(survey, ServerImplementation::Menagerie);
+        let mut found = checks::find(survey, ServerImplementation::Menagerie);
         found.retain(|finding| finding.description.contains("reconfigEnabled"));
         found.iter().map(|finding| (finding.severity, finding.member.unwrap())).collect::<Vec<_>>()
     };
@@ -251,10 +251,10 @@ fn standalone_and_foreign_servers_are_identified() {
 fn members_without_hash_block_digest_comparison() {
     let mut survey = healthy();
     survey.local.get_mut(&1).unwrap().config.four_letter_words = FourLetterWhitelist::all();
-    assert_eq!(findings::find_digest_blockers(&survey), []);
+    assert_eq!(checks::find_digest_blockers(&survey), []);
     server_info_mut(&mut survey, 3).digests = None;
     survey.local.get_mut(&1).unwrap().config.four_letter_words = FourLetterWhitelist::default();
-    let found = findings::find_digest_blockers(&survey);
+    let found = checks::find_digest_blockers(&survey);
     assert!(found.iter().all(|finding| finding.remedy.contains("4lw.commands.whitelist=")), "{found:?}");
     assert_eq!(found.iter().map(|finding| finding.member).collect::<Vec<_>>(), [Some(1), Some(3)]);
 }
@@ -288,7 +288,7 @@ fn json_report_contains_members_and_steps() {
     let commands =
         MemberStartStopCommands { start_menagerie: "systemctl start menagerie@{id}".to_owned(), ..commands() };
     let (found, plan) = (
-        findings::find(&survey, ServerImplementation::Menagerie),
+        checks::find(&survey, ServerImplementation::Menagerie),
         plan::plan(&survey, ServerImplementation::Menagerie, &commands),
     );
     let value = json::report(&survey, &found, &plan);
@@ -331,7 +331,7 @@ fn zookeeper_3_9_3_is_a_blocker() {
         let found = blockers(&survey);
         assert_eq!(found.len(), expected, "{version}: {found:?}");
         assert!(found.iter().all(|finding| finding.description.contains("ZOOKEEPER-4925")), "{found:?}");
-        assert!(!findings::has_blocker(&findings::find(&survey, ServerImplementation::Apache)), "{version}");
+        assert!(!checks::has_blocker(&checks::find(&survey, ServerImplementation::Apache)), "{version}");
     }
 }
 

@@ -1,7 +1,7 @@
-//! Finds ACLs that use an authentication scheme which would be unavailable after the migration.
+//! Checks a member's data: whether it can be recovered, and which authentication schemes and settings it needs.
 //!
-//! A provider can be enabled by JVM flags, so `zoo.cfg` alone does not reveal it, but the ACLs in the tree do. This
-//! check only reads the local data files, which may be in use.
+//! An authentication provider can be enabled by JVM flags, so `zoo.cfg` alone does not reveal it, but the ACLs in the
+//! tree do. This check only reads the local data files, which may be in use.
 
 use std::collections::{BTreeMap, BTreeSet};
 

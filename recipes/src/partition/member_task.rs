@@ -19,8 +19,8 @@ use crate::common::error::{Error, LossReason};
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::PersistentNodeStatus;
 
-/// A request from a member's handle to its assignor.
-pub(super) enum AssignorCommand {
+/// A request from a member's handle to its task.
+pub(super) enum PartitionMemberCommand {
     Items(BTreeSet<String>),
     Leave(oneshot::Sender<Result<(), Error>>),
 }
@@ -95,17 +95,17 @@ impl PartitionItemTasks {
 
 impl PartitionMemberTask {
     /// Runs until the member leaves, its handle is dropped or a fatal error occurs.
-    pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<AssignorCommand>) {
+    pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<PartitionMemberCommand>) {
         let mut status = self.node.status();
         let error = loop {
             tokio::select! {
                 biased;
                 command = commands.recv() => match command {
-                    Some(AssignorCommand::Items(items)) => {
+                    Some(PartitionMemberCommand::Items(items)) => {
                         self.items = items;
                         self.rebalance();
                     }
-                    Some(AssignorCommand::Leave(reply)) => return drop(reply.send(self.leave().await)),
+                    Some(PartitionMemberCommand::Leave(reply)) => return drop(reply.send(self.leave().await)),
                     // The handle was dropped. Dropping `self` removes the member and releases its shares.
                     None => return self.publish_no_items(),
                 },
