@@ -203,14 +203,7 @@ fn file_url_path(url: &str) -> Option<String> {
     if let Some(rest) = path.strip_prefix("//") {
         path = Some(rest.strip_prefix("localhost").unwrap_or(rest)).filter(|rest| rest.starts_with('/'))?;
     }
-    let mut parts = path.split('%');
-    let mut bytes = parts.next()?.as_bytes().to_vec();
-    for part in parts {
-        let (digits, rest) = part.split_at_checked(2)?;
-        bytes.push(u8::from_str_radix(digits, 16).ok()?);
-        bytes.extend_from_slice(rest.as_bytes());
-    }
-    String::from_utf8(bytes).ok()
+    Some(percent_encoding::percent_decode_str(path).decode_utf8().ok()?.into_owned())
 }
 
 /// Parses the body of a section: `{ module flag key=value …; … };`
