@@ -6,6 +6,7 @@
 
 use std::collections::BTreeSet;
 use std::io;
+use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -41,6 +42,9 @@ pub(super) struct OnlineRestoreOptions {
     /// Proceed although some members are not listed; the listed ones must form a quorum
     #[arg(long, requires = "server")]
     allow_missing_members: bool,
+    /// Proceed although a member without a leader lists other host names than the rest
+    #[arg(long, requires = "server")]
+    ignore_host_names: bool,
     /// Give up if one upload, or the restart, takes this long
     #[arg(long, value_name = "SECONDS", default_value_t = 600, value_parser = positive::<u64>)]
     timeout: u64,
@@ -103,7 +107,8 @@ impl OnlineRestoreOptions {
         for url in &self.server {
             statuses.push(self.status(url).await?);
         }
-        check_members(&statuses, self.allow_missing_members).map_err(BackupCommandError::WrongServers)?;
+        check_members(&statuses, self.allow_missing_members, self.ignore_host_names)
+            .map_err(BackupCommandError::WrongServers)?;
         let mut backup = read_backup(file, allow_fuzzy).await?;
         let before = describe(&backup);
         // Count `epochs_ahead` from the servers' highest epoch if that exceeds the backup's, so that restoring the same
@@ -187,7 +192,7 @@ impl OnlineRestoreOptions {
 
 /// Checks that the servers are one standalone server, or distinct members of one ensemble. They must be all of its
 /// members, or with `allow_missing` at least a quorum. Returns the reason if not.
-fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool) -> Result<(), String> {
+fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool, ignore_hosts: bool) -> Result<(), String> {
     if let [RestoreStatusResponse { members: None, .. }] = statuses {
         return Ok(());
     }
@@ -205,6 +210,9 @@ fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool) -> Res
         return Err("two of the URLs lead to the same member".to_owned());
     }
     check_leaders(statuses)?;
+    if !ignore_hosts {
+        check_hosts(statuses, &configs)?;
+    }
     let missing: Vec<i64> = config.members.keys().copied().filter(|id| !listed.contains(id)).collect();
     if !missing.is_empty() && !allow_missing {
         return Err(format!(
@@ -219,7 +227,7 @@ fn check_members(statuses: &[RestoreStatusResponse], allow_missing: bool) -> Res
 }
 
 /// Checks that all members that have a leader have the same one. Within one ensemble, this fails only while the
-/// leader is changing. Host names cannot identify an ensemble, because its members may use different ones.
+/// leader is changing.
 fn check_leaders(statuses: &[RestoreStatusResponse]) -> Result<(), String> {
     let mut leaders =
         statuses.iter().filter_map(|status| Some((status.server_id?, (status.leader_id?, status.leader_epoch?))));
@@ -232,6 +240,28 @@ fn check_leaders(statuses: &[RestoreStatusResponse]) -> Result<(), String> {
         label(leader),
         label(other)
     ))
+}
+
+/// Checks that each member without a leader lists the same hosts as the other members. `configs` has the member list of
+/// each status. Members that share a leader are not compared, because they may use different names for one host.
+fn check_hosts(statuses: &[RestoreStatusResponse], configs: &[EnsembleConfig]) -> Result<(), String> {
+    let host = |config: &EnsembleConfig, id: i64| -> Option<String> {
+        let host = config.members.get(&id)?.addresses.first()?.host.to_ascii_lowercase();
+        (!host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())).then_some(host)
+    };
+    for (status, config) in statuses.iter().zip(configs).filter(|(status, _)| status.leader_id.is_none()) {
+        for &id in config.members.keys() {
+            let Some(own) = host(config, id) else { continue };
+            if let Some(other) = configs.iter().filter_map(|other| host(other, id)).find(|other| *other != own) {
+                return Err(format!(
+                    "member {} has no leader and lists server.{id} at {own}, but another member lists it at {other}. \
+                     Check that all URLs lead to one ensemble. If they do, add --ignore-host-names",
+                    status.server_id.unwrap_or_default()
+                ));
+            }
+        }
+    }
+    Ok(())
 }
 
 #[cfg(test)]
@@ -259,7 +289,35 @@ mod tests {
         };
         for (third, is_accepted) in [(Some((2, 5)), true), (None, true), (Some((2, 6)), false), (Some((1, 5)), false)] {
             let statuses = [status(1, Some((2, 5))), status(2, Some((2, 5))), status(3, third)];
-            assert_eq!(check_members(&statuses, false).is_ok(), is_accepted, "{third:?}");
+            assert_eq!(check_members(&statuses, false, false).is_ok(), is_accepted, "{third:?}");
+        }
+    }
+
+    /// Regression test: a member of another ensemble with the same ids and ports was accepted if it had no leader.
+    #[test]
+    fn member_without_a_leader_must_list_the_same_hosts() {
+        let status = |id: i64, [a, b, c]: [&str; 3], leader: Option<i64>| -> RestoreStatusResponse {
+            let fields = json!({
+                "server_id": id,
+                "members": format!("server.1={a}:1:2\nserver.2={b}:1:2\nserver.3={c}:1:2\nversion=0"),
+                "epoch": 9,
+                "zxid": 0,
+                "serving": leader.is_some(),
+                "leader_id": leader,
+                "leader_epoch": leader.map(|_| 5),
+            });
+            serde_json::from_value(fields).unwrap()
+        };
+        for (hosts, leader, is_accepted) in
+            [(["x", "y", "z"], None, false), (["x", "y", "z"], Some(2), true), (["A", "b", "0.0.0.0"], None, true)]
+        {
+            let statuses = [
+                status(1, ["0.0.0.0", "b", "c"], Some(2)),
+                status(2, ["a", "b", "c"], Some(2)),
+                status(3, hosts, leader),
+            ];
+            assert_eq!(check_members(&statuses, false, false).is_ok(), is_accepted, "{hosts:?} {leader:?}");
+            assert_eq!(check_members(&statuses, false, true), Ok(()));
         }
     }
 }
