@@ -252,6 +252,30 @@ fn unwritable_directories_are_blockers() {
     assert!(back.contains("version-2 cannot be written") && !back.contains("reconfigEnabled"), "{back}");
 }
 
+/// Regression test: if `zoo.cfg` was a symbolic link, write access was checked next to its target, although the server
+/// writes next to the link.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
+fn directory_of_a_linked_zoo_cfg_must_be_writable() {
+    let set_mode = |path: &Path, mode| fs::set_permissions(path, fs::Permissions::from_mode(mode)).unwrap();
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "reconfigEnabled=true", |_, text| text);
+    let (data, conf) = (home.path().join("data"), home.path().join("conf"));
+    if rustix::process::geteuid().is_root() && chown(data.join("version-2"), Some(65534), Some(65534)).is_err() {
+        eprintln!("skipped: cannot give a directory to another user");
+        return;
+    }
+    fs::create_dir(&conf).unwrap();
+    std::os::unix::fs::symlink(&file, conf.join("zoo.cfg")).unwrap();
+    for path in [home.path(), &file, &data, &data.join("myid")] {
+        set_mode(path, 0o777);
+    }
+    set_mode(&conf, 0o555);
+    let (_, output) = run_migrate(&conf.join("zoo.cfg"), &[]);
+    set_mode(&conf, 0o755);
+    assert!(output.contains("/conf cannot be written"), "{output}");
+}
+
 /// Regression test: `--back` stopped a member although ZooKeeper could not parse its `zoo.cfg`, or would ignore
 /// `jute.maxbuffer` in it.
 #[test]

@@ -149,8 +149,9 @@ fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberInfo>, Vec<(PathBu
 }
 
 fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
-    // Make the path absolute, because it is passed to commands that may run in another directory.
-    let file = fs::canonicalize(file).unwrap_or_else(|_| file.to_owned());
+    // Make the path absolute, because it is passed to commands that may run in another directory. Do not resolve a
+    // symbolic link: the server writes the member list next to the link, not next to its target.
+    let file = std::path::absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());
     let found = inspect_member(&file)?;
     let id = found.config.server_id.unwrap_or(0);
     // Root repeats the checks as the owner of the data, which is the user of the new server.
