@@ -293,6 +293,21 @@ fn rollback_reports_settings_that_zookeeper_does_not_read() {
     }
 }
 
+/// Regression test: Menagerie ignores `jvm.pause.*`, so `--back` accepted values with which ZooKeeper does not start.
+#[test]
+fn rollback_checks_the_values_of_the_pause_monitor() {
+    for (setting, expected_code, expected) in [
+        ("jvm.pause.sleep.time.ms=0x1f4", 1, "jvm.pause.sleep.time.ms=0x1f4: "),
+        ("jvm.pause.monitor=yes", 1, "jvm.pause.monitor=yes: "),
+        ("jvm.pause.monitor=TRUE\njvm.pause.warn-threshold.ms=3000000000", 0, "No blockers"),
+    ] {
+        let home = tempfile::tempdir().unwrap();
+        let file = stub_ensemble(home.path(), &format!("4lw.commands.whitelist=*\n{setting}"), |_, text| text);
+        let (code, output) = run_migrate(&file, &["--back"]);
+        assert!(code == Some(expected_code) && output.contains(expected), "{setting}: {output}");
+    }
+}
+
 /// Makes a stub member answer as ZooKeeper.
 const AS_ZOOKEEPER: ResponseEdit = |_, text| text.replace("3.9.5-menagerie-0.1.0", "3.8.0-5a02a05");
 

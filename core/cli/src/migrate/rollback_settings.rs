@@ -27,6 +27,10 @@ const DECIMAL_KEYS: [&str; 16] = [
     "tickTime",
 ];
 
+/// Keys that `QuorumPeerConfig` parses with `Long.parseLong`. Menagerie ignores their values.
+const LONG_DECIMAL_KEYS: [&str; 3] =
+    ["jvm.pause.info-threshold.ms", "jvm.pause.sleep.time.ms", "jvm.pause.warn-threshold.ms"];
+
 /// Keys that ZooKeeper reads only as JVM flags. It adds `zookeeper.` to the other keys of `zoo.cfg` and sets them as
 /// system properties, but these properties have no such prefix.
 const FLAG_ONLY_KEYS: [&str; 7] = [
@@ -52,10 +56,9 @@ pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
         settings.insert(key.as_str(), value.trim());
     }
     for (key, value) in settings {
-        if DECIMAL_KEYS.contains(&key) && value.parse::<i32>().is_err() {
-            let unit = if key == "autopurge.purgeInterval" { " of hours" } else { "" };
+        if let Some(form) = required_form(key, value) {
             let description = format!("{key}={value}: ZooKeeper 3.9 and earlier do not start with this value");
-            add(Blocker, description, format!("write a decimal number{unit} in zoo.cfg; no restart is needed"));
+            add(Blocker, description, format!("write {form} in zoo.cfg; no restart is needed"));
         } else if FLAG_ONLY_KEYS.contains(&key) && !value.eq_ignore_ascii_case("false") {
             let description = format!("{key}={value}: ZooKeeper ignores this key in zoo.cfg");
             add(
@@ -71,4 +74,18 @@ pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
         add(Blocker, description.to_owned(), "remove it from the member list, and set secureClientPort".to_owned());
     }
     found
+}
+
+/// Returns the form that ZooKeeper requires for `key`, if it cannot parse `value`.
+fn required_form(key: &str, value: &str) -> Option<&'static str> {
+    let (is_valid, form) = match key {
+        "jvm.pause.monitor" => (matches!(value.to_ascii_lowercase().as_str(), "true" | "false"), "true or false"),
+        _ if LONG_DECIMAL_KEYS.contains(&key) => (value.parse::<i64>().is_ok(), "a decimal number"),
+        _ if DECIMAL_KEYS.contains(&key) => {
+            let form = if key == "autopurge.purgeInterval" { "a decimal number of hours" } else { "a decimal number" };
+            (value.parse::<i32>().is_ok(), form)
+        }
+        _ => return None,
+    };
+    (!is_valid).then_some(form)
 }
