@@ -308,6 +308,24 @@ fn rollback_checks_the_values_of_the_pause_monitor() {
     }
 }
 
+/// Regression test: `--back` stopped a member although one of its files had a byte order mark, which only Menagerie
+/// skips.
+#[test]
+fn rollback_reports_a_byte_order_mark() {
+    for (name, prefix, expected_code, expected) in [
+        ("zoo.cfg", "\u{feff}", 1, "zoo.cfg starts with a byte order mark"),
+        ("data/myid", "\u{feff}", 1, "myid starts with a byte order mark"),
+        ("zoo.cfg", "\u{feff}# comment\n", 0, "No blockers"),
+    ] {
+        let home = tempfile::tempdir().unwrap();
+        let file = stub_ensemble(home.path(), "4lw.commands.whitelist=*", |_, text| text);
+        let marked = home.path().join(name);
+        fs::write(&marked, [prefix, fs::read_to_string(&marked).unwrap().as_str()].concat()).unwrap();
+        let (code, output) = run_migrate(&file, &["--back"]);
+        assert!(code == Some(expected_code) && output.contains(expected), "{name} {prefix:?}: {output}");
+    }
+}
+
 /// Makes a stub member answer as ZooKeeper.
 const AS_ZOOKEEPER: ResponseEdit = |_, text| text.replace("3.9.5-menagerie-0.1.0", "3.8.0-5a02a05");
 

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 use std::{fs, io};
 
-use menagerie_core::properties;
+use menagerie_core::properties::{self, PropertyEntry};
 use menagerie_core::server::config::DEFAULT_CLIENT_PORT;
 use menagerie_core::server::{FourLetterClient, ServerConfig};
 use menagerie_core::storage::{Disk, RealDisk};
@@ -172,10 +172,23 @@ fn inspect_member(file: &Path) -> Result<LocalMemberInfo, String> {
     let config = ServerConfig::from_args(&[file.display().to_string()]).map_err(|error| error.to_string())?;
     let text = fs::read(file).map_err(|error| error.to_string())?;
     let keys = properties::parse(&text).map_err(|error| error.to_string())?;
+    let bom_files = files_with_byte_order_mark(file, &config, &keys);
     let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
     let disk = disk_usage(&config);
     let tls_error = config.check_tls_stores().err().map(|error| error.to_string());
-    Ok(LocalMemberInfo { file: file.to_owned(), config, keys, disk, tls_error })
+    Ok(LocalMemberInfo { file: file.to_owned(), config, keys, disk, tls_error, bom_files })
+}
+
+/// Returns the member's files that ZooKeeper would misread because they start with a UTF-8 byte order mark.
+fn files_with_byte_order_mark(file: &Path, config: &ServerConfig, keys: &[PropertyEntry]) -> Vec<PathBuf> {
+    // Before a comment or an empty line in `zoo.cfg`, the mark only adds a key that ZooKeeper does not use.
+    let main = keys.first().filter(|first| first.line == 1).map(|_| file.to_owned());
+    let path_of =
+        |key: &str| keys.iter().rfind(|entry| entry.key == key).map(|entry| PathBuf::from(entry.value.trim()));
+    let my_id = Some(config.data_dir.join("myid"));
+    let files = [main, my_id, path_of("dynamicConfigFile"), path_of("java.security.auth.login.config")];
+    let has_mark = |file: &PathBuf| fs::read(file).is_ok_and(|bytes| bytes.starts_with("\u{feff}".as_bytes()));
+    files.into_iter().flatten().filter(has_mark).collect()
 }
 
 fn disk_usage(config: &ServerConfig) -> DataDirCheckResult {
@@ -238,7 +251,10 @@ mod tests {
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
         let file = PathBuf::from("zoo.cfg");
         let disk = DataDirCheckResult::default();
-        BTreeMap::from([(id, LocalMemberInfo { file, config, keys: Vec::new(), disk, tls_error: None })])
+        BTreeMap::from([(
+            id,
+            LocalMemberInfo { file, config, keys: Vec::new(), disk, tls_error: None, bom_files: Vec::new() },
+        )])
     }
 
     /// Regression test: three members on one machine were all assigned the client port of the one whose file was given.

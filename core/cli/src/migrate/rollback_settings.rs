@@ -68,6 +68,10 @@ pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
             );
         }
     }
+    for file in &local.bom_files {
+        let description = format!("{} starts with a byte order mark, which ZooKeeper reads as text", file.display());
+        add(Blocker, description, "save the file without a byte order mark; no restart is needed".to_owned());
+    }
     let mut members = local.config.ensemble.iter().flat_map(|list| list.members.values());
     if members.any(|member| member.secure_client.is_some()) {
         let description = "a server.N line names a secure client port, which ZooKeeper 3.9 and earlier cannot parse";

@@ -49,6 +49,8 @@ pub(super) struct LocalMemberInfo {
     pub(super) disk: DataDirCheckResult,
     /// The reason why Menagerie cannot load the TLS key and trust stores, if it cannot.
     pub(super) tls_error: Option<String>,
+    /// Files that ZooKeeper would misread because they start with a byte order mark.
+    pub(super) bom_files: Vec<PathBuf>,
 }
 
 /// The inaccessible files, the free space and the largest snapshot in a member's directories.

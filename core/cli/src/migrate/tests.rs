@@ -69,6 +69,7 @@ fn healthy() -> EnsembleSurvey {
         keys: Vec::new(),
         disk,
         tls_error: None,
+        bom_files: Vec::new(),
     };
     let local = BTreeMap::from([(1, local)]);
     EnsembleSurvey { ensemble, members, unidentified: Vec::new(), local, invalid_files: Vec::new() }
