@@ -3,6 +3,7 @@
 mod audit_text;
 mod escape;
 mod rate_limit;
+mod retention;
 mod stderr;
 
 use std::io::{self, IsTerminal};
@@ -21,6 +22,7 @@ use tracing_subscriber::{Layer, Registry};
 use audit_text::AuditTextFormatter;
 use escape::EscapingFieldFormatter;
 use rate_limit::RateLimitedFormatter;
+use retention::{PruningAppender, is_daily_file};
 use stderr::StderrWriter;
 pub(crate) use stderr::{flush, start_queue};
 
@@ -98,21 +100,21 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedLayer, A
     if is_occupied(file, &name) {
         return Err(AuditFileError::Occupied(file.display().to_string()));
     }
-    // The appender makes room for a new file at every start, even if the current day's file exists.
-    let builder = RollingFileAppender::builder().rotation(Rotation::DAILY).max_log_files(audit.max_files + 1);
+    let builder = RollingFileAppender::builder().rotation(Rotation::DAILY);
     let builder = builder.filename_prefix(&*name).latest_symlink(&*name);
-    // The appender uses the directory in the link's target, and cannot list an empty path to delete old files.
+    // The appender uses the directory in the link's target, and an empty path cannot be listed to delete old files.
     let absolute = std::path::absolute(file).unwrap_or_else(|_| file.clone());
-    let opened = builder.build(absolute.parent().unwrap_or(&absolute));
+    let directory = absolute.parent().unwrap_or(&absolute);
+    let opened = builder.build(directory);
     let opened = opened.map_err(|source| AuditFileError::Create { file: file.display().to_string(), source })?;
-    Ok(audit_layer(audit.format, opened))
+    Ok(audit_layer(audit.format, PruningAppender::new(opened, directory.to_owned(), name, audit.max_files)))
 }
 
 /// Returns whether `file`, whose file name is `name`, exists and is not a link to one of its daily files. The appender
 /// would delete it to create that link.
 fn is_occupied(file: &Path, name: &str) -> bool {
     match file.read_link() {
-        Ok(target) => !target.file_name().unwrap_or_default().to_string_lossy().starts_with(&format!("{name}.")),
+        Ok(target) => !is_daily_file(&target.file_name().unwrap_or_default().to_string_lossy(), name),
         Err(_) => file.exists(),
     }
 }
@@ -175,5 +177,20 @@ mod tests {
         fs::write(&daily, "records").unwrap();
         assert!(can_open(&file, 1));
         assert_eq!(fs::read_to_string(&daily).unwrap(), "records");
+    }
+
+    /// Regression test: every file whose name started with that of `audit.file` counted as a daily file, and could be
+    /// deleted.
+    #[test]
+    fn only_own_daily_files_are_deleted() {
+        let directory = tempfile::tempdir().unwrap();
+        let kept = ["audit.log.1", "audit.log.2.2020-01-01", "audit.log.2020-01-01.gz", "audit.log.2020-01-03"];
+        let deleted = ["audit.log.2020-01-01", "audit.log.2020-01-02"];
+        for name in kept.into_iter().chain(deleted) {
+            fs::write(directory.path().join(name), "records").unwrap();
+        }
+        assert!(can_open(&directory.path().join("audit.log"), 1));
+        assert_eq!(kept.map(|name| directory.path().join(name).exists()), [true; 4]);
+        assert_eq!(deleted.map(|name| directory.path().join(name).exists()), [false; 2]);
     }
 }
