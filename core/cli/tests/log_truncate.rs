@@ -1,11 +1,16 @@
 //! Tests `menagerie log truncate` and the other offline tools with unusual locations of the files, or damaged ends.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
-use menagerie_core::storage::{DAMAGED_FILE, WATERMARKS_FILE};
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::{DAMAGED_FILE, RealDisk, WATERMARKS_FILE};
+use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
+use menagerie_core::wire::{Acl, Zxid};
 
 use crate::offline_files;
 use crate::program::{menagerie, stderr};
@@ -81,6 +86,30 @@ fn truncate_refuses_a_snapshot_directory_that_contains_logs() {
     for path in [other.join(WATERMARKS_FILE), other.join("snapshot.4b"), logs.join("log.4d")] {
         assert!(path.exists(), "{}", path.display());
     }
+}
+
+/// Regression test: `--snapshots` could name the `dataDir` of another server if that directory contained no logs.
+#[test]
+fn truncate_refuses_the_snapshots_of_another_history() {
+    let home = offline_files::prepare();
+    let (logs, _) = separate_directories(home.path());
+    let other = home.path().join("other");
+    fs::create_dir(&other).unwrap();
+    let mut tree = DataTree::new();
+    for zxid in [0x20, 0x40] {
+        let path = format!("/other-{zxid}");
+        let txn =
+            Txn::Create(false, CreateTxn { path, data: None, acl: Acl::open(), ephemeral: false, parent_cversion: -1 });
+        let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
+        tree.apply(&header, &txn, &mut Vec::new());
+        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+        snapshot::write(&RealDisk, &other, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    }
+    let mut command = menagerie();
+    command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&other).arg(&logs);
+    let output = command.output().unwrap();
+    assert!(output.status.code() == Some(3) && stderr(&output).contains("the same server"), "{output:?}");
+    assert!(other.join("snapshot.40").exists() && logs.join("log.4d").exists());
 }
 
 /// Regression test: if `--snapshots` was forgotten, the error said that every snapshot in the log directory is newer.

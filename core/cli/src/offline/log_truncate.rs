@@ -7,11 +7,13 @@ use std::io::Write;
 use std::path::{Path, PathBuf};
 
 use menagerie_core::storage::disk::WritableFile;
+use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
-    Disk, Error, LogIterator, LogReader, RealDisk, WATERMARKS_FILE, base_snapshot, check_file_locations, commit_marker,
-    forget_history, lock, log_files, snapshot_files,
+    Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot, check_file_locations,
+    commit_marker, forget_history, lock, log_files, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
+use menagerie_core::wire::txn::DIGEST_VERSION;
 
 use super::chunks::NonZeroChunkReader;
 use super::options::LogTruncateOptions;
@@ -19,6 +21,7 @@ use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, open_files,
 use crate::owner::{self, DirectoryOwner};
 
 const ZEROS: [u8; 4096] = [0; 4096];
+const SAME_SERVER_HINT: &str = "DIR and --snapshots must be the dataLogDir and the dataDir of the same server";
 
 /// The file changes that a truncation requires.
 struct TruncatePlan {
@@ -40,13 +43,14 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
         None => log_dir.clone(),
     };
     check_file_locations(&RealDisk, &snap_dir, &log_dir).map_err(|error| match error {
-        Error::Misplaced { .. } => OfflineToolError::Refused(format!(
-            "{error}\n  hint: DIR and --snapshots must be the dataLogDir and the dataDir of the same server"
-        )),
+        Error::Misplaced { .. } => OfflineToolError::Refused(format!("{error}\n  hint: {SAME_SERVER_HINT}")),
         _ => OfflineToolError::from(error),
     })?;
     // The locks are held until the end, so that no Menagerie server can start meanwhile.
     let _locks = lock_directories(&log_dir, &snap_dir)?;
+    if !RealDisk.is_same_dir(&snap_dir, &log_dir) {
+        check_same_history(tool, &log_dir, &snap_dir, options.limits.max_buffer)?;
+    }
     let plan = plan(tool, options, &log_dir, &snap_dir)?;
     tool.progress.finish_and_clear();
     if plan.snapshots.is_empty() && plan.logs.is_empty() && plan.cut.is_none() {
@@ -96,6 +100,52 @@ fn lock_directories(
         locks.push(lock(&RealDisk, dir)?);
     }
     Ok(locks)
+}
+
+/// Refuses snapshots of another history than the log's. One matching digest is enough, because the truncation may be
+/// meant to remove snapshots of a tree that has diverged.
+fn check_same_history(
+    tool: &OfflineToolContext<'_>,
+    log_dir: &Path,
+    snap_dir: &Path,
+    max_buffer: usize,
+) -> Result<(), OfflineToolError> {
+    let mut has_mismatch = false;
+    for file in snapshot_files(tool.disk.as_ref(), snap_dir)?.iter().rev() {
+        tool.start_progress(&file.path);
+        match digest_matches_log(tool, file, log_dir, max_buffer) {
+            Ok(Some(true)) => return Ok(()),
+            Ok(Some(false)) => has_mismatch = true,
+            // `plan` reports an unreadable file if the truncation needs it.
+            Ok(None) | Err(_) => {}
+        }
+    }
+    if has_mismatch {
+        return Err(OfflineToolError::Refused(format!(
+            "the snapshots in {} and the log in {} have different tree digests\n  hint: {SAME_SERVER_HINT}",
+            snap_dir.display(),
+            log_dir.display()
+        )));
+    }
+    Ok(())
+}
+
+/// Returns whether the snapshot and the log record the same tree digest for the snapshot's last transaction, or `None`
+/// if either records none.
+fn digest_matches_log(
+    tool: &OfflineToolContext<'_>,
+    file: &SnapshotFile,
+    log_dir: &Path,
+    max_buffer: usize,
+) -> Result<Option<bool>, Error> {
+    let mut reader = SnapshotReader::open(tool.disk.as_ref(), file, max_buffer)?;
+    // The digest is at the end of the file.
+    while reader.next_item()?.is_some() {}
+    let Some(recorded) = reader.digest() else { return Ok(None) };
+    let mut log = LogIterator::from_zxid(&tool.disk, log_dir, recorded.zxid, max_buffer)?;
+    let Some(entry) = log.next_entry()?.filter(|entry| entry.zxid == recorded.zxid) else { return Ok(None) };
+    let logged = entry.decode()?.digest.filter(|logged| logged.version == DIGEST_VERSION);
+    Ok(logged.map(|logged| logged.tree_digest == recorded.digest as i64))
 }
 
 fn plan(
