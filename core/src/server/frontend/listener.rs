@@ -506,8 +506,29 @@ impl SessionHandshake<'_> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::server::config::ThrottleConfig;
+    use crate::server::config::{FourLetterWhitelist, ThrottleConfig};
     use crate::server::frontend::connection::tests::{context, socket_pair};
+    use crate::state::watch::OneShotWatchKind;
+
+    /// Regression test: `wchs`, `wchp` and `wchc` scanned all watches in one step, which stalled writes.
+    #[tokio::test]
+    async fn watch_listings_let_writes_run_between_their_steps() {
+        let (mut context, _events) = context(&ThrottleConfig::default());
+        Arc::get_mut(&mut context).unwrap().config.four_letter_words = FourLetterWhitelist::all();
+        let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
+        let handle = ConnectionHandle::new(remote, context.clock, metrics, &context.registry);
+        for number in 0..1000 {
+            context.shared.watches().add(OneShotWatchKind::Data, &format!("/{number}"), 1).unwrap();
+        }
+        let summary = "1 connections watching 1000 paths\nTotal watches:1000\n";
+        // `wchc` lists no path, because the watcher has no session.
+        for (word, text, count) in [(*b"wchs", summary, 1), (*b"wchp", "/", 1000), (*b"wchc", "/", 0)] {
+            let mut answer = Box::pin(four_letter::answer(&context, &handle, word, 0));
+            assert!(poll_fn(|task| Poll::Ready(answer.as_mut().poll(task))).await.is_pending());
+            assert_eq!(context.shared.watches().len(), 1000, "the table is unlocked between steps");
+            assert_eq!(answer.await.unwrap().matches(text).count(), count);
+        }
+    }
 
     /// Regression test: a connect request that the replica refused, for example during an election, still counted
     /// against the per-address session limit.

@@ -70,6 +70,9 @@ impl Default for WatchTable {
 }
 
 impl WatchTable {
+    /// The number of shards, for [`WatchTable::data_watches`].
+    pub const SHARDS: usize = SHARDS;
+
     /// Creates an empty table. `seed` seeds the path hash so that clients cannot choose paths that collide.
     pub fn with_seed(seed: u64) -> Self {
         WatchTable {
@@ -211,10 +214,10 @@ impl WatchTable {
         self.len == 0
     }
 
-    /// Returns each path that has data watches, with its watchers, in unspecified order. Used by the `wchs`, `wchc` and
-    /// `wchp` four-letter words.
-    pub fn data_watches(&self) -> impl Iterator<Item = (&str, impl Iterator<Item = WatcherId>)> {
-        let paths = self.paths.iter().flat_map(WatchPathTable::iter);
+    /// Returns each path in one shard that has data watches, with its watchers, in unspecified order. A path never
+    /// changes its shard, so the table may be modified between the calls for different shards.
+    pub fn data_watches(&self, shard: usize) -> impl Iterator<Item = (&str, impl Iterator<Item = WatcherId>)> {
+        let paths = self.paths.get(shard).into_iter().flat_map(WatchPathTable::iter);
         let with_data_watches = paths.filter(|(_, watchers)| watchers.with_mode(DATA_MODES).next().is_some());
         with_data_watches.map(|(path, watchers)| (path, watchers.with_mode(DATA_MODES)))
     }

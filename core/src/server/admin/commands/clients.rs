@@ -81,20 +81,30 @@ pub(super) fn dump(context: &ServerContext) -> AdminResult {
 }
 
 pub(super) fn watch_summary(context: &ServerContext) -> Value {
-    let (connections, paths, total) = watches::summary(context);
+    let (connections, paths, total) = block_on(watches::summary(context));
     json!({ "num_connections": connections, "num_paths": paths, "num_total_watches": total })
 }
 
 pub(super) fn watches(context: &ServerContext) -> Value {
-    json!({ "session_id_to_watched_paths": watches::by_session(context) })
+    json!({ "session_id_to_watched_paths": by_session(context) })
 }
 
 pub(super) fn watches_by_path(context: &ServerContext) -> Value {
     let mut by_path: BTreeMap<String, Vec<i64>> = BTreeMap::new();
-    for (session, paths) in watches::by_session(context) {
+    for (session, paths) in by_session(context) {
         for path in paths {
             by_path.entry(path).or_default().push(session);
         }
     }
     json!({ "path_to_session_ids": by_path })
+}
+
+fn by_session(context: &ServerContext) -> BTreeMap<i64, Vec<String>> {
+    let mut by_session: BTreeMap<i64, Vec<String>> = BTreeMap::new();
+    block_on(watches::for_each_path(context, |path, sessions| {
+        for session in sessions {
+            by_session.entry(session).or_default().push(path.to_owned());
+        }
+    }));
+    by_session
 }

@@ -12,6 +12,9 @@ use super::connections::address;
 use crate::server::ServerContext;
 use crate::server::mailbox::LoopEvent;
 
+/// The output size in bytes after which the listing of ephemeral znodes yields to other tasks.
+const BYTES_PER_STEP: usize = 64 << 10;
+
 /// Returns the `dump` output, or `None` if the server is stopping.
 pub(super) async fn dump(context: &ServerContext) -> Option<String> {
     let mut text = String::from("SessionTracker dump:\n");
@@ -26,7 +29,7 @@ pub(super) async fn dump(context: &ServerContext) -> Option<String> {
         let label = if context.config.has_local_sessions() { "Global Session" } else { "Session" };
         buckets(&mut text, context, label, sessions);
     }
-    ephemerals(&mut text, context);
+    ephemerals(&mut text, context).await;
     text += "Connections dump:\n";
     buckets(&mut text, context, "Connections", connections(context));
     Some(text)
@@ -67,15 +70,25 @@ fn buckets(text: &mut String, context: &ServerContext, label: &str, buckets: BTr
     }
 }
 
-fn ephemerals(text: &mut String, context: &ServerContext) {
-    let tree = context.shared.tree();
-    let sessions: Vec<i64> = tree.sessions_with_ephemerals().collect();
+/// Writes the ephemeral znodes of each session. Locks the tree for one session at a time, so that writes continue.
+async fn ephemerals(text: &mut String, context: &ServerContext) {
+    let sessions: Vec<i64> = context.shared.tree().sessions_with_ephemerals().collect();
     let _ = writeln!(text, "ephemeral nodes dump:\nSessions with Ephemerals ({}):", sessions.len());
+    let mut step_start = text.len();
     for session in sessions {
-        let _ = writeln!(text, "0x{session:x}:");
-        for path in tree.ephemerals(session) {
-            let _ = writeln!(text, "\t{path}");
+        ephemerals_of(text, context, session);
+        if text.len() - step_start >= BYTES_PER_STEP {
+            step_start = text.len();
+            tokio::task::yield_now().await;
         }
+    }
+}
+
+fn ephemerals_of(text: &mut String, context: &ServerContext, session: i64) {
+    let _ = writeln!(text, "0x{session:x}:");
+    let tree = context.shared.tree();
+    for path in tree.ephemerals(session) {
+        let _ = writeln!(text, "\t{path}");
     }
 }
 

@@ -40,6 +40,12 @@ enum FourLetterHandler {
     Directories,
     /// `dump`, which may query the event loop for session expiry times.
     Dump,
+    /// `wchs`, which yields to other tasks while it runs.
+    WatchSummary,
+    /// `wchp`, which yields to other tasks while it runs.
+    WatchesByPath,
+    /// `wchc`, which yields to other tasks while it runs.
+    WatchesBySession,
     Monitor,
 }
 
@@ -86,6 +92,9 @@ pub(crate) async fn answer(
         }
         FourLetterHandler::Directories => environment::dirs(context).await,
         FourLetterHandler::Dump => dump::dump(context).await,
+        FourLetterHandler::WatchSummary => Some(watches::wchs(context).await),
+        FourLetterHandler::WatchesByPath => Some(watches::wchp(context).await),
+        FourLetterHandler::WatchesBySession => Some(watches::wchc(context).await),
         FourLetterHandler::Monitor => monitor::mntr(context).await,
     }
 }
@@ -107,9 +116,6 @@ fn find(word: &str) -> Option<FourLetterHandler> {
         "cons" => connections::cons,
         "conf" => environment::conf,
         "envi" => |_| environment::envi(),
-        "wchs" => watches::wchs,
-        "wchp" => watches::wchp,
-        "wchc" => watches::wchc,
         "hash" => server::hash,
         "crst" => server::crst,
         "srst" => server::srst,
@@ -117,6 +123,9 @@ fn find(word: &str) -> Option<FourLetterHandler> {
         "stmk" => return Some(FourLetterHandler::SetTraceMask),
         "dirs" => return Some(FourLetterHandler::Directories),
         "dump" => return Some(FourLetterHandler::Dump),
+        "wchs" => return Some(FourLetterHandler::WatchSummary),
+        "wchp" => return Some(FourLetterHandler::WatchesByPath),
+        "wchc" => return Some(FourLetterHandler::WatchesBySession),
         "mntr" => return Some(FourLetterHandler::Monitor),
         _ => return None,
     };

@@ -6,56 +6,70 @@ use std::fmt::Write;
 use std::sync::atomic::Ordering;
 
 use crate::server::ServerContext;
+use crate::state::watch::WatchTable;
 
-pub(super) fn wchs(context: &ServerContext) -> String {
-    let (connections, paths, total) = summary(context);
+pub(super) async fn wchs(context: &ServerContext) -> String {
+    let (connections, paths, total) = summary(context).await;
     format!("{connections} connections watching {paths} paths\nTotal watches:{total}\n")
 }
 
-/// Returns the number of watching connections, watched paths and data watches.
-pub(crate) fn summary(context: &ServerContext) -> (usize, usize, usize) {
-    let table = context.shared.watches();
+/// Returns the number of watching connections, watched paths and data watches. Unlocks the table and yields after each
+/// shard, so that writes continue.
+pub(crate) async fn summary(context: &ServerContext) -> (usize, usize, usize) {
     let (mut paths, mut total, mut watchers) = (0, 0, BTreeSet::new());
-    for (_, of_path) in table.data_watches() {
-        paths += 1;
-        for watcher in of_path {
-            total += 1;
-            watchers.insert(watcher);
+    for shard in 0..WatchTable::SHARDS {
+        let mut of_shard = Vec::new();
+        for (_, of_path) in context.shared.watches().data_watches(shard) {
+            paths += 1;
+            of_shard.extend(of_path);
         }
+        // Deduplicate outside the lock, so that a writer on another thread has time to acquire the lock.
+        total += of_shard.len();
+        watchers.extend(of_shard);
+        tokio::task::yield_now().await;
     }
     (watchers.len(), paths, total)
 }
 
-pub(super) fn wchp(context: &ServerContext) -> String {
+pub(super) async fn wchp(context: &ServerContext) -> String {
     let mut text = String::new();
-    for (path, watchers) in context.shared.watches().data_watches() {
+    for_each_path(context, |path, sessions| {
         let _ = writeln!(text, "{path}");
-        for session in watchers.filter_map(|watcher| session_of(context, watcher)) {
+        for session in sessions {
             let _ = writeln!(text, "\t0x{session:x}");
         }
-    }
+    })
+    .await;
     text + "\n"
 }
 
-pub(crate) fn by_session(context: &ServerContext) -> BTreeMap<i64, Vec<String>> {
-    let mut by_session: BTreeMap<i64, Vec<String>> = BTreeMap::new();
-    for (path, watchers) in context.shared.watches().data_watches() {
-        for session in watchers.filter_map(|watcher| session_of(context, watcher)) {
-            by_session.entry(session).or_default().push(path.to_owned());
+pub(super) async fn wchc(context: &ServerContext) -> String {
+    let mut by_session: BTreeMap<i64, String> = BTreeMap::new();
+    for_each_path(context, |path, sessions| {
+        for session in sessions {
+            let lines = by_session.entry(session).or_insert_with(|| format!("0x{session:x}\n"));
+            let _ = writeln!(lines, "\t{path}");
         }
-    }
-    by_session
+    })
+    .await;
+    by_session.into_values().collect::<String>() + "\n"
 }
 
-pub(super) fn wchc(context: &ServerContext) -> String {
-    let mut text = String::new();
-    for (session, paths) in by_session(context) {
-        let _ = writeln!(text, "0x{session:x}");
-        for path in paths {
-            let _ = writeln!(text, "\t{path}");
+/// Calls `visit` with each watched path and the sessions that watch it. Unlocks the table and yields after each shard,
+/// so that writes continue. A watch that is set or fires meanwhile may or may not be visited.
+pub(crate) async fn for_each_path(context: &ServerContext, mut visit: impl FnMut(&str, Vec<i64>)) {
+    for shard in 0..WatchTable::SHARDS {
+        let paths: Vec<(String, Vec<_>)> = context
+            .shared
+            .watches()
+            .data_watches(shard)
+            .map(|(path, watchers)| (path.to_owned(), watchers.collect()))
+            .collect();
+        for (path, watchers) in paths {
+            visit(&path, watchers.into_iter().filter_map(|watcher| session_of(context, watcher)).collect());
         }
+        tokio::task::yield_now().await;
     }
-    text + "\n"
 }
 
 fn session_of(context: &ServerContext, watcher: u64) -> Option<i64> {
