@@ -266,6 +266,26 @@ fn audit_record_names_the_restore_step() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a snapshot or restore that was refused before it ran left no audit record.
+#[test]
+fn refused_snapshots_and_restores_are_audited() -> TestResult {
+    let (server, http) = http::server(&[("audit.enable", "true"), ("admin.snapshot.minIntervalSeconds", "3600")])?;
+    http.wait("/readyz", |reply| reply.status == 200)?;
+    let user = Some(SUPER_USER);
+    for (method, command, user, status, record) in [
+        ("GET", "snapshot", None, 401, "snapshot result=failure error=NOAUTH"),
+        ("POST", "restore", None, 401, "restore result=failure error=NOAUTH"),
+        ("GET", "snapshot", user, 200, "snapshot result=success"),
+        ("GET", "snapshot", user, 429, "snapshot result=failure error=THROTTLEDOP"),
+        ("POST", "restore?step=undo", user, 400, "restore arguments=undo result=failure error=BADARGUMENTS"),
+    ] {
+        assert_eq!(http.send(method, &format!("/commands/{command}"), user, &[])?.status, status, "{record}");
+        let is_logged = || server.log().replace('\t', " ").contains(&format!("operation={record}"));
+        assert!(wait::until(WAIT_TIMEOUT, is_logged), "{record}\n{}", server.log());
+    }
+    Ok(())
+}
+
 #[test]
 fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult {
     let jaas = JaasFile::new("ann", "ann-secret")?;

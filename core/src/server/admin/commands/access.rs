@@ -24,6 +24,16 @@ impl AdminCaller {
         let result = failure.map_or(audit::AuditOutcome::Success, audit::AuditOutcome::Failure);
         context.audit.log(|| AuditRecord::for_client(0, &self.ids, self.ip, self.command, result).arguments(arguments));
     }
+
+    /// Writes to the audit log that the command was refused with `error` before it ran.
+    pub(super) fn audit_refusal(&self, context: &ServerContext, arguments: Option<&str>, error: &AdminError) {
+        let code = match error.status {
+            StatusCode::BAD_REQUEST | StatusCode::CONFLICT => ErrorCode::BadArguments,
+            StatusCode::TOO_MANY_REQUESTS => ErrorCode::ThrottledOp,
+            _ => ErrorCode::SystemError,
+        };
+        self.audit(context, arguments, Some(code));
+    }
 }
 
 /// Slows down password guessing through an `Authorization: digest` header. Any password but the super user's is logged
@@ -58,16 +68,18 @@ pub(super) fn identities(context: &ServerContext, request: &HttpRequest) -> Opti
     Some(auth::authenticate(&context.auth, scheme, Some(credentials.as_bytes()), &ip).unwrap_or_default())
 }
 
-/// Requires the caller to be the super user.
+/// Requires the caller to be the super user, and audits a refusal.
 pub(super) fn require_super_user(
     context: &ServerContext,
     request: &HttpRequest,
     command: &'static str,
 ) -> Result<AdminCaller, AdminError> {
+    let ip = request.peer.address.ip();
     let Some(ids) = identities(context, request) else {
+        AdminCaller { ids: Vec::new(), ip, command }.audit(context, None, Some(ErrorCode::NoAuth));
         return Err(AdminError::new(StatusCode::UNAUTHORIZED, "Auth info is missing for the command"));
     };
-    let caller = AdminCaller { ids, ip: request.peer.address.ip(), command };
+    let caller = AdminCaller { ids, ip, command };
     if caller.ids.iter().any(|id| id.scheme == "super") {
         // A backup or restore takes long, and other connections must not evict it.
         request.peer.slot.keep();

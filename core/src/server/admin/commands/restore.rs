@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::access;
 use super::output::{AdminError, block_on, blocking, success};
-use super::transfers::{BackupTransferLock, SnapshotTransferTempDir, failed_at, parameter};
+use super::transfers::{BackupTransferGuard, BackupTransferLock, SnapshotTransferTempDir, failed_at, parameter};
 use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
@@ -26,20 +26,41 @@ use crate::server::{EventLoopPauseGuard, ServerContext, ZabRole};
 use crate::storage::{self, Backup, BackupError, EpochFile, RestoreOptions};
 use crate::wire::{ErrorCode, Zxid};
 
+type RestoreStepFn = fn(&ServerContext, &mut HttpRequest) -> Result<HttpResponse, AdminError>;
+
 pub(super) async fn handle(
     context: &Arc<ServerContext>,
     transfers: &BackupTransferLock,
     mut request: HttpRequest,
 ) -> Result<HttpResponse, AdminError> {
     let caller = access::require_super_user(context, &request, "restore")?;
+    let admitted = admit(context, transfers, &request)
+        .inspect_err(|error| caller.audit_refusal(context, request.query("step").as_deref(), error))?;
+    let Some((step, guard)) = admitted else { return blocking(context, status).await };
+    blocking(context, move |context| {
+        let restored = step(context, &mut request).inspect_err(|error| {
+            context.metrics.backups.restores_failed.add(1);
+            tracing::warn!(error = %error.error, "restore from backup failed");
+        });
+        caller.audit(context, request.query("step").as_deref(), restored.is_err().then_some(ErrorCode::SystemError));
+        drop(guard);
+        restored
+    })
+    .await
+}
+
+/// Checks that the requested step may run now, and returns it with the transfer lock. Returns `None` for `status`,
+/// which changes nothing and needs no lock.
+fn admit(
+    context: &ServerContext,
+    transfers: &BackupTransferLock,
+    request: &HttpRequest,
+) -> Result<Option<(RestoreStepFn, BackupTransferGuard)>, AdminError> {
     if !context.config.admin.restore_enabled {
         return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.restore.enabled=false"));
     }
-    let step: fn(&ServerContext, &mut HttpRequest) -> Result<HttpResponse, AdminError> = match request
-        .query("step")
-        .as_deref()
-    {
-        Some("status") => return blocking(context, status).await,
+    let step: RestoreStepFn = match request.query("step").as_deref() {
+        Some("status") => return Ok(None),
         Some("stage") => stage,
         Some("commit") => commit,
         Some("abort") => abort,
@@ -57,16 +78,7 @@ pub(super) async fn handle(
         .check_query(&["step", "zxid", "without_ephemerals", "epochs_ahead", "allow_fuzzy"])
         .map_err(|message| AdminError::new(StatusCode::BAD_REQUEST, message))?;
     let guard = transfers.try_lock(context).inspect_err(|_| context.metrics.backups.restores_limited.add(1))?;
-    blocking(context, move |context| {
-        let restored = step(context, &mut request).inspect_err(|error| {
-            context.metrics.backups.restores_failed.add(1);
-            tracing::warn!(error = %error.error, "restore from backup failed");
-        });
-        caller.audit(context, request.query("step").as_deref(), restored.is_err().then_some(ErrorCode::SystemError));
-        drop(guard);
-        restored
-    })
-    .await
+    Ok(Some((step, guard)))
 }
 
 /// Restores a standalone server in one request.

@@ -35,13 +35,8 @@ pub(super) async fn handle(
     request: &HttpRequest,
 ) -> Result<HttpResponse, AdminError> {
     let caller = access::require_super_user(context, request, "snapshot")?;
-    if !context.config.admin.snapshot_enabled {
-        return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.snapshot.enabled=false"));
-    }
-    let is_streamed = parameter(request, "streaming", true)?;
-    require_leader(context)?;
-    let guard =
-        lock_and_rate_limit(context, transfers).inspect_err(|_| context.metrics.backups.snapshots_limited.add(1))?;
+    let (guard, is_streamed) =
+        admit(context, transfers, request).inspect_err(|error| caller.audit_refusal(context, None, error))?;
     blocking(context, move |context| {
         let result = take_snapshot(context, guard, is_streamed).inspect_err(|error| {
             context.metrics.backups.snapshots_failed.add(1);
@@ -55,6 +50,22 @@ pub(super) async fn handle(
         result
     })
     .await
+}
+
+/// Checks that a snapshot may be taken now. Returns the transfer lock, and whether the response contains the snapshot.
+fn admit(
+    context: &ServerContext,
+    transfers: &BackupTransferLock,
+    request: &HttpRequest,
+) -> Result<(BackupTransferGuard, bool), AdminError> {
+    if !context.config.admin.snapshot_enabled {
+        return Err(AdminError::new(StatusCode::SERVICE_UNAVAILABLE, "disabled by admin.snapshot.enabled=false"));
+    }
+    let is_streamed = parameter(request, "streaming", true)?;
+    require_leader(context)?;
+    let guard =
+        lock_and_rate_limit(context, transfers).inspect_err(|_| context.metrics.backups.snapshots_limited.add(1))?;
+    Ok((guard, is_streamed))
 }
 
 /// Fails if this member has no leader, because its tree may then contain uncommitted transactions.
