@@ -105,9 +105,8 @@ impl Replica {
                     // Re-encode the multi without null strings, because the leader may be a ZooKeeper server that
                     // treats them differently.
                     None => (multi.to_bytes(), create2_indexes(&multi), None),
-                    // Only a Menagerie leader can validate an extension. A learner recognizes one by its support for
-                    // comparing digests.
-                    Some(steps) if self.peer.compares_digests() => (request.body.clone(), Vec::new(), Some(steps)),
+                    // Only a Menagerie leader can validate an extension.
+                    Some(steps) if self.peer.leader_runs_menagerie() => (request.body.clone(), Vec::new(), Some(steps)),
                     Some(_) => return self.forward_sync(request, Err(ErrorCode::Unimplemented)),
                 },
                 Ok(_) => plain(),

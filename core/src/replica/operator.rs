@@ -47,7 +47,7 @@ impl Replica {
             return self.perform_action(id, &request.body, &request.ids, origin);
         }
         let (session, op, body) = match to_end {
-            _ if self.peer.compares_digests() => (id, OpCode::OperatorAction, request.body.clone()),
+            _ if self.peer.leader_runs_menagerie() => (id, OpCode::OperatorAction, request.body.clone()),
             // A ZooKeeper leader accepts `closeSession` from any member, and for any session id.
             Some(session) if self.shared.has_session(session) => (session, OpCode::CloseSession, Bytes::new()),
             Some(_) => return self.answer_action(conn, ErrorCode::UnknownSession),

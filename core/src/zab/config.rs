@@ -64,8 +64,8 @@ pub struct ZabConfig {
     pub max_diff_syncs: usize,
     /// Whether the members compare their trees. If so, the caller must answer [`super::ZabOutput::DigestRequested`].
     pub compares_digests: bool,
-    /// Whether this member, as leader, tells learners if all connected members are Menagerie servers. It does so in its
-    /// replies to their lag probes (`ZabInput::Probe`).
+    /// Whether this member identifies itself to its leader as a Menagerie server. As leader, it then also tells
+    /// learners if all connected members are Menagerie servers, in its replies to their lag probes (`ZabInput::Probe`).
     pub reports_member_software: bool,
     /// Whether this member has the secret for unguessable session passwords, and uses them in place of ZooKeeper's.
     pub protects_sessions: bool,

@@ -254,8 +254,16 @@ impl ZabPeer {
         }
     }
 
-    /// Returns whether the leader and all members connected to it are known to be Menagerie servers. They are
-    /// recognized by their support for digest comparison, so one with digests disabled does not count. A learner knows
+    /// Returns whether this member leads, or follows a leader that is known to be a Menagerie server.
+    pub fn leader_runs_menagerie(&self) -> bool {
+        match &self.state {
+            RoleState::Looking => false,
+            RoleState::Leading(_) => true,
+            RoleState::Learning(learner) => learner.leader_runs_menagerie,
+        }
+    }
+
+    /// Returns whether the leader and all members connected to it are known to be Menagerie servers. A learner knows
     /// the answer as of its last lag probe.
     pub fn has_only_menagerie_members(&self) -> bool {
         match &self.state {

@@ -3,7 +3,8 @@
 use super::ensemble::TestEnsemble;
 use super::*;
 
-/// Returns an ensemble whose members take each other for ZooKeeper servers, because they do not compare digests.
+/// Returns an ensemble whose members take each other for ZooKeeper servers, because they neither compare digests nor
+/// have `reports_member_software`.
 fn mixed_ensemble() -> TestEnsemble {
     TestEnsemble::with(|config| config.digest_enabled = false)
 }

@@ -22,6 +22,8 @@ pub mod version_flags {
     pub const NO_NEWER_HISTORY: i32 = 1 << 26;
     /// The learner may have lost data, so it neither votes nor leads.
     pub const HISTORY_LOST: i32 = 1 << 25;
+    /// The sender runs Menagerie. A leader sets this flag only for a learner that it has recognized.
+    pub const RUNS_MENAGERIE: i32 = 1 << 24;
     /// The follower offers to send its history to the elected leader, in case the leader's history is older.
     pub const OFFERS_HISTORY: i32 = 1 << 15;
 }

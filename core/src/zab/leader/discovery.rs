@@ -50,6 +50,8 @@ impl Leader {
             learner.members_version = info.config_version;
             let has_flag = |flag: i32| core.config.compares_digests && info.protocol_version & flag != 0;
             learner.compares_digests = has_flag(version_flags::COMPARES_DIGESTS);
+            learner.runs_menagerie =
+                learner.compares_digests || info.protocol_version & version_flags::RUNS_MENAGERIE != 0;
             learner.protects_sessions = info.protocol_version & version_flags::PROTECTS_SESSIONS != 0;
             learner.ignores_reconfig = info.protocol_version & version_flags::IGNORES_RECONFIG != 0;
             if has_flag(version_flags::DISPUTES_LEADER) {
@@ -128,6 +130,9 @@ impl Leader {
         {
             learner.stage = LearnerHandlerStage::EpochProposed;
             let mut flags = if learner.compares_digests { version_flags::COMPARES_DIGESTS } else { 0 };
+            if learner.runs_menagerie {
+                flags |= version_flags::RUNS_MENAGERIE;
+            }
             if learner.protects_sessions && core.config.protects_sessions {
                 flags |= version_flags::PROTECTS_SESSIONS;
             }

@@ -189,10 +189,10 @@ impl Leader {
         learner_stats
     }
 
-    /// Returns whether every identified learner compares digests, which a ZooKeeper server never does.
+    /// Returns whether every identified learner is known to be a Menagerie server.
     pub(in crate::zab) fn has_only_menagerie_learners(&self) -> bool {
         self.learners
             .values()
-            .all(|learner| learner.compares_digests || learner.stage == LearnerHandlerStage::Unidentified)
+            .all(|learner| learner.runs_menagerie || learner.stage == LearnerHandlerStage::Unidentified)
     }
 }

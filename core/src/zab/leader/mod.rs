@@ -78,6 +78,8 @@ struct LearnerHandler {
     awaiting_ack_since_ms: Option<u64>,
     /// The last zxid whose effects the learner's fuzzy snapshot may contain. UPTODATE must follow its commit.
     fuzzy_through: Zxid,
+    /// Whether the learner is known to be a Menagerie server.
+    runs_menagerie: bool,
     /// Whether the learner exchanges DIGEST packets.
     compares_digests: bool,
     /// Whether the learner can check unguessable session passwords.
@@ -309,6 +311,7 @@ impl Leader {
             acked: Zxid::ZERO,
             awaiting_ack_since_ms: None,
             fuzzy_through: Zxid::ZERO,
+            runs_menagerie: false,
             compares_digests: false,
             protects_sessions: false,
             ignores_reconfig: false,

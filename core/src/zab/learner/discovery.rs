@@ -12,6 +12,9 @@ impl Learner {
     pub(super) fn register(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         let zxid = Zxid::new(core.epochs.accepted(), 0);
         let mut protocol_version = PROTOCOL_VERSION;
+        if core.config.reports_member_software {
+            protocol_version |= version_flags::RUNS_MENAGERIE;
+        }
         if core.config.compares_digests {
             protocol_version |= version_flags::COMPARES_DIGESTS;
         }
@@ -62,6 +65,7 @@ impl Learner {
         };
         self.epoch = epoch;
         self.compares_digests = core.config.compares_digests && protocol_version & version_flags::COMPARES_DIGESTS != 0;
+        self.leader_runs_menagerie = protocol_version & version_flags::RUNS_MENAGERIE != 0;
         self.protects_sessions = protocol_version & version_flags::PROTECTS_SESSIONS != 0;
         self.checks_history_for_reconfigs = protocol_version & version_flags::IGNORES_RECONFIG != 0;
         self.stage = LearnerStage::PersistingAcceptedEpoch { seq, newly_accepted };

@@ -103,6 +103,8 @@ pub(super) struct Learner {
     snapshot_members: Option<EnsembleConfig>,
     /// The leader designated by the last committed reconfiguration.
     pub(super) designated: Option<ServerId>,
+    /// Whether the leader has identified itself as a Menagerie server.
+    pub(super) leader_runs_menagerie: bool,
     /// Whether the leader has agreed to exchange DIGEST packets.
     pub(super) compares_digests: bool,
     /// Whether both the leader and this member use unguessable session passwords.
@@ -155,6 +157,7 @@ impl Learner {
             wants_snapshot: false,
             snapshot_members: None,
             designated: None,
+            leader_runs_menagerie: false,
             compares_digests: false,
             protects_sessions: false,
             checks_history_for_reconfigs: false,

@@ -63,6 +63,18 @@ async fn move_leader(ensemble: &mut ProcessEnsemble, via: i64, to: i64) -> TestR
     Ok(())
 }
 
+/// Regression test: with `digest.enabled=false`, members took each other for ZooKeeper servers, so a follower refused
+/// to forward actions.
+#[tokio::test(flavor = "multi_thread")]
+async fn members_without_digests_recognize_each_other() -> TestResult {
+    let mut ensemble = http::three_members()?.0.set("digest.enabled", "false").start()?;
+    ensemble.wait_until_all_serve()?;
+    let follower = ensemble.follower()?;
+    let response = act(&ensemble.connect_string_of(&[follower]), limit("sasl:app", 5)).await?;
+    assert_eq!(response.err, 0, "{}", response.message);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn any_member_ends_a_session_of_any_member() -> TestResult {
     let mut ensemble = http::three_members()?.0.observer(3).start()?;

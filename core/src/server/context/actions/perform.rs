@@ -243,8 +243,7 @@ fn leader_error(code: ErrorCode) -> OperatorActionError {
         ErrorCode::OperationTimeout => "The leader changed or did not answer. Check the outcome before you try again.",
         ErrorCode::ReconfigInProgress => "The leader is already moving, or a reconfig is in progress. Try again.",
         ErrorCode::Unimplemented | ErrorCode::SessionMoved => {
-            "The leader runs ZooKeeper, which cannot do this: restart it to elect another leader. If it runs Menagerie \
-             with digest.enabled=false, send the action to the leader itself."
+            "The leader runs ZooKeeper, which cannot do this: restart it to elect another leader."
         }
         _ => return OperatorActionError::new(code, format!("The leader refused the action with {}.", code.name())),
     };
