@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use crate::support::task_cluster::{MasterWorkerFixture, completed, failure, number};
 use crate::support::{
     FaultProxy, LONG_SESSION_TIMEOUT, ProxyFault, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually,
-    lock_ignoring_poison, skip_time, soon,
+    lock_ignoring_poison, skip_time, soon, wait_for_fault,
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
@@ -272,13 +272,43 @@ async fn submitters_of_one_key_share_one_task_until_it_expires() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a delayed `requeue` deleted a newer dead letter with the same idempotency key, and submitted the
+/// input of the older one.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_requeue_keeps_a_newer_dead_letter_with_the_same_key() -> TestResult {
+    const TASK: &str = "task-long@again";
+    let cluster = MasterWorkerFixture::start().await?;
+    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let tasks = cluster.tasks().await?;
+    drop(tasks.submit_raw("long", "-1").key("again").result_ttl(SHORT).await?);
+    cluster.wait_for_children("tasks", 0).await?;
+
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    client.sync("/").await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    let delayed = cluster.tasks_on(&client);
+    let requeue = tokio::spawn(async move { delayed.requeue_raw(TASK).await.map(drop) });
+    wait_for_fault(&proxy).await?;
+    drop(tasks.submit_raw("long", "-2").key("again").result_ttl(SHORT).await?);
+    cluster.wait_for_children("tasks", 0).await?;
+    proxy.heal();
+    let requeued = soon("`requeue` returns", requeue).await??;
+    assert!(matches!(requeued, Err(Error::DeadLetterNotFound { .. })), "{requeued:?}");
+    let errors: Vec<_> = tasks.dead_letters().await?.into_iter().map(|letter| letter.error).collect();
+    assert_eq!(errors, ["xx"]);
+    tasks.delete_dead_letter(TASK).await?;
+    assert!(tasks.dead_letters().await?.is_empty());
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn uncollected_outcomes_dead_letters_and_receipts_expire() -> TestResult {
     let cluster = MasterWorkerFixture::start().await?;
     let tasks = cluster.tasks().await?;
     let kept = tasks.submit_raw("echo", "kept").result_ttl(Duration::from_hours(1)).await?;
     tasks.submit_raw("echo", "").await?.cancel().await?;
-    let failed = tasks.submit_raw("long", "-1").await?;
+    // The key gives the dead letter an ID child, which must expire with it.
+    let failed = tasks.submit_raw("long", "-1").key("failed").await?;
     // This submitter dies before it sees the reply.
     let (client, proxy) = cluster.service.client_with_proxy().await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));

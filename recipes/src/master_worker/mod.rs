@@ -84,6 +84,7 @@
 //! /assign/<worker>                  persistent   a worker's inbox
 //! /assign/<worker>/<task>           persistent   an assignment: `progress=0.25`, or any other data
 //! /dead/<task>                      persistent   a dead letter: the task record after its last attempt
+//! /dead/<task>/id-<id>              persistent   empty; created together with the dead letter if the task had an `id`
 //! /receipts/<guid>                  persistent   short-lived proof that a submit was applied
 //! ```
 //!
@@ -149,7 +150,8 @@
 //!
 //! A task that reuses an idempotency key has the path of the earlier task, and its version starts at 0 again. So the
 //! steps that end an attempt, progress reports and fenced writes also check that the task's `id-<id>` child exists.
-//! If the field does not match the child, the master corrects it and keeps the wrong ID as an invalid field.
+//! If the field does not match the child, the master corrects it and keeps the wrong ID as an invalid field. A dead
+//! letter is deleted in one multi with its own `id-<id>` child, so a late requeue or expiry cannot delete a newer one.
 //!
 //! After a lost reply, a submitter creates the same receipt again. Success means that the multi was not applied and no
 //! longer can be. Otherwise the receipt's czxid identifies the tasks, which are next to a sequence number that the

@@ -65,6 +65,11 @@ impl MasterWorkerPaths {
         [&self.dead, "/", task].concat()
     }
 
+    /// Returns the path of the child that distinguishes a dead letter from later ones with the same idempotency key.
+    pub(super) fn dead_letter_id(&self, task: &str, id: Uuid) -> String {
+        format!("{}/{task}/{ID_PREFIX}{id}", self.dead)
+    }
+
     /// Creates the cluster's directories if they are missing.
     ///
     /// They are persistent, because recreating `/tasks` would restart its sequence numbers.

@@ -167,6 +167,7 @@ impl TaskAssignment {
         if matches!(ending, TaskAssignmentEndReason::DeadLetter) {
             let letter = TaskRecord { id: None, ..record.clone() };
             ops.push(MasterWorkerMultiOp::Create(paths.dead_letter(task), letter.encode()));
+            ops.extend(record.id.map(|id| MasterWorkerMultiOp::Create(paths.dead_letter_id(task, id), Bytes::new())));
         }
         self.with_id_check(paths, ops)
     }
@@ -281,10 +282,33 @@ pub(super) async fn repair_id(
 pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWorkerPaths, error: &Error) -> bool {
     let Some(path) = error.path().filter(|path| relative(path, &paths.dead).is_some()) else { return false };
     if error.is_node_exists() {
-        optional(until_answered(|| client.delete(path, Version::Any)).await).is_ok()
+        delete_dead_letter(client, path).await.is_ok()
     } else {
         error.is_no_node() && ensure_directory(client, &paths.dead).await.is_ok()
     }
+}
+
+/// Deletes the dead letter at `path`, if there is one.
+pub(super) async fn delete_dead_letter(client: &Client, path: &str) -> Result<(), Error> {
+    match until_answered(|| client.delete(path, Version::Any)).await {
+        Err(error) if error.is_not_empty() => {}
+        deleted => return optional(deleted).map(drop),
+    }
+    let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
+    let delete = || znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any)).commit();
+    optional(until_answered(delete).await).map(drop)
+}
+
+/// Returns the znodes of the dead letter at `path` in deletion order, and its `Stat`. Returns `None` if it is missing.
+///
+/// A multi that deletes these znodes fails if a newer dead letter has taken the path, because that one has another ID
+/// child. A version check would not detect this: every dead letter has version 0.
+pub(super) async fn dead_letter_znodes(client: &Client, path: &str) -> Result<Option<(Vec<String>, Stat)>, Error> {
+    let Some((children, stat)) = optional(until_answered(|| client.get_children_with_stat(path)).await)? else {
+        return Ok(None);
+    };
+    let ids = children.iter().filter(|child| child.starts_with(ID_PREFIX)).map(|child| format!("{path}/{child}"));
+    Ok(Some((ids.chain([path.to_owned()]).collect(), stat)))
 }
 
 /// Returns `true` if a transition was rejected because its task or its assignment has changed.

@@ -4,11 +4,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use menagerie_core::client::{Error, Version};
+use menagerie_core::wire::Stat;
 use tracing::{info, warn};
 
 use super::term::MasterTerm;
 use crate::common::retry::{children_or_empty, until_answered};
 use crate::master_worker::batch::{AdaptiveMultiSender, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader};
+use crate::master_worker::transition::dead_letter_znodes;
 
 const SWEEPS_PER_TTL: u32 = 10;
 const MIN_SWEEP_INTERVAL: Duration = Duration::from_millis(100);
@@ -38,8 +40,9 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         for read in reader.read_some(&term.client, &paths[next..]).await? {
             if let Ok(Some((_, stat))) = read
                 && Duration::from_millis(now_ms.saturating_sub(stat.ctime.unsigned_abs())) >= ttl
+                && let Some(deletes) = plan_deletes(term, &paths[next], &stat).await?
             {
-                expired.push([MasterWorkerMultiOp::Delete(paths[next].clone())]);
+                expired.push(deletes);
                 newest = newest.max(stat.czxid.0);
             }
             next += 1;
@@ -57,7 +60,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     info!(directory, znodes = expired.len(), "deleting expired znodes");
     let (mut writer, mut rest) = (AdaptiveMultiSender::new(), expired);
     while !rest.is_empty() {
-        let batch = writer.fit(rest.iter().rev().map(|item| &item[..]));
+        let batch = writer.fit(rest.iter().rev().map(Vec::as_slice));
         let count = batch.len();
         match writer.commit(&term.client, &prefix, &batch).await? {
             TaskBatchOutcome::Committed(_) => rest.truncate(rest.len() - count),
@@ -77,4 +80,13 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         }
     }
     Ok(())
+}
+
+/// Returns the operations that delete the znode that `stat` describes, or `None` if that znode is already gone.
+async fn plan_deletes(term: &MasterTerm, path: &str, stat: &Stat) -> Result<Option<Vec<MasterWorkerMultiOp>>, Error> {
+    if stat.num_children == 0 {
+        return Ok(Some(vec![MasterWorkerMultiOp::Delete(path.to_owned())]));
+    }
+    let found = dead_letter_znodes(&term.client, path).await?.filter(|(_, current)| current.czxid == stat.czxid);
+    Ok(found.map(|(znodes, _)| znodes.into_iter().map(MasterWorkerMultiOp::Delete).collect()))
 }

@@ -40,8 +40,8 @@ pub(super) struct TaskCreateRequest {
     pub(super) data: Bytes,
     /// The task's name, if it has an idempotency key.
     pub(super) name: Option<String>,
-    /// The path of a dead letter to delete in the same multi.
-    pub(super) replaces: Option<String>,
+    /// The znodes of a dead letter to delete in the same multi.
+    pub(super) replaces: Vec<String>,
     pub(super) reply: oneshot::Sender<Result<String, Error>>,
 }
 
@@ -199,7 +199,7 @@ impl<'a> TaskCreator<'a> {
                 let id = TaskRecord::decode(&request.data).id?;
                 Some(MasterWorkerMultiOp::Create(self.paths.task_id(name, id), Bytes::new()))
             });
-            let delete_letter = request.replaces.clone().map(MasterWorkerMultiOp::Delete);
+            let delete_letter = request.replaces.iter().cloned().map(MasterWorkerMultiOp::Delete);
             items.push([create].into_iter().chain(create_id).chain(delete_letter).collect());
         }
         Ok(items)

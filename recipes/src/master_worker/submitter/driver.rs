@@ -86,7 +86,7 @@ impl TaskBatcherHandle {
         self: &Arc<Self>,
         data: Bytes,
         name: Option<String>,
-        replaces: Option<String>,
+        replaces: Vec<String>,
     ) -> impl Future<Output = Result<String, Error>> + Send + use<> {
         let (reply, replied) = oneshot::channel();
         // If the background task has ended, the send fails and drops `reply`, so the future returns an error.

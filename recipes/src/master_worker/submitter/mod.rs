@@ -13,7 +13,7 @@ mod submit;
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::Client;
 
 pub use self::dead_letter::DeadLetter;
 use self::driver::TaskBatcherHandle;
@@ -30,6 +30,7 @@ use super::record::{TaskHistory, TaskRecord};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::retry::until_answered;
+use crate::master_worker::transition::{dead_letter_znodes, delete_dead_letter};
 use crate::session::ambient::{self, on_client};
 
 /// A client that submits tasks to a master-worker cluster. It is cheap to clone, and continues across session expiries.
@@ -194,9 +195,7 @@ impl TaskClient {
     pub async fn delete_dead_letter(&self, task: &str) -> Result<(), Error> {
         check_name(task)?;
         let driver = self.driver().await?;
-        let path = driver.paths.dead_letter(task);
-        optional(until_answered(|| driver.client.delete(&path, Version::Any)).await)?;
-        Ok(())
+        Ok(delete_dead_letter(&driver.client, &driver.paths.dead_letter(task)).await?)
     }
 
     async fn requeue_with<O>(
@@ -209,13 +208,15 @@ impl TaskClient {
         let driver = self.driver().await?;
         let path = driver.paths.dead_letter(task);
         let not_found = || Error::DeadLetterNotFound { task: task.to_owned() };
+        // List before reading: if the listed ID child can still be deleted, the data belongs to the same dead letter.
+        let (znodes, _) = dead_letter_znodes(&driver.client, &path).await?.ok_or_else(not_found)?;
         let (data, _) = optional(until_answered(|| driver.client.get_data(&path)).await)?.ok_or_else(not_found)?;
         let record = TaskRecord { history: TaskHistory::default(), ..TaskRecord::decode(&data) };
         if let Some(expected) = kind {
             dead_letter::check_kind(task, &record.kind, expected)?;
         }
-        let name = match driver.create(record.encode(), None, Some(path)).await {
-            // The dead letter was removed after the read.
+        let name = match driver.create(record.encode(), None, znodes).await {
+            // The dead letter was removed or replaced after the read.
             Err(Error::Client(error)) if error.is_no_node() => return Err(not_found()),
             created => created?,
         };

@@ -213,7 +213,7 @@ impl<O: 'static> IntoFuture for SubmitTaskBuilder<O> {
             let (driver, span) = template.begin().await?;
             template.record.id = key.is_some().then(random::guid);
             let name = key.map(|key| keyed_name(&template.record.kind, &key));
-            let name = driver.create(template.encode(payload), name, None).await?;
+            let name = driver.create(template.encode(payload), name, Vec::new()).await?;
             if let Some(span) = &span {
                 span.record_task(&name);
             }
@@ -236,7 +236,7 @@ impl<'a, O: 'static> IntoFuture for SubmitAllTasksBuilder<'a, O> {
                 while !is_exhausted && pending.len() < MAX_PENDING_SUBMITS {
                     match payloads.next() {
                         Some(Ok(payload)) => {
-                            pending.push_back(Either::Left(driver.create(template.encode(payload), None, None)));
+                            pending.push_back(Either::Left(driver.create(template.encode(payload), None, Vec::new())));
                         }
                         Some(Err(error)) => pending.push_back(Either::Right(ready(Err(error.into())))),
                         None => is_exhausted = true,
