@@ -3,6 +3,7 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures_util::FutureExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
@@ -314,5 +315,27 @@ async fn status_shows_the_end_of_a_removed_znode() -> TestResult {
         }
         soon("the znode is absent", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent))).await??;
     }
+    Ok(())
+}
+
+/// Regression test: while another owner's znode occupied the path, every update stayed in memory, even after its caller
+/// had stopped waiting. Group members and service registrations had the same bug.
+#[tokio::test]
+async fn abandoned_updates_do_not_accumulate_while_displaced() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (other, path) = (service.client().await?, service.path("kept"));
+    let node = PersistentNode::start(&path, PersistentNodeKind::Ephemeral, "").on(&client).await?;
+    let mut status = node.status();
+    other.multi().delete(&path, Version::Any).create(&path, "", CreateMode::Ephemeral).commit().await?;
+    soon("the znode is displaced", status.wait_for(|status| matches!(status, PersistentNodeStatus::Absent))).await??;
+
+    let updates: Vec<_> = (0..1000_u32).map(|number| Bytes::from(number.to_string())).collect();
+    for update in &updates {
+        assert!(node.set(update.clone()).now_or_never().is_none());
+    }
+    let retained = updates.iter().filter(|update| !update.is_unique()).count();
+    assert!(retained < 100, "{retained} updates are still in memory");
+    other.delete(&path, Version::Any).await?;
+    eventually("the newest update is written", || data(&other, &path), |data| data.as_deref() == Some("999")).await?;
     Ok(())
 }

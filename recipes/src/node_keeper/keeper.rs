@@ -2,11 +2,11 @@
 //! session expiry.
 
 use std::future::pending;
-use std::sync::{Arc, Mutex, OnceLock, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError, Weak};
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, ClientCloseDelayGuard, CreateOptions, WeakClient};
-use tokio::sync::{mpsc, oneshot, watch};
+use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tracing::debug;
 
 use super::reconcile::NodeReconciler;
@@ -14,6 +14,10 @@ use super::spec::{NodeSpec, PersistentNodeStatus};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::session::binding::next_session;
 use crate::session::outage::OutageLimit;
+
+/// The number of recent updates that are kept even if their callers have stopped waiting. If the server rejects an
+/// update, the one before it is written instead.
+const MIN_RETAINED_UPDATES: usize = 16;
 
 /// New data for the znode, and the channel on which to confirm the write.
 type NodeKeeperSetDataRequest = (Bytes, NodeKeeperReplySender);
@@ -36,7 +40,8 @@ pub(crate) struct NodeKeeper {
     client: WeakClient,
     path: String,
     create_options: CreateOptions,
-    updates: mpsc::UnboundedSender<NodeKeeperSetDataRequest>,
+    /// The task owns the queue, so that its end drops the reply senders.
+    updates: Weak<UpdateQueue>,
     reverted: RevertedData,
     remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
@@ -62,7 +67,8 @@ impl Drop for NodeKeeper {
 impl NodeKeeper {
     /// Spawns the task. After an expiry it continues in a new session, unless the client is bound.
     pub(crate) fn start(spec: NodeSpec) -> Self {
-        let (updates, updates_rx) = mpsc::unbounded_channel();
+        let queue = Arc::new(UpdateQueue::default());
+        let updates = Arc::downgrade(&queue);
         let (remove_tx, remove_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (displaced_tx, is_displaced) = watch::channel(false);
@@ -70,7 +76,7 @@ impl NodeKeeper {
         let reverted = RevertedData::default();
         let desired = DesiredData {
             written: spec.data.clone(),
-            updates: updates_rx,
+            updates: queue,
             waiting: Vec::new(),
             is_reverting: false,
             reverted: Arc::clone(&reverted),
@@ -146,8 +152,13 @@ impl NodeKeeper {
         let (reply, reply_rx) = oneshot::channel();
         let mut reverted = self.reverted.lock().unwrap_or_else(PoisonError::into_inner);
         *reverted = None;
-        // If the task has ended, the failed send drops `reply`, and the future below returns the task's error.
-        drop(self.updates.send((data, reply)));
+        // If the task has ended, `reply` is dropped, and the future below returns the task's error.
+        if let Some(queue) = self.updates.upgrade() {
+            push_update(&mut queue.lock(), (data, reply));
+            queue.added.notify_one();
+        } else {
+            drop(reply);
+        }
         drop(reverted);
         let written = async move { reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error())) };
         Ok(self.outage_limit.apply(&self.path, written))
@@ -176,11 +187,43 @@ impl NodeKeeper {
     }
 }
 
+/// The updates that the task has not received yet, oldest first.
+#[derive(Default)]
+struct UpdateQueue {
+    updates: Mutex<Vec<NodeKeeperSetDataRequest>>,
+    added: Notify,
+}
+
+impl UpdateQueue {
+    fn lock(&self) -> MutexGuard<'_, Vec<NodeKeeperSetDataRequest>> {
+        self.updates.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn is_empty(&self) -> bool {
+        self.lock().is_empty()
+    }
+}
+
+/// Appends `update`, and discards old updates whose callers have stopped waiting. The memory is therefore bounded by
+/// the number of waiting callers, however long the znode cannot be written.
+fn push_update(updates: &mut Vec<NodeKeeperSetDataRequest>, update: NodeKeeperSetDataRequest) {
+    // Scan only a full vector, and leave it at most half full, so that the amortized cost is constant.
+    if updates.len() == updates.capacity() {
+        let mut newer = updates.len();
+        updates.retain(|(_, reply)| {
+            newer -= 1;
+            newer < MIN_RETAINED_UPDATES || !reply.is_closed()
+        });
+        updates.reserve(updates.len());
+    }
+    updates.push(update);
+}
+
 /// The data that the znode should have, and the queue of updates to it.
 struct DesiredData {
     /// The data that was written last, or the initial data.
     written: Bytes,
-    updates: mpsc::UnboundedReceiver<NodeKeeperSetDataRequest>,
+    updates: Arc<UpdateQueue>,
     /// The updates that are waiting for their data, or newer data, to be written. The last one is the desired data.
     waiting: Vec<NodeKeeperSetDataRequest>,
     /// Set from a rejection until the next success. New updates stay queued meanwhile, so that a stream of rejected
@@ -192,19 +235,19 @@ struct DesiredData {
 impl DesiredData {
     /// Receives the queued updates, unless `is_reverting` is set, and returns the desired data.
     fn latest(&mut self) -> Bytes {
-        while !self.is_reverting
-            && let Ok(update) = self.updates.try_recv()
-        {
-            self.waiting.push(update);
+        if !self.is_reverting {
+            let received = std::mem::take(&mut *self.updates.lock());
+            for update in received {
+                push_update(&mut self.waiting, update);
+            }
         }
         self.waiting.last().map_or(&self.written, |(data, _)| data).clone()
     }
 
-    /// Waits for the next update.
-    async fn changed(&mut self) {
-        match self.updates.recv().await {
-            Some(update) => self.waiting.push(update),
-            None => pending().await,
+    /// Waits until an update is queued.
+    async fn changed(&self) {
+        while self.updates.is_empty() {
+            self.updates.added.notified().await;
         }
     }
 
