@@ -16,9 +16,8 @@
 //!   expiry. To wait for live processes instead of completed work, use [`DoubleBarrier`](crate::DoubleBarrier) or
 //!   [`Group`](crate::Group).
 //! * **Fencing.** None: a latch has no owner.
-//! * **Layout.** The persistent znode `<path>` stores the remaining count in decimal. To reuse the latch, delete this
-//!   znode after all waiters have returned; a waiter that has not returned yet waits for the new count. Each decrement
-//!   also creates a short-lived ephemeral child `_r_<uuid>`, which detects a repeated write.
+//! * **Layout.** The persistent znode `<path>` stores the remaining count in decimal. Each decrement also creates a
+//!   short-lived ephemeral child `_r_<uuid>`, which detects a repeated write. [`Latch::reset`] deletes the znode.
 //! * **Cost.** Concurrent decrements through one client share one read and two writes.
 //! * **Testing.** Tested with lost replies and disconnects.
 
@@ -26,12 +25,13 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, Version};
 use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
-use crate::common::retry::until_answered;
+use crate::common::retry::{Backoff, until_answered};
 use crate::reliable_write::combined::BatchingCasRegister;
+use crate::reliable_write::exactly_once::RECEIPT_PREFIX;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::CasRegister;
 use crate::session::ambient::{self, on_client};
@@ -110,6 +110,43 @@ impl Latch {
     /// The wait begins with a sync, so it needs a server that is part of a quorum, even if the count is zero.
     pub fn wait(&self) -> LatchWaitBuilder {
         LatchWaitBuilder { latch: self.clone(), timeout: None }
+    }
+
+    /// Deletes the latch's znode, so that its next use starts from the initial count. Does nothing if it is missing.
+    ///
+    /// Call this after all waiters have returned; a waiter that has not returned yet waits for the new count.
+    ///
+    /// It first waits until recent decrements have removed their `_r_<uuid>` children, which takes a session timeout if
+    /// their process has died. Until then a plain delete fails with `NOTEMPTY`, and a recursive delete can make a
+    /// decrement whose reply was lost count again.
+    ///
+    /// # Errors
+    /// [`Error::Client`] if the server rejects the deletion, for example because the znode has other children.
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the latch may or may not have been reset.
+    pub async fn reset(&self) -> Result<(), Error> {
+        let client = ambient::select(self.client.clone(), &self.path).await?;
+        let (mut backoff, mut first_czxid) = (Backoff::new(), None);
+        loop {
+            until_answered(|| client.sync(&self.path)).await?;
+            let (children, stat) = match until_answered(|| client.get_children_with_stat(&self.path)).await {
+                Err(error) if error.is_no_node() => return Ok(()),
+                found => found?,
+            };
+            // A new znode belongs to the next use of the latch, so a retry must not delete it.
+            if *first_czxid.get_or_insert(stat.czxid) != stat.czxid {
+                return Ok(());
+            }
+            let has_only_receipts = children.iter().all(|child| child.starts_with(RECEIPT_PREFIX));
+            match client.delete(&self.path, Version::Any).await {
+                Err(error) if error.is_retryable() || (error.is_not_empty() && has_only_receipts) => {
+                    backoff.pause().await;
+                }
+                Err(error) if !error.is_no_node() => return Err(error.into()),
+                _ => return Ok(()),
+            }
+        }
     }
 
     async fn wait_for_zero(&self) -> Result<(), Error> {

@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use crate::support::{
     PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client,
-    start_with_proxy,
+    start_with_proxy, wait_for_requests,
 };
 use menagerie_core::client::Version;
-use menagerie_core::wire::OpCode;
+use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::{Error, Latch};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -90,7 +90,7 @@ async fn waiter_on_a_lagging_server_does_not_pass_a_reset_latch() -> TestResult 
     assert_eq!(counting.count_down().await?, 0);
     slow.sync("/").await?;
     service.lag(follower).await?;
-    fast.delete(&path, Version::Any).await?;
+    counting.reset().await?;
     let waited = waiting.wait().timeout(Duration::from_millis(500)).await;
     assert!(matches!(waited, Err(Error::Timeout { .. })), "{waited:?}");
     service.catch_up();
@@ -110,5 +110,23 @@ async fn malformed_count_is_rejected() -> TestResult {
     assert!(matches!(latch.wait().await, Err(Error::Malformed { .. })));
     client.delete(&path, Version::Any).await?;
     assert_eq!(latch.remaining().await?, 1, "a deleted latch must reset its count");
+    Ok(())
+}
+
+/// Regression test: the documented way to reuse a latch, deleting its znode, failed with `NOTEMPTY` until the last
+/// decrement had removed its receipt.
+#[tokio::test]
+async fn reset_waits_for_the_receipt_of_a_decrement() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (path, other) = (service.path("latch"), service.client().await?);
+    assert_eq!(Latch::at(&path, 1).on(&other).count_down().await?, 0);
+    let receipt = other.create(&format!("{path}/_r_slow"), "", CreateMode::Ephemeral).await?.path;
+    let latch = Latch::at(&path, 1).on(&client);
+    let resetting = latch.clone();
+    let reset = tokio::spawn(async move { resetting.reset().await });
+    wait_for_requests(&proxy, OpCode::Delete, 2).await?;
+    other.delete(&receipt, Version::Any).await?;
+    soon("`reset` returns", reset).await???;
+    assert_eq!(latch.remaining().await?, 1);
     Ok(())
 }

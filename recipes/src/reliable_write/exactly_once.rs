@@ -14,7 +14,7 @@ use crate::common::random;
 use crate::common::retry::{Backoff, until_answered};
 
 /// The name prefix of receipt znodes.
-const RECEIPT_PREFIX: &str = "_r_";
+pub(crate) const RECEIPT_PREFIX: &str = "_r_";
 
 /// The index of the caller's first operation in the multi, as reported by [`client::Error::multi_failure`].
 pub(crate) const FIRST_OP_INDEX: usize = 1;
