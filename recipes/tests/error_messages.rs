@@ -28,6 +28,8 @@ async fn error_messages_include_the_znode_path() -> TestResult {
     client.create(&text, "text", CreateMode::Persistent).await?;
     let write = guard.fenced().set_data(&text, "", Version::Any).create(&text, "", CreateMode::Persistent);
     let refused = "in operation 1 of a multi, counted from 0: none was applied";
+    assert_eq!(message(write.commit().await), format!("Create {text}: NODEEXISTS, {refused}"));
+    let write = client.multi().check(&text, Version::Any).create_with_stat(&text, "", CreateMode::Persistent);
     assert_eq!(message(write.commit().await), format!("Create2 {text}: NODEEXISTS, {refused}"));
 
     assert_eq!(message(Lock::acquire("lock").on(client).await), "invalid path \"lock\": a path must start with /");

@@ -90,7 +90,7 @@ impl ItemClaimAttempt<'_> {
                 multi.set_data(item, self.data.clone(), Version::Is(self.stat.version))
             };
             let outcome = match multi.commit().await {
-                // Take the czxid from the `set_data` result: before 3.8.2, a create in a multi returns no `Stat`.
+                // Take the czxid from the `set_data` result, because the create returns no `Stat`.
                 Ok(outcomes) => match outcomes.get(1) {
                     Some(MultiOpOutcome::Set { stat }) => ClaimOutcome::Won(stat.czxid),
                     _ => ClaimOutcome::Unknown,

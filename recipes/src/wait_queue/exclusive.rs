@@ -93,7 +93,7 @@ impl EphemeralNodeClaim {
         };
         let multi = self.client.multi().create(&self.path, data.clone(), CreateMode::Ephemeral);
         let outcomes = multi.set_data(counter_path, data.clone(), Version::Any).commit().await?;
-        // Servers before 3.8.2 return no `Stat` for a create in a multi. The `setData` has the same zxid, so use that.
+        // The create returns no `Stat`. The `setData` has the same zxid, so use that.
         Ok(outcomes.iter().find_map(|outcome| match outcome {
             MultiOpOutcome::Set { stat } => Some(stat.mzxid),
             _ => None,

@@ -58,8 +58,8 @@ pub enum MultiOpOutcome {
     Created {
         /// The znode's path, including the sequence number if it is sequential.
         path: String,
-        /// The znode's `Stat`. A ZooKeeper server may omit it, unless both it and its leader run ZooKeeper 3.8.2 or
-        /// later. A Menagerie server always returns it.
+        /// The znode's `Stat`, if [`MultiBuilder::create_with_stat`] requested it. A server may also return it for a
+        /// container or TTL znode.
         stat: Option<Stat>,
     },
     /// The data was set.
@@ -127,17 +127,14 @@ impl MultiBuilder {
         self.with(path, |path| [MultiOp::Check(PathVersionRequest { path, version: version.code() })])
     }
 
-    /// Creates a znode; see [`Client::create`].
-    pub fn create(mut self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
-        let record = self.client.create_record(path, data.into(), options.into());
-        self.operations = self.operations.and_then(|mut operations| {
-            operations.push([match record? {
-                (op, CreateRequestBody::Plain(record)) => MultiOp::Create(op, record),
-                (_, CreateRequestBody::Ttl(record)) => MultiOp::CreateTtl(record),
-            }]);
-            Ok(operations)
-        });
-        self
+    /// Creates a znode; see [`Client::create`]. Like the Java client's `Op.create`, this does not request a `Stat`.
+    pub fn create(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
+        self.push_create(OpCode::Create, path, data.into(), options.into())
+    }
+
+    /// Creates a znode and requests its `Stat`. Requires Menagerie, or ZooKeeper 3.8.2 or later on every member.
+    pub fn create_with_stat(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
+        self.push_create(OpCode::Create2, path, data.into(), options.into())
     }
 
     /// Sets a znode's data; see [`Client::set_data`].
@@ -158,6 +155,20 @@ impl MultiBuilder {
     /// [`Error::multi_codes`] has the code of each.
     pub fn commit(self) -> Call<Vec<MultiOpOutcome>> {
         send(self.operations, |request| self.client.write(OpCode::Multi, "", request, outcomes))
+    }
+
+    /// Adds a create. `plain_op` is its opcode unless the znode is a container or has a TTL.
+    fn push_create(mut self, plain_op: OpCode, path: &str, data: Bytes, options: CreateOptions) -> Self {
+        let record = self.client.create_record(path, data, options);
+        self.operations = self.operations.and_then(|mut operations| {
+            operations.push([match record? {
+                (OpCode::Create2, CreateRequestBody::Plain(record)) => MultiOp::Create(plain_op, record),
+                (op, CreateRequestBody::Plain(record)) => MultiOp::Create(op, record),
+                (_, CreateRequestBody::Ttl(record)) => MultiOp::CreateTtl(record),
+            }]);
+            Ok(operations)
+        });
+        self
     }
 
     /// Adds a hidden existence check. Must be called before any operation is added.
