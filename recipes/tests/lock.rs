@@ -371,12 +371,24 @@ async fn denied_delete_returns_an_error_and_leaves_no_watch() -> TestResult {
 }
 
 #[tokio::test]
+async fn fenced_create_returns_a_stat_on_request() -> TestResult {
+    // Always an embedded server, because not every ZooKeeper version returns the `Stat`.
+    let service = TestService::server().await?;
+    let (client, state) = (service.client().await?, service.path("state"));
+    let guard = Lock::acquire(service.path("lock")).on(&client).await?;
+    let done = guard.fenced().create_with_stat(&state, "1", CreateMode::Persistent).commit().await?;
+    let stat = client.exists(&state).await?;
+    assert_eq!(done, [MultiOpOutcome::Created { path: state, stat }]);
+    Ok(())
+}
+
+#[tokio::test]
 async fn fenced_writes_apply_only_while_held() -> TestResult {
     let (service, client) = start_with_client().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).await?;
     let state = service.path("state");
     let done = guard.fenced().create(&state, "1", CreateMode::Persistent).commit().await?;
-    assert!(matches!(&done[..], [MultiOpOutcome::Created { path, .. }] if *path == state), "{done:?}");
+    assert!(matches!(&done[..], [MultiOpOutcome::Created { path, stat: None }] if *path == state), "{done:?}");
     // A failure of the caller's own operation is not a loss, and its index does not count the fencing check.
     let missing = guard.fenced().check(&state, 0).delete(&service.path("none"), Version::Any).commit().await;
     let own = matches!(&missing, Err(Error::Client(error)) if error.multi_failure() == Some((1, ErrorCode::NoNode)));

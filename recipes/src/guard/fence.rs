@@ -103,6 +103,11 @@ impl FencedMulti {
         FencedMulti { writes: self.writes.create(path, data, options), ..self }
     }
 
+    /// Creates a znode and requests its `Stat`. See [`MultiBuilder::create_with_stat`] for the servers that support it.
+    pub fn create_with_stat(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
+        FencedMulti { writes: self.writes.create_with_stat(path, data, options), ..self }
+    }
+
     /// Sets a znode's data. See [`Client::set_data`].
     pub fn set_data(self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
         FencedMulti { writes: self.writes.set_data(path, data, version), ..self }

@@ -130,6 +130,13 @@ impl SchemaCheckedMulti {
         self.add(check, |multi| multi.create(path, data.clone(), options.clone()))
     }
 
+    /// Validates and adds a create that requests the znode's `Stat`, like [`MultiBuilder::create_with_stat`].
+    pub fn create_with_stat(self, path: &str, data: impl Into<Bytes>, options: impl Into<CreateOptions>) -> Self {
+        let (data, options) = (data.into(), options.into());
+        let check = |schema: &Schema| schema.check_create(path, &data, options.kind());
+        self.add(check, |multi| multi.create_with_stat(path, data.clone(), options.clone()))
+    }
+
     /// Validates and adds a data update, like [`MultiBuilder::set_data`].
     pub fn set_data(self, path: &str, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
         let data = data.into();
