@@ -181,6 +181,23 @@ async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestRe
     Ok(())
 }
 
+/// Regression test: if a disconnect delayed the write that records a tick, the tick started after its deadline.
+#[tokio::test]
+async fn tick_is_missed_if_its_deadline_passes_during_a_disconnect() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let options = |schedule: Schedule| schedule.starting_deadline(Duration::from_secs(5));
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    hourly.clock.send_replace(at(HOUR));
+    wait_for_fault(&proxy).await?;
+    hourly.clock.send_replace(at(HOUR + 6));
+    proxy.heal();
+    let status = hourly.outcomes(&[ScheduleTickOutcome::Missed]).await?;
+    assert_eq!((status.history[0].scheduled, status.started, status.missed), (at(HOUR), 0, 1));
+    assert_eq!(hourly.run_at(2 * HOUR).await?.0.scheduled(), at(2 * HOUR));
+    Ok(())
+}
+
 #[tokio::test]
 async fn lost_reply_starts_the_tick_once() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

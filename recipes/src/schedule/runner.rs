@@ -44,6 +44,9 @@ const MAX_MISSED_PER_STEP: usize = 10_000;
 /// How far the clock may be behind the last handled tick before the leader logs a warning.
 const MAX_CLOCK_SETBACK: Duration = Duration::from_mins(1);
 
+/// The message of a record whose ticks were missed because of the starting deadline.
+const DEADLINE_PASSED: &str = "the starting deadline passed";
+
 impl Schedule {
     /// Joins the runners, and calls `handler` for each tick while this process is the leader.
     ///
@@ -151,8 +154,8 @@ impl Schedule {
                 break;
             }
             let following = self.next_after(status.next)?;
-            let reason = if self.starting_deadline.is_some_and(|deadline| elapsed(status.next, now) > deadline) {
-                "the starting deadline passed"
+            let reason = if self.is_past_deadline(status.next, now) {
+                DEADLINE_PASSED
             } else if following <= now {
                 "a later tick was already due"
             } else {
@@ -161,6 +164,10 @@ impl Schedule {
             status.miss_next(following, &self.id, now, reason);
         }
         Ok(None)
+    }
+
+    fn is_past_deadline(&self, scheduled: Timestamp, now: Timestamp) -> bool {
+        self.starting_deadline.is_some_and(|deadline| elapsed(scheduled, now) > deadline)
     }
 
     /// Replaces the stored expression and time zone with this runner's, and computes the next tick from them.
@@ -282,7 +289,9 @@ impl ScheduleLeaderTerm<'_> {
                     warn!(path = schedule.path, first = %before.next, count, "scheduled ticks were missed");
                 }
                 if starting.is_some() {
-                    self.start(runs, handler, status.handled_until, token)?;
+                    if !runs.during(self.miss_if_late(&mut status)).await? {
+                        self.start(runs, handler, status.handled_until, token)?;
+                    }
                 } else if is_draining && active == 0 {
                     // After a long outage, the next leader counts the remaining missed ticks.
                     return Ok(());
@@ -303,6 +312,24 @@ impl ScheduleLeaderTerm<'_> {
                 runs.wait_for_end_or(self.sleep(now, following.unwrap_or(status.next), is_draining)).await;
             }
         }
+    }
+
+    /// Checks the deadline of the tick whose start was just written, because a disconnect may have delayed that write.
+    /// If the deadline has passed, records the tick as missed instead and returns `true`.
+    async fn miss_if_late(&self, status: &mut ScheduleStatus) -> Result<bool, Error> {
+        let schedule = self.schedule;
+        if schedule.starting_deadline.is_none() {
+            return Ok(false);
+        }
+        let (scheduled, now) = (status.handled_until, self.now().await?);
+        if !schedule.is_past_deadline(scheduled, now) {
+            return Ok(false);
+        }
+        status.miss_last_started(&schedule.id, now, DEADLINE_PASSED);
+        status.trim(schedule.history);
+        self.write(status).await?;
+        warn!(path = schedule.path, first = %scheduled, count = 1, "scheduled ticks were missed");
+        Ok(true)
     }
 
     async fn now(&self) -> Result<Timestamp, Error> {

@@ -144,6 +144,14 @@ impl ScheduleStatus {
         (self.handled_until, self.next) = (self.next, following);
     }
 
+    /// Undoes `start_next`, which must have added the newest record, and records that tick as missed.
+    pub(super) fn miss_last_started(&mut self, runner: &str, now: Timestamp, reason: &str) {
+        self.history.pop();
+        self.started -= 1;
+        let following = std::mem::replace(&mut self.next, self.handled_until);
+        self.miss_next(following, runner, now, reason);
+    }
+
     fn next_record(&self, outcome: ScheduleTickOutcome, runner: &str, recorded: Timestamp) -> ScheduleTickRecord {
         let (runner, message) = (runner.to_owned(), String::new());
         ScheduleTickRecord {
