@@ -313,6 +313,25 @@ async fn new_expression_has_no_ticks_in_the_past() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a change between two time zones without an IANA name was not detected, so a tick in the past ran at
+/// once.
+#[tokio::test]
+async fn new_unnamed_time_zone_has_no_ticks_in_the_past() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    // In the second zone, the ticks are at half past each hour of UTC.
+    for (zone, now, next) in [(BERLIN, 0, HOUR), ("IST-5:30", 45 * 60, 90 * 60)] {
+        hourly.runners.shutdown().await;
+        hourly.clock.send_replace(at(now));
+        hourly.schedule = hourly.schedule.clone().time_zone(TimeZone::posix(zone)?);
+        hourly.add_runner(pending());
+        let is_applied = |status: &ScheduleStatus| status.time_zone.is_none() && status.next == at(next);
+        let status = wait_for_status(&hourly.schedule, is_applied).await?;
+        assert_eq!((status.started, status.missed), (0, 0), "{zone}");
+    }
+    Ok(())
+}
+
 /// The three processes of the year-long test. Their clocks differ by up to 40 minutes.
 struct ScheduleProcesses {
     service: TestService,
