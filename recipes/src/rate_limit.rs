@@ -115,7 +115,7 @@ impl RateLimit {
     ///
     /// # Errors
     /// - [`Error::Invalid`] if `count` is 0, the rate exceeds one permit per microsecond, or `per` exceeds 100 years.
-    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Indeterminate`] if the session ended before the reply to the write that takes this permit arrived.
     ///
     /// # Cancel safety
     /// Dropping the future while it waits consumes no permit. If the write that takes its permit was already sent, the
@@ -220,9 +220,18 @@ impl RateLimit {
             let waiting = callers.oldest_ids(available.min(self.count.into()) as usize);
             let taken = waiting.partition_point(|id| *id < *batch_end);
             let next = start + interval * taken as u32;
-            if taken == 0 || register.compare_and_set(&description, &stat, &encode(next)).await? {
-                return Ok((taken, (next + interval).saturating_sub(horizon)));
+            if let Some(last) = waiting[..taken].last() {
+                match register.compare_and_set(&description, &stat, &encode(next)).await {
+                    Ok(true) => {}
+                    Ok(false) => continue,
+                    Err(error) => {
+                        // The write took no permit for later callers, so they must not get its `Indeterminate` error.
+                        *batch_end = last + 1;
+                        return Err(error);
+                    }
+                }
             }
+            return Ok((taken, (next + interval).saturating_sub(horizon)));
         }
     }
 

@@ -3,7 +3,9 @@
 
 use std::time::{Duration, Instant};
 
-use crate::support::{ProxyFault, TestResult, TestService, soon, start_with_client, start_with_proxy};
+use crate::support::{
+    ProxyFault, TestResult, TestService, poll_once, soon, start_with_client, start_with_proxy, wait_for_children,
+};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::{Error, RateLimit};
 
@@ -62,6 +64,31 @@ async fn scenario_18_lost_reply_consumes_one_permit() -> TestResult {
     assert!(!limit.try_acquire().await?);
     let none = RateLimit::at(service.path("none"), 0, HOUR).on(&client).acquire().await;
     assert!(matches!(none, Err(Error::Invalid(_))), "{none:?}");
+    Ok(())
+}
+
+/// Regression test: if the session expired before the reply to a write arrived, all waiting callers failed with
+/// `Indeterminate`, including the callers for which the write took no permit.
+#[tokio::test]
+async fn indeterminate_write_fails_only_the_callers_that_it_took_permits_for() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("limit");
+    let limit = RateLimit::at(&path, 2, HOUR).on(&client);
+    assert!(limit.try_acquire().await?);
+    wait_for_children(&service, &path, 0).await?;
+    // Queue both calls during a partition, so that they are in one batch. One permit is left.
+    proxy.partition().await;
+    let first = poll_once(limit.try_acquire()).await;
+    let second = poll_once(limit.try_acquire()).await;
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
+    proxy.heal();
+    // The receipt shows that the write was applied.
+    wait_for_children(&service, &path, 1).await?;
+    service.expire(&client).await?;
+    proxy.heal();
+    let first = soon("the first call returns", first).await?;
+    assert!(matches!(first, Err(Error::Indeterminate { .. })), "{first:?}");
+    assert!(!soon("the second call returns", second).await??);
     Ok(())
 }
 
