@@ -1,7 +1,8 @@
 //! Tests that a `Topic` subscriber learns of every message that it did not receive.
 
-use crate::support::{PreloadedZnode, TestResult, start_with_client};
+use crate::support::{PreloadedZnode, TestResult, start_with_client, start_with_proxy, wait_for_requests};
 use crate::topic::next;
+use menagerie_core::wire::OpCode;
 use menagerie_recipes::topic::{Topic, TopicRetentionPolicy, TopicStartPosition};
 
 async fn publish_all(topic: &Topic<i32>, numbers: std::ops::Range<i32>) -> TestResult {
@@ -60,6 +61,27 @@ async fn gap_across_a_recreated_directory_is_reported() -> TestResult {
         assert_eq!([(first.payload, first.missed), (second.payload, second.missed)], [(2, 1), (3, 0)]);
         assert!(!first.is_missed_exact && second.is_missed_exact);
     }
+    Ok(())
+}
+
+/// Regression test: a subscription ended with `NOAUTH` if its directory was deleted and it could not create it again.
+#[tokio::test]
+async fn subscriber_without_create_permission_survives_a_deleted_directory() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (path, publisher) = (service.path("topic"), service.client().await?);
+    let topic = Topic::<i32>::at(&path);
+    let mut live = topic.clone().on(&client).subscribe(TopicStartPosition::Now).await?;
+    service.set_permissions(&path, "drwa").await?;
+    let checks = proxy.request_count(OpCode::Exists);
+    publisher.delete(&service.path("topic/messages"), -1).await?;
+    let publish = async {
+        // The subscriber checks whether the directory exists after the server has refused to create it.
+        wait_for_requests(&proxy, OpCode::Exists, checks + 1).await?;
+        service.set_permissions(&path, "cdrwa").await?;
+        publish_all(&topic.clone().on(&publisher), 7..8).await
+    };
+    let (message, ()) = tokio::try_join!(next(&mut live), publish)?;
+    assert_eq!((message.payload, message.is_missed_exact), (7, false));
     Ok(())
 }
 

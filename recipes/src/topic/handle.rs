@@ -195,7 +195,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// before the call.
     ///
     /// # Errors
-    /// Returns [`Error::Client`] if the server does not allow listing the messages.
+    /// Returns [`Error::Client`] if the server does not allow listing the messages, or if their directory is missing
+    /// and cannot be created.
     pub async fn subscribe(&self, from: TopicStartPosition) -> Result<TopicSubscription<T>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let reader =

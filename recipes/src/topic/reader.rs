@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use menagerie_core::client::{self, Call, Client};
-use menagerie_core::wire::{Stat, Zxid, path};
+use menagerie_core::wire::{ErrorCode, Stat, Zxid, path};
 
 use super::message_name::{sequence_number, sorted_messages};
 use super::position::{SkippedTopicMessages, TopicPosition};
@@ -209,9 +209,17 @@ impl<T: Send + 'static> TopicReader<T> {
         }
         if self.names.is_stale() {
             self.pending_reads.clear();
-            let directory = self.list().await?;
-            self.position.enter(&directory);
-            self.next_read = self.position.next;
+            let may_not_create = |error: &client::Error| error.is_no_node() || error.code() == Some(ErrorCode::NoAuth);
+            match self.list().await {
+                Ok(directory) => {
+                    self.position.enter(&directory);
+                    self.next_read = self.position.next;
+                }
+                // The directory is missing, and an ACL or the parent policy forbids creating it. The watch fires when a
+                // publisher creates it. If the listing itself was refused, the tracker is still stale.
+                Err(error) if may_not_create(&error) && !self.names.is_stale() => self.listed.clear(),
+                Err(error) => return Err(error),
+            }
         }
         Ok(None)
     }
