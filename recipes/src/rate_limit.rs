@@ -16,6 +16,9 @@
 //! rate. In any interval `t` on the server's clock, it grants at most `count + count * t / per` permits. Callers of
 //! [`RateLimit::acquire`] on one client are served in order. There is no order between clients.
 //!
+//! A permit counts at the time when its write was first sent. If a disconnect delays that write or its reply, the
+//! caller gets the permit later, possibly together with the next burst.
+//!
 //! The interval between permits, `per / count`, is rounded up to whole microseconds. This does not change the burst,
 //! and lowers a rate of up to 10,000 permits per second by less than 1%.
 //!

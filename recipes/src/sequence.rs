@@ -14,7 +14,8 @@
 //!   and keep increasing, but with large gaps.
 //! * **Failures.** A lost reply neither skips nor repeats a number, because the znode is found again by its GUID. Only
 //!   a call that fails, is cancelled or loses its session can skip a number. The sequence continues across sessions,
-//!   as long as `<path>` is not deleted.
+//!   as long as `<path>` is not deleted. Do not put another recipe at or below `<path>`: that recipe may create
+//!   `<path>` as a container znode, which the server deletes once it is empty.
 //! * **Fencing.** None: a name is not held. To register a running process under a name, use a [`Group`](crate::Group).
 //! * **Layout.** Each call creates the ephemeral sequential znode `<path>/_c_<uuid>-name-<sequence>`, and deletes it as
 //!   soon as the number is known. `<path>` is persistent, because recreating it would restart the sequence. Curator and

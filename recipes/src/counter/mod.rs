@@ -32,7 +32,9 @@
 //!
 //! # Fencing
 //!
-//! None: a counter has no owner. Each update is conditional on the version that it read.
+//! None: a counter has no owner. Each update is conditional on the version that it read. A recreated znode starts
+//! again at version 0, so an update that races with a deletion can write a result that is based on the deleted value.
+//! To reset a counter that is in use, call [`Counter::set`] instead of deleting its znode.
 //!
 //! # Znode layout
 //!
