@@ -70,6 +70,8 @@ impl ClientBuilder {
     /// connection gets up to 800 ms to complete the handshake, or up to 3 s for a new session. These handshake timeouts
     /// grow when all servers are slow.
     ///
+    /// Each attempt resolves the host name again. If the name has several addresses, they are tried in random order.
+    ///
     /// The chroot appears once, after the last host. If it does not exist, the client [reports
     /// that](super::Client::unavailable_reason).
     pub fn hosts(mut self, connect_string: impl AsRef<str>) -> Self {

@@ -126,9 +126,24 @@ impl ServerConnector {
     }
 }
 
+/// Connects to a random address of a host name, preferring the address family that the resolver listed first.
+///
+/// One name may stand for a whole ensemble, and a server without a quorum still accepts connections. In a fixed order,
+/// every attempt would go to that server. ZooKeeper's `StaticHostProvider` also picks at random.
+async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
+    mut addresses: Vec<SocketAddr>,
+    connect: impl Fn(SocketAddr) -> F,
+) -> io::Result<S> {
+    let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
+    #[expect(clippy::disallowed_methods, reason = "simulations use a custom transport, which does not get here")]
+    fastrand::shuffle(&mut addresses);
+    addresses.sort_by_key(|address| address.is_ipv6() != prefers_ipv6);
+    connect_in_order(addresses, connect).await
+}
+
 /// Connects to the first address that accepts. Attempts are staggered and run in parallel, because a host name may
 /// resolve to machines that are down.
-async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
+async fn connect_in_order<S, F: Future<Output = io::Result<S>>>(
     addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<S> {
@@ -266,9 +281,25 @@ mod tests {
             ([Some(0), Some(5), Some(1)], Some(2)),
             ([Some(0), Some(0), Some(0)], None),
         ] {
-            let opened = connect_to_any(addresses.clone(), |address| connect(address, delays_ms)).await;
+            let opened = connect_in_order(addresses.clone(), |address| connect(address, delays_ms)).await;
             assert_eq!(opened.ok(), first, "{delays_ms:?}");
         }
         assert!(connect_to_any(Vec::new(), |address| connect(address, [None; 3])).await.is_err());
+    }
+
+    /// Regression test: every attempt went to the first address of a host name. If that server accepted connections but
+    /// had no quorum, the client never reached the others. The chance that 200 shuffles miss an address is below 1e-34.
+    #[tokio::test]
+    async fn attempts_are_spread_over_the_addresses_of_a_name() {
+        let addresses: Vec<SocketAddr> = ["10.0.0.1:1", "[fd00::1]:2", "10.0.0.2:3", "10.0.0.3:4"]
+            .into_iter()
+            .map(|address| address.parse().unwrap())
+            .collect();
+        let mut ports = std::collections::BTreeSet::new();
+        for _ in 0..200 {
+            let opened = connect_to_any(addresses.clone(), |address| std::future::ready(Ok(address.port())));
+            ports.insert(opened.await.unwrap());
+        }
+        assert_eq!(ports.into_iter().collect::<Vec<_>>(), [1, 3, 4], "the resolver prefers IPv4 here");
     }
 }
