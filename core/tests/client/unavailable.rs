@@ -304,3 +304,29 @@ async fn longest_session_timeout_survives_an_outage() {
     assert_eq!(client.states().wait_for(State::is_connected).await, State::Connected);
     assert_eq!(client.negotiated_timeout(), TIMEOUT);
 }
+
+/// A connector that takes five seconds for each attempt, as name resolution does while the first name server is down.
+#[derive(Debug)]
+struct SlowConnector(Arc<FakeServers>);
+
+impl Connect for SlowConnector {
+    fn connect(&self, host: HostPort) -> ConnectFuture {
+        let opened = self.0.connect(host);
+        Box::pin(async {
+            tokio::time::sleep(Duration::from_secs(5)).await;
+            opened.await
+        })
+    }
+}
+
+/// Regression test: at the limit of parallel attempts, the oldest was cancelled. With three hosts no attempt lasted
+/// five seconds, so a client with a slow resolver never connected.
+#[tokio::test(start_paused = true)]
+async fn client_connects_when_every_attempt_takes_seconds() {
+    let servers = FakeServers::start(HEALTHY);
+    for hosts in ["a:1,b:2,c:3", "a:1,b:2,c:3,d:4,e:5,f:6,g:7"] {
+        let connector = Arc::new(SlowConnector(Arc::clone(&servers)));
+        let client = servers.builder(hosts).connector(connector).session_timeout(TIMEOUT).connect().await.unwrap();
+        assert_eq!(client.state(), State::Connected);
+    }
+}

@@ -30,9 +30,13 @@ use crate::wire::HostPort;
 const READ_BUFFER_BYTES: usize = 64 * 1024;
 /// The read buffer is grown when fewer than this many bytes are free.
 const MIN_READ_BUFFER_SPACE: usize = 8 * 1024;
-/// Maximum number of parallel connection attempts, enough for hosts that take seconds to respond. At the limit, the
-/// oldest attempt is cancelled.
-const MAX_PARALLEL_ATTEMPTS: usize = 16;
+/// Maximum number of parallel connection attempts. At the limit, the oldest unprotected attempt is cancelled.
+const MAX_PARALLEL_ATTEMPTS: usize = 24;
+/// Number of the oldest attempts that are never cancelled to make room. The others last only a few seconds, which is
+/// less than name resolution takes while a name server is down.
+const PROTECTED_ATTEMPTS: usize = 8;
+/// Time limit of a connection attempt, so that hung attempts do not stay protected forever.
+const ATTEMPT_TIMEOUT: Duration = Duration::from_secs(30);
 /// Maximum number of commands handled per event-loop iteration, so that socket I/O is not starved.
 const MAX_COMMANDS_PER_ITERATION: usize = 4096;
 
@@ -247,12 +251,14 @@ impl SessionDriver {
     /// Starts a connection attempt in parallel with any others.
     fn open(&mut self, host: HostPort) {
         let connector = self.connector.clone();
-        let attempt: ConnectAttemptFuture =
-            Box::pin(async move { (host.clone(), connector.open_for_session(&host).await) });
+        let attempt: ConnectAttemptFuture = Box::pin(async move {
+            let opened = tokio::time::timeout(ATTEMPT_TIMEOUT, connector.open_for_session(&host)).await;
+            (host, opened.unwrap_or_else(|elapsed| Err(elapsed.into())))
+        });
         match &mut self.stream_state {
             ClientStreamState::Down(attempts) => {
                 if attempts.len() >= MAX_PARALLEL_ATTEMPTS {
-                    drop(attempts.remove(0));
+                    drop(attempts.remove(PROTECTED_ATTEMPTS));
                 }
                 attempts.push(attempt);
             }
