@@ -96,6 +96,15 @@ impl HostList {
         host
     }
 
+    /// Continues the order after the most recent turn of `host`. Does nothing if `host` is not in the list.
+    pub(crate) fn rewind_after(&mut self, host: &HostPort) {
+        // Search backwards from the current position, because a host may be listed twice.
+        let (next, len) = (self.next, self.all.len());
+        if let Some(at) = (next..next + len).rev().find(|at| self.all[at % len] == *host) {
+            self.next = (at + 1) % len;
+        }
+    }
+
     /// Replaces the hosts (at least one) and returns whether the client must leave its current server.
     ///
     /// If all clients apply the same change, they end up evenly spread with as few moves as possible:

@@ -50,6 +50,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         if !matches!(self.connection_state, ConnectionState::Waiting { .. } | ConnectionState::Connecting { .. }) {
             return;
         }
+        // This connection cancels the attempts to later hosts, so they must come first if the handshake fails.
+        self.hosts.rewind_after(&host);
         self.host = Some(host);
         self.sasl_exchange = sasl_exchange;
         let request = ConnectRequest {

@@ -147,6 +147,26 @@ fn slow_connection_attempt_can_still_win() {
     assert_eq!((harness.state(), harness.session.host.clone()), (State::Connected, Some(first)));
 }
 
+/// Regression test: if connections took 600 ms to open, the first host's connection cancelled the attempts to the other
+/// two. If that host had no quorum, the next round started with it again, so the client never reached the others.
+#[test]
+fn hosts_whose_attempts_were_cancelled_are_tried_next() {
+    let mut harness = SessionHarness::new(3);
+    let mut ports = Vec::new();
+    for _ in 0..3 {
+        let first = harness.session.host.clone().unwrap();
+        ports.push(first.port);
+        harness.advance(Duration::from_millis(600));
+        harness.session.on_connected(harness.now, first, None);
+        harness.take_connect_request();
+        harness.log();
+        harness.fail_connection();
+        harness.advance_until_connecting();
+    }
+    ports.sort_unstable();
+    assert_eq!(ports, [1, 2, 3]);
+}
+
 #[test]
 fn long_outage_emits_warnings_and_a_recovery() {
     let mut harness = SessionHarness::connected(2);
