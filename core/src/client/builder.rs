@@ -227,6 +227,8 @@ impl ClientBuilder {
     }
 
     /// Seeds the RNG that shuffles the hosts and adds jitter to the backoff. The seed is random by default.
+    ///
+    /// The seed does not affect the order in which the addresses of one host name are tried.
     pub fn seed(mut self, seed: u64) -> Self {
         self.seed = Some(seed);
         self

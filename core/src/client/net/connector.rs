@@ -38,7 +38,7 @@ pub trait Connect: fmt::Debug + Send + Sync {
     /// The client cancels an attempt by dropping the future and closes a stream by dropping it, so both must release
     /// their resources on drop. If an attempt fails, the client tries the next host. If it is slow, the client tries
     /// the next host in parallel and uses the first stream that opens. Report a name that cannot be resolved as
-    /// [`io::ErrorKind::NotFound`].
+    /// [`io::ErrorKind::NotFound`]. An attempt is cancelled after 30 seconds at the latest.
     fn connect(&self, host: HostPort) -> ConnectFuture;
 }
 
@@ -130,12 +130,12 @@ impl ServerConnector {
 ///
 /// One name may stand for a whole ensemble, and a server without a quorum still accepts connections. In a fixed order,
 /// every attempt would go to that server. ZooKeeper's `StaticHostProvider` also picks at random.
+#[expect(clippy::disallowed_methods, reason = "simulations use a custom transport, which does not get here")]
 async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
     mut addresses: Vec<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<S> {
     let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
-    #[expect(clippy::disallowed_methods, reason = "simulations use a custom transport, which does not get here")]
     fastrand::shuffle(&mut addresses);
     addresses.sort_by_key(|address| address.is_ipv6() != prefers_ipv6);
     connect_in_order(addresses, connect).await
