@@ -352,6 +352,26 @@ async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a new process reclaimed the position of a durable waiter whose old process was still alive. The old
+/// process joined the queue again under the same owner, and its znode blocked the lock forever once it was killed.
+#[tokio::test]
+async fn durable_waiter_does_not_rejoin_after_its_position_is_reclaimed() -> TestResult {
+    let (service, old) = start_with_client().await?;
+    let (new, path) = (service.client().await?, service.path("lock"));
+    let lock = Lock::at(&path).on(&new);
+    let holder = lock.acquire().await?;
+    let waiting = tokio::spawn(Lock::acquire(&path).on(&old).durable("host-7").into_future());
+    wait_for_children(&service, &path, 2).await?;
+    let reclaiming = tokio::spawn(lock.acquire().durable("host-7").reclaim());
+    let replaced = soon("the old process stops waiting", waiting).await??;
+    assert!(matches!(replaced, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{replaced:?}");
+    holder.release().await?;
+    let guard = soon("the new process acquires the lock", reclaiming).await???.ok_or("nothing to reclaim")?;
+    guard.release().await?;
+    assert!(service.children(&path).await?.is_empty());
+    Ok(())
+}
+
 #[tokio::test]
 async fn watching_and_revocation_work_with_every_naming_scheme() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -24,7 +24,7 @@ impl LockBuilder {
     ///
     /// When the session ends, the guard reports a loss but its znode remains. Dropping the guard while the session is
     /// alive releases the lock. A wait that a session expiry interrupts fails with [`Error::SessionExpired`]; continue
-    /// it with `reclaim`.
+    /// it with `reclaim`. A wait whose znode is reclaimed or deleted fails with [`Error::Lost`].
     ///
     /// Closing the client, or shutting down its runtime, waits up to five seconds for the release of a dropped guard. A
     /// guard that a spawned task still owns when the runtime shuts down may stay held, as after a crash.

@@ -79,7 +79,8 @@ impl AcquireOptions {
             let mut entry = self.enqueue_once(naming.clone()).await?;
             match entry.wait_turn().await {
                 // Another client deleted this contender's znode, or the whole queue. Rejoin at the end of the queue.
-                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => {}
+                // A durable contender may have been reclaimed instead, and rejoining would give its owner two znodes.
+                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) if self.mode.is_ephemeral() => {}
                 outcome => return outcome.map(|()| entry.into_held(self.hold_options)),
             }
         }
