@@ -219,6 +219,31 @@ async fn consecutive_shutdown_steps_share_one_session_timeout() -> TestResult {
     Ok(())
 }
 
+/// Regression test: without a server, a durable waiter reported that it had left the queue. Its znode outlived the
+/// session and blocked the lock, and the owner had no reason to reclaim it.
+#[tokio::test]
+async fn durable_waiter_reports_that_it_could_not_leave() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let lock = Lock::at(service.path("lock")).on(&client);
+    let durable = lock.acquire().durable("host-1").enqueue().await?;
+    let ephemeral = lock.enqueue().await?;
+    proxy.partition().await;
+    let steps = async { (durable.leave().await, ephemeral.leave().await) };
+    let clock = PausedClockGuard::stop()?;
+    let two_timeouts = async {
+        for _ in 0..1000 {
+            clock.advance(LONG_SESSION_TIMEOUT / 500).await;
+        }
+    };
+    let left = tokio::select! {
+        biased;
+        outcomes = steps => outcomes,
+        () = two_timeouts => return Err("`leave` is still waiting for a server".into()),
+    };
+    assert!(matches!(left, (Err(Error::Timeout { .. }), Ok(()))), "{left:?}");
+    Ok(())
+}
+
 /// Regression test: recipes that were trying to open a new session ignored the shutdown signal.
 #[tokio::test]
 async fn shutdown_interrupts_the_wait_for_a_new_session() -> TestResult {

@@ -15,9 +15,10 @@ use crate::common::{metrics, random};
 use crate::guard::held::{HeldResource, HoldOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::{self, LockNaming, NamingScheme, WaitQueueChildKind, find, is_owner};
+use crate::session::outage::OutageLimit;
 use crate::session::timeout::wait_label;
 
 /// The name of the child of a semaphore that contains one lease znode per held permit.
@@ -239,14 +240,19 @@ impl WaitQueueEntry {
     /// returns `Ok` without confirmation, and the delete continues in the background.
     ///
     /// # Errors
-    /// Fails if the server rejects the delete. After `NOAUTH`, it is retried in the background.
+    /// - [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
+    /// - [`Error::Timeout`] instead of an unconfirmed `Ok` if the znode is durable, because it outlives the session.
     pub(crate) async fn leave(self) -> Result<(), Error> {
         let WaitQueueEntry { client, node, node_loss, cleanup, .. } = self;
-        let removal = cleanup.unwrap_or_else(|| durable_cleanup(&client, &node)).finish_or_expire().await;
+        let cleanup = cleanup.unwrap_or_else(|| durable_cleanup(&client, &node));
+        let (is_ephemeral, began) = (cleanup.is_ephemeral(), Instant::now());
+        let removal = cleanup.finish_or_expire().await;
         // Drop the watch only now. The delete has fired it, which saves a `removeWatches` request.
         drop(node_loss);
-        drop(client);
-        removal.map(|_| ()).map_err(Error::from)
+        if removal? == CleanupOutcome::Unconfirmed && !is_ephemeral {
+            return Err(OutageLimit::new(&client).timeout_error(&node.path, began.elapsed()));
+        }
+        Ok(())
     }
 
     /// Waits until the predecessor's znode changes in any way. The caller then rereads the whole queue. Fails if this

@@ -84,7 +84,9 @@ impl<G> WaitQueueTicket<G> {
     /// returns `Ok` without confirmation, and the delete continues in the background.
     ///
     /// # Errors
-    /// [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
+    /// - [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
+    /// - [`Error::Timeout`] instead of an unconfirmed `Ok` if the lock is durable. Its znode may outlive the session,
+    ///   so the owner must [reclaim](crate::lock::LockBuilder::reclaim) and release it.
     ///
     /// # Cancel safety
     /// The delete starts at the first poll. Dropping the future after that does not cancel it.
