@@ -372,6 +372,24 @@ async fn durable_waiter_does_not_rejoin_after_its_position_is_reclaimed() -> Tes
     Ok(())
 }
 
+/// Regression test: `reclaim` erased a revocation request that had been sent while the owner was down.
+#[tokio::test]
+async fn reclaim_keeps_a_pending_revocation_request() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (crashed, path) = (service.client().await?, service.path("lock"));
+    let old = Lock::acquire(&path).on(&crashed).durable("host-7").await?;
+    crashed.close().await?;
+    drop(old);
+    let lock = Lock::at(&path).on(&client);
+    lock.request_revoke("maintenance").await?.ok_or("no holder")?;
+    let guard = lock.acquire().durable("host-7").payload("run 2").reclaim().await?.ok_or("nothing to reclaim")?;
+    let holder = lock.contenders().await?.swap_remove(0);
+    assert!(holder.revocation.is_some() && holder.payload == "run 2", "{holder:?}");
+    assert_eq!(soon("the new guard receives the request", guard.revocation()).await??.reason, "maintenance");
+    guard.release().await?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn watching_and_revocation_work_with_every_naming_scheme() -> TestResult {
     let (service, client) = start_with_client().await?;

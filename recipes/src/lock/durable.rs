@@ -9,6 +9,7 @@ use crate::common::error::{Error, LossReason};
 use crate::common::retry::until_answered;
 use crate::common::{number, random};
 use crate::guard::owner::DurableLockOwnerHeader;
+use crate::guard::revocation_request::RevocationRequestEncoding;
 use crate::reliable_write::protected::NamingScheme;
 use crate::session::ambient;
 use crate::wait_queue::builder::AcquireOptions;
@@ -61,6 +62,8 @@ impl LockBuilder {
     /// [token](crate::HeldResource::token) does not change, because the waiters already have higher tokens. External
     /// resources therefore cannot distinguish the two processes.
     ///
+    /// The new guard receives a [revocation request](crate::HeldResource::revocation) that was sent before this call.
+    ///
     /// # Errors
     /// [`Error::Invalid`] if no owner was set with `durable`, or any error from waiting for the lock.
     ///
@@ -90,7 +93,11 @@ impl LockBuilder {
                 self.naming.prefix(random::guid()) + &number::replacement_digits(digits, Zxid(old.token.number()));
             let replacement = WaitQueueReplacementNode::new(&client, &directory, &name, CreateMode::Persistent);
             let header = DurableLockOwnerHeader { owner: owner.to_owned(), token: Some(old.token) };
-            let data = DurableLockOwnerHeader::encode(Some(&header), &payload);
+            let body = match &old.revocation {
+                Some(request) => RevocationRequestEncoding::Append.encode(&payload, &request.reason),
+                None => payload.to_vec(),
+            };
+            let data = DurableLockOwnerHeader::encode(Some(&header), &body);
             let swap = || replacement.create(client.multi(), &data).delete(&old.path, Version::Any);
             match replacement.apply(0, swap).await {
                 // Another process with the same owner reclaimed or released the lock first.
