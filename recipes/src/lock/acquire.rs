@@ -63,6 +63,9 @@ impl LockBuilder {
     /// Besides timeouts and other rejected requests, this fails with [`Error::Client`] (`NOAUTH`) if the ACL of the
     /// lock's path allows creating children but not deleting them. The contender's znode then blocks later contenders
     /// until the ACL is repaired or the session ends.
+    ///
+    /// After any error, the znode of a [durable](LockBuilder::durable) lock may remain in the queue and outlive the
+    /// session. Call [`LockBuilder::reclaim`], and release the guard if it returns one.
     pub async fn try_acquire(self) -> Result<Option<LockGuard>, Error> {
         let options = self.effective_options()?;
         let held = options.wait_timeout().apply(options.try_now(self.naming)).await?;

@@ -63,6 +63,7 @@ impl LockBuilder {
     /// resources therefore cannot distinguish the two processes.
     ///
     /// The new guard receives a [revocation request](crate::HeldResource::revocation) that was sent before this call.
+    /// With [`LockBuilder::revoke_after`], that request releases the new guard automatically.
     ///
     /// # Errors
     /// [`Error::Invalid`] if no owner was set with `durable`, or any error from waiting for the lock.

@@ -86,7 +86,7 @@ impl<G> WaitQueueTicket<G> {
     /// # Errors
     /// - [`Error::Client`] if the server rejects the delete. After `NOAUTH`, it is retried in the background.
     /// - [`Error::Timeout`] instead of an unconfirmed `Ok` if the lock is durable. Its znode may outlive the session,
-    ///   so the owner must [reclaim](crate::lock::LockBuilder::reclaim) and release it.
+    ///   so call [`reclaim`](crate::lock::LockBuilder::reclaim), and release the guard if it returns one.
     ///
     /// # Cancel safety
     /// The delete starts at the first poll. Dropping the future after that does not cancel it.
