@@ -403,6 +403,34 @@ async fn unwritable_assignment_znode_does_not_block_other_workers() -> TestResul
     Ok(())
 }
 
+/// Regression test: the master assigned nothing until it had tried all the deletions that an ACL refused. It started
+/// over every second, so enough undeletable results stopped the cluster.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn refused_expiries_do_not_hold_back_assignments() -> TestResult {
+    const UNDELETABLE: usize = 4;
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, mut worker) = (cluster.tasks().await?, cluster.worker("w1").await?);
+    cluster.wait_for_children("assign", 1).await?;
+    for number in 0..=UNDELETABLE {
+        let expired = tasks.submit_raw("echo", "").result_ttl(Duration::ZERO).await?;
+        assert!(expired.cancel().await?);
+        if number < UNDELETABLE {
+            cluster.set_permissions(&format!("tasks/{}", expired.name()), "crwa").await?;
+        }
+    }
+    let waiting = tasks.submit_raw("hang", "").await?;
+    let _master = cluster.master("m1").await?;
+    let attempt = worker.started().await?;
+    assert_eq!(attempt.task(), waiting.name());
+    // The master deletes the last expired task after it has tried the others, so that zxid marks the end of its tries.
+    cluster.wait_for_children("tasks", UNDELETABLE + 1).await?;
+    let observer = cluster.service.client().await?;
+    observer.sync(&cluster.path("tasks")).await?;
+    let (_, directory) = observer.get_data(&cluster.path("tasks")).await?;
+    assert!(attempt.token().number() < directory.pzxid.0, "the assignment waited for all refused deletions");
+    Ok(())
+}
+
 /// Regression test: masters and workers stopped when their sessions expired, so a long partition emptied the cluster
 /// permanently.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]

@@ -114,8 +114,9 @@ impl Master {
     /// Joins the election and acts as master whenever elected. A deposed master rejoins the election, in the client's
     /// next session if necessary.
     ///
-    /// If an ACL or a quota rejects a request for one task or one worker, the master retries it every second and
-    /// continues with the others. It recreates the cluster's directories if they are deleted.
+    /// If an ACL or a quota rejects a request for one task or one worker, the master continues with the others. It
+    /// retries every second, or less often if it has too many such requests. It recreates the cluster's directories if
+    /// they are deleted.
     ///
     /// # Errors
     /// Fails if the name or the root is invalid, if the client has ended, or if the master cannot determine the current

@@ -50,10 +50,12 @@ pub(super) struct MasterTaskScheduler<'a> {
     needs_listing: bool,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
-    /// The tasks to read again at the next tick, because a request for them was denied.
+    /// The tasks to read again at the next tick that finds no pending repairs, because a request for them was denied.
     deferred: BTreeSet<SharedTaskName>,
-    /// The tasks that were deferred until the last tick. Their errors have already been logged.
+    /// The deferred tasks that were retried last. Their errors have already been logged.
     retried: BTreeSet<SharedTaskName>,
+    /// Whether the last multi failed because a repair was denied.
+    was_repair_denied: bool,
     unhandled: TaskKindsWithoutWorker,
     next_tick: Instant,
     turn: u64,
@@ -84,6 +86,7 @@ impl<'a> MasterTaskScheduler<'a> {
             tasks_czxid: None,
             deferred: BTreeSet::new(),
             retried: BTreeSet::new(),
+            was_repair_denied: false,
             unhandled: TaskKindsWithoutWorker::default(),
             next_tick: Instant::now() + TICK,
             turn: 0,
@@ -148,9 +151,13 @@ impl<'a> MasterTaskScheduler<'a> {
             for kind in self.unhandled.due(&self.cluster, now) {
                 warn!(%kind, "tasks are waiting, but no worker handles their kind");
             }
-            self.retried = std::mem::take(&mut self.deferred);
-            for task in &self.retried {
-                self.cluster.mark_stale(Arc::clone(task));
+            // Repairs are sent in name order. If the denied ones take longer than a tick, retrying them at every tick
+            // would starve the repairs behind them.
+            if self.cluster.repairs.is_empty() {
+                self.retried = std::mem::take(&mut self.deferred);
+                for task in &self.retried {
+                    self.cluster.mark_stale(Arc::clone(task));
+                }
             }
             for worker in self.cluster.workers.values_mut() {
                 worker.backoff_until.take_if(|until| *until <= now);
@@ -288,10 +295,20 @@ impl<'a> MasterTaskScheduler<'a> {
     }
 
     /// Chooses the changes for one multi. Repairs get at most half of its items, rounded up, so that they cannot delay
-    /// all assignments.
+    /// all assignments. A denied repair fails its whole multi, so the next one has no repairs if there is other work.
     fn plan(&mut self) -> Vec<PlannedMasterWrite> {
+        if std::mem::take(&mut self.was_repair_denied) {
+            let changes = self.plan_with_repairs(0);
+            if !changes.is_empty() {
+                return changes;
+            }
+        }
+        self.plan_with_repairs(self.writer.max_items().div_ceil(2))
+    }
+
+    fn plan_with_repairs(&mut self, max_repairs: usize) -> Vec<PlannedMasterWrite> {
         let (paths, now, limit) = (&self.term.paths, Instant::now(), self.writer.max_items());
-        let repairs = self.cluster.repairs.keys().take(limit.div_ceil(2));
+        let repairs = self.cluster.repairs.keys().take(max_repairs);
         let mut changes: Vec<_> = repairs.cloned().map(PlannedMasterWrite::Repair).collect();
         let departed = self.cluster.workers.iter().filter(|(name, worker)| {
             is_departed(worker) && worker.backoff_until.is_none() && !self.cluster.stale_workers.contains(*name)
@@ -375,6 +392,7 @@ impl<'a> MasterTaskScheduler<'a> {
                     if is_obsolete(paths, error) {
                         self.cluster.mark_stale(Arc::clone(task));
                     } else {
+                        self.was_repair_denied = true;
                         self.defer(task, error);
                     }
                 }
