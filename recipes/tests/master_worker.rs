@@ -560,6 +560,22 @@ async fn oversized_delete_of_an_expired_znode_is_logged() -> TestResult {
     Ok(())
 }
 
+/// Regression test: one dead letter that the master was not allowed to delete kept the others from expiring.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn undeletable_dead_letter_does_not_keep_the_others() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, _worker) = (cluster.tasks().await?, cluster.worker("w1").await?);
+    let master = cluster.master("m1").await?;
+    for key in ["a", "b", "c"] {
+        failure(&tasks.submit_raw("long", "-1").key(key).await?).await?;
+    }
+    master.shut_down().await?;
+    cluster.set_permissions("dead/task-long@b", "crwa").await?;
+    let _master = cluster.master_with(|master| master.dead_letter_ttl(Duration::ZERO)).await?;
+    assert_eq!(cluster.wait_for_children("dead", 1).await?, ["task-long@b"]);
+    Ok(())
+}
+
 /// Connects a client that runs on the test's thread, so that the test can capture its log events.
 async fn client_with_request_limit(cluster: &MasterWorkerFixture, bytes: usize) -> TestResult<Client> {
     let builder = Client::builder().hosts(cluster.service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);

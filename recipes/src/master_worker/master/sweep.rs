@@ -28,6 +28,7 @@ pub(super) async fn sweep_periodically(term: &MasterTerm, directory: &str, ttl: 
     }
 }
 
+/// Deletes the expired children once. If some deletions are denied, deletes the others and returns the last such error.
 async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), Error> {
     let names = children_or_empty(&term.client, directory).await?;
     if names.is_empty() {
@@ -59,18 +60,20 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     prefix.push(MasterWorkerMultiOp::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
     info!(directory, znodes = expired.len(), "deleting expired znodes");
     let (mut writer, mut rest) = (AdaptiveMultiSender::new(), expired);
+    let mut denied = None;
     while !rest.is_empty() {
         let batch = writer.fit(rest.iter().rev().map(Vec::as_slice));
         let count = batch.len();
         match writer.commit(&term.client, &prefix, &batch).await? {
             TaskBatchOutcome::Committed(_) => rest.truncate(rest.len() - count),
-            TaskBatchOutcome::Rejected { item, error, .. } if error.is_no_node() || error.is_not_empty() => {
+            TaskBatchOutcome::Rejected { item, error, .. } => {
                 rest.swap_remove(rest.len() - 1 - item);
+                if !error.is_no_node() && !error.is_not_empty() {
+                    denied = Some(error);
+                }
             }
             TaskBatchOutcome::Retry => {}
-            TaskBatchOutcome::PrefixRejected { error, .. } | TaskBatchOutcome::Rejected { error, .. } => {
-                return Err(error);
-            }
+            TaskBatchOutcome::PrefixRejected { error, .. } => return Err(error),
             // The next sweep finds the znodes that remain.
             TaskBatchOutcome::Unknown(_) => break,
             TaskBatchOutcome::TooLarge(limit) => {
@@ -79,7 +82,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
             }
         }
     }
-    Ok(())
+    denied.map_or(Ok(()), Err)
 }
 
 /// Returns the operations that delete the znode that `stat` describes, or `None` if that znode is already gone.
