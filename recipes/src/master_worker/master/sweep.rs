@@ -28,7 +28,7 @@ pub(super) async fn sweep_periodically(term: &MasterTerm, directory: &str, ttl: 
     }
 }
 
-/// Deletes the expired children once. If some deletions are denied, deletes the others and returns the last such error.
+/// Deletes the expired children once. If a child's own ACL denies its deletion, deletes the others and then fails.
 async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), Error> {
     let names = children_or_empty(&term.client, directory).await?;
     if names.is_empty() {
@@ -66,9 +66,13 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         let count = batch.len();
         match writer.commit(&term.client, &prefix, &batch).await? {
             TaskBatchOutcome::Committed(_) => rest.truncate(rest.len() - count),
-            TaskBatchOutcome::Rejected { item, error, .. } => {
-                rest.swap_remove(rest.len() - 1 - item);
+            TaskBatchOutcome::Rejected { item, op, error } => {
+                let deletes = rest.swap_remove(rest.len() - 1 - item);
                 if !error.is_no_node() && !error.is_not_empty() {
+                    // The directory's ACL governs the last delete of every item, so the others would be denied too.
+                    if op + 1 == deletes.len() {
+                        return Err(error);
+                    }
                     denied = Some(error);
                 }
             }
