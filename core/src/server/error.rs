@@ -142,10 +142,11 @@ pub enum ServerError {
          and restart"
     )]
     DiskFailed,
-    /// Data files were deleted or replaced while the server ran, and its stop could not write them again.
+    /// Data files were deleted, replaced or damaged while the server ran, and its stop could not write them again.
     #[error(
-        "the data was not saved: data files were deleted or replaced, and could not be written again. See the log \
-         lines above for the cause. Before you restart a standalone server, put the files back or restore a backup"
+        "the data was not saved: data files were deleted, replaced or damaged, and could not be written again. See \
+         the log lines above for the cause. If a standalone server lacks files, put them back or restore a backup \
+         before you restart it"
     )]
     NotSaved,
 }

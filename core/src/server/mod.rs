@@ -134,7 +134,7 @@ impl Server {
 
     /// Stops the server gracefully. A leader first resigns, waiting at most one tick for that and another for its last
     /// packets to be sent. The server then closes all connections, waits for the queued log writes and any snapshot in
-    /// progress, and joins its threads. If data files have been deleted or replaced, it writes a snapshot first.
+    /// progress, and joins its threads. If data files are missing or known to be damaged, it writes a snapshot first.
     pub async fn stop(self) {
         self.context.snapshotter.missing.wants_final_check.store(true, Ordering::Release);
         if let Some(quorum) = &self.quorum {
@@ -224,7 +224,7 @@ impl std::fmt::Debug for Server {
 ///
 /// # Errors
 /// Returns the errors of [`Server::start`], or [`ServerError::DiskFailed`] if the disk or a server thread fails later.
-/// Returns [`ServerError::NotSaved`] if the stop cannot replace missing data files.
+/// Returns [`ServerError::NotSaved`] if the stop cannot replace missing or damaged data files.
 #[doc(hidden)]
 pub async fn run(
     mut config: ServerConfig,

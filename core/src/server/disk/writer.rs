@@ -119,7 +119,7 @@ impl DiskWorker {
     }
 
     /// Ends the disk thread's work. Unless `exit` is a failure, records the last committed zxid. At a graceful
-    /// stop, also replaces missing files.
+    /// stop, also replaces missing or damaged files.
     ///
     /// # Errors
     /// Returns the write or fsync error that caused the exit, unless a restart can repair it.
@@ -135,16 +135,20 @@ impl DiskWorker {
         Ok(())
     }
 
-    /// Writes a final snapshot if files were missing since the last scrub, or if no snapshot is left.
+    /// Writes a final snapshot if files were missing since the last scrub, if a scrub has found damage that is not
+    /// repaired yet, or if no snapshot is left.
     fn replace_missing_files(&mut self) -> Result<(), Error> {
-        let is_unrepaired = self.snapshotter.missing.is_unrepaired();
+        let is_unrepaired =
+            self.snapshotter.missing.is_unrepaired() || self.metrics.scrub.is_damaged.load(Ordering::Relaxed);
         if !is_unrepaired && !self.missing.lacks_snapshot() {
             return Ok(());
         }
         // Until `scrubbed` reaches this count, the stop reports that the data was not saved.
         let found = self.snapshotter.missing.found.fetch_add(1, Ordering::AcqRel) + 1;
         let Some(last) = self.snapshotter.write_final()? else {
-            tracing::error!("cannot replace the missing data files, because the tree in memory may be wrong");
+            tracing::error!(
+                "cannot replace the missing or damaged data files, because the tree in memory may be wrong"
+            );
             return Ok(());
         };
         if !self.is_ensemble_member() {

@@ -76,6 +76,28 @@ async fn deleted_epoch_files_and_watermarks_are_rewritten() -> TestResult {
     Ok(wait_until_serving(&mut ensemble)?)
 }
 
+/// Regression test: a graceful stop ignored damage that scrubbing had found but not repaired yet. It exited with status
+/// 0, and the standalone server then refused to start.
+#[tokio::test(flavor = "multi_thread")]
+async fn graceful_stop_repairs_the_damage_that_scrubbing_has_found() -> TestResult {
+    let mut ensemble = start(1).await?;
+    ensemble.member_mut(1).terminate()?;
+    // No disk has this much free space, so the scrub thread cannot repair anything.
+    let setting = |key: &str, value: &str| (key.to_owned(), value.to_owned());
+    ensemble.member(1).set(&[setting("minFreeDiskInKb", "1000000000000"), setting("autopurge.purgeInterval", "0")])?;
+    ensemble.start_all()?;
+    wait_until_serving(&mut ensemble)?;
+    flip_bit(&files(&ensemble, "log.")?.pop().ok_or("no log")?, 200)?;
+    ensemble.wait("the damage was not found", |it| (metric(it, "unrepaired") == 1).then_some(()))?;
+    let status = ensemble.member_mut(1).terminate()?;
+    assert!(status.is_some_and(|status| status.success()), "{}", ensemble.log_tails());
+    ensemble.member(1).set(&[setting("minFreeDiskInKb", "0")])?;
+    ensemble.start_all()?;
+    wait_until_serving(&mut ensemble)?;
+    assert_eq!(ensemble.connect_to(&[1]).await?.get_children("/").await?.len(), ZNODES + 1);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_appends_snapshots_and_purges_are_not_damage() -> TestResult {
     let settings = [("scrub.interval", "1ms"), ("snapCount", "50"), ("autopurge.purgeInterval", "20ms")];
