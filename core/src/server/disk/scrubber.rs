@@ -15,6 +15,7 @@ use tokio::sync::watch;
 
 use super::missing::CHECK_INTERVAL;
 use super::snapshotter::Snapshotter;
+use super::space::FreeDiskSpaceProbe;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
@@ -47,6 +48,7 @@ pub(crate) struct ScrubberContext {
 pub(crate) struct Scrubber {
     server: ScrubberContext,
     files: ScrubTarget,
+    space: FreeDiskSpaceProbe,
     /// The compression of new snapshots, which determines the suffix of their file names.
     compression: Option<Compression>,
     interval: Duration,
@@ -72,8 +74,8 @@ impl Scrubber {
         let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
         let files = ScrubTarget { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
         let bytes_per_second = f64::from(config.scrub_rate_kb.max(1)) * 1024.0;
-        let compression = config.snapshot_compression;
-        Some(Scrubber { server, files, compression, interval: config.scrub_interval?, bytes_per_second })
+        let (space, compression) = (FreeDiskSpaceProbe::new(config), config.snapshot_compression);
+        Some(Scrubber { server, files, space, compression, interval: config.scrub_interval?, bytes_per_second })
     }
 
     /// Scrubs until the server stops. The first pass waits too, because recovery has just read the files. A pass starts
@@ -148,7 +150,13 @@ impl Scrubber {
             && file.zxid >= rolled
             && file.compression == self.compression
         {
-            directories.push(self.files.copy_aside(file, &name)?);
+            // The copy must leave room for the new snapshot, which matters more.
+            let bytes = self.files.disk.len(&file.path).unwrap_or(0);
+            if self.space.measure(&self.files.snap_dir).is_none_or(|space| space.usable() / 2 > bytes) {
+                directories.push(self.files.copy_aside(file, &name)?);
+            } else {
+                tracing::warn!(file = %file.path.display(), "not enough disk space to keep a copy of the damaged snapshot");
+            }
         }
         self.checkpoint(true)?;
         self.wait_until(|| !snapshotter.is_busy())?;

@@ -49,13 +49,7 @@ pub(super) struct FileSystemSpace<'a> {
 
 impl DiskSpaceMonitor {
     pub(crate) fn new(config: &ServerConfig, metrics: Arc<ServerMetrics>) -> Self {
-        let gauge = FreeDiskSpaceProbe {
-            snapshot_dir: version_dir(&config.data_dir),
-            log_dir: version_dir(&config.data_log_dir),
-            reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
-            urgent_snapshot_bytes: Arc::default(),
-            waiting_bytes: Arc::default(),
-        };
+        let gauge = FreeDiskSpaceProbe::new(config);
         gauge.publish(&metrics);
         DiskSpaceMonitor { gauge, allowance: 0, valid_until: Instant::now(), metrics }
     }
@@ -152,6 +146,16 @@ impl DiskSpaceMonitor {
 }
 
 impl FreeDiskSpaceProbe {
+    pub(super) fn new(config: &ServerConfig) -> Self {
+        FreeDiskSpaceProbe {
+            snapshot_dir: version_dir(&config.data_dir),
+            log_dir: version_dir(&config.data_log_dir),
+            reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
+            urgent_snapshot_bytes: Arc::default(),
+            waiting_bytes: Arc::default(),
+        }
+    }
+
     /// Measures the file system of `directory`. Returns `None` if the check is disabled or no size is reported.
     pub(super) fn measure<'a>(&self, directory: &'a Path) -> Option<FileSystemSpace<'a>> {
         let [free, size] = free_and_total_bytes(directory)?;

@@ -10,6 +10,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::tmpfs::SmallTmpfs;
 use menagerie_integration::harness::writer::BackgroundWriters;
 use menagerie_integration::harness::{offline, wait};
 
@@ -39,6 +40,29 @@ async fn flipped_bit_in_the_only_snapshot_is_repaired() -> TestResult {
     flip_bit(&second, 41)?;
     restart_after_repair(&mut ensemble, 2).await?;
     assert!(is_moved_aside(&ensemble, &first)? && is_moved_aside(&ensemble, &second)?);
+    Ok(())
+}
+
+/// Regression test: the repair copied the damaged snapshot aside without checking the free space. The copy took the
+/// space that the new snapshot needed, or filled the disk.
+#[tokio::test(flavor = "multi_thread")]
+async fn damaged_snapshot_is_repaired_if_only_its_replacement_fits() -> TestResult {
+    let Some(disk) = SmallTmpfs::mount(4)? else { return Ok(()) };
+    let mut ensemble = builder(1)?.set("autopurge.purgeInterval", "0").prepare()?;
+    std::os::unix::fs::symlink(disk.path(), ensemble.member(1).version_dir())?;
+    ensemble.start_all()?;
+    wait_until_serving(&mut ensemble)?;
+    // The disk has room for the log and two snapshots with this data, but not for a third snapshot.
+    let client = ensemble.connect_to(&[1]).await?;
+    for path in ["/a", "/b"] {
+        client.create(path, vec![1; 550_000], CreateMode::Persistent).await?;
+    }
+    client.close().await?;
+    // The first repair writes a snapshot at the last zxid, which the second one must overwrite.
+    for repairs in [1, 2] {
+        flip_bit(&files(&ensemble, "snapshot.")?.pop().ok_or("no snapshot")?, 40)?;
+        ensemble.wait("the snapshot was not repaired", |it| (metric(it, "repairs") == repairs).then_some(()))?;
+    }
     Ok(())
 }
 
