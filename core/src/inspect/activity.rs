@@ -150,7 +150,7 @@ fn client_address(
 #[derive(Debug, Clone, Copy, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(default)]
 pub struct DiskStatus {
-    /// The free bytes on the file system of the data directories, or the smaller value if they are on different file
+    /// The free bytes on the file system of the data directories, or on the fuller one if they are on different file
     /// systems. `None` if the file system reports no size.
     pub free_bytes: Option<u64>,
     /// The size of the file system that `free_bytes` refers to, in bytes.

@@ -13,6 +13,8 @@ use crate::storage;
 
 /// Default number of bytes to keep free. Capped at 5% of the file system.
 const DEFAULT_RESERVE: u64 = 64 << 20;
+/// The share of free space, in percent, below which the alert `MenagerieDiskSpaceLow` fires.
+const ALERT_FREE_PERCENT: u64 = 20;
 /// How long a free-space measurement stays valid. Other programs may write to the same disk.
 pub(super) const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
 
@@ -167,7 +169,9 @@ impl FreeDiskSpaceProbe {
     /// Updates the metrics of free space, even if the check is disabled.
     fn publish(&self, metrics: &ServerMetrics) {
         let spaces = [&self.snapshot_dir, &self.log_dir].into_iter().filter_map(|dir| free_and_total_bytes(dir));
-        let [free, size] = spaces.min().unwrap_or_default();
+        // Prefer a file system that should raise the alert, so that a smaller but emptier one does not hide it.
+        let urgency = |&[free, size]: &[u64; 2]| (free >= size / 100 * ALERT_FREE_PERCENT, free);
+        let [free, size] = spaces.min_by_key(urgency).unwrap_or_default();
         metrics.disk_free_bytes.store(free, Ordering::Relaxed);
         metrics.disk_total_bytes.store(size, Ordering::Relaxed);
     }

@@ -114,6 +114,18 @@ async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the metrics described the disk with the fewest free bytes. A small, empty log disk therefore hid a
+/// large data disk that was almost full from the alert `MenagerieDiskSpaceLow`.
+#[test]
+fn metrics_report_the_disk_that_is_almost_full() -> TestResult {
+    let (Some(data), Some(logs)) = (SmallTmpfs::mount(DISK_MIB)?, SmallTmpfs::mount(1)?) else { return Ok(()) };
+    std::fs::write(data.path().join("ballast"), vec![1_u8; 17 << 20])?;
+    let server = start_on(&data, &[("dataLogDir", &logs.path().display().to_string())])?;
+    let mntr = four_letter::send(server.port(), "mntr")?;
+    assert_eq!(four_letter::counter(&mntr, "menagerie_disk_total_bytes")?, u64::from(DISK_MIB) << 20);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn data_size_limit_refuses_growth_through_any_member() -> TestResult {
     let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set("dataSizeLimitInKb", "100");
