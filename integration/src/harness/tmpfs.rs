@@ -30,6 +30,11 @@ impl SmallTmpfs {
     pub fn resize(&self, mib: u32) -> io::Result<()> {
         mount(&["-o", &format!("remount,size={mib}m")], self.path())
     }
+
+    /// Makes the file system read-only. Fails if a file is open for writing.
+    pub fn make_read_only(&self) -> io::Result<()> {
+        mount(&["-o", "remount,ro"], self.path())
+    }
 }
 
 impl Drop for SmallTmpfs {

@@ -2,6 +2,7 @@
 //! member leaves repairs to the leader, so that replicas do not diverge.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::Path;
 
 use super::commits::CommittedZxidRecorder;
@@ -36,7 +37,8 @@ pub(crate) struct RecoveredState {
 /// Loads the snapshots and logs. If `member` is set, also loads the epochs and the log tail. Blocks on file I/O.
 ///
 /// # Errors
-/// Fails if the data directories are missing, locked or unreadable, or if a standalone server's files are damaged.
+/// Fails if the data directories are missing, locked, unreadable or read-only, or if a standalone server's files are
+/// damaged.
 pub(crate) fn recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Result<RecoveredState, ServerError> {
     try_to_recover(config, member).map_err(|error| match error {
         ServerError::Storage(error) if error.is_damage() => ServerError::Damaged { error },
@@ -55,6 +57,8 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
     }
     // Lock the parents too, because a lock moves with its directory if `version-2` is renamed.
     let locks = storage::lock_all(disk().as_ref(), &[&snapshot_dir, &log_dir, &config.data_dir, &config.data_log_dir])?;
+    check_writable(&snapshot_dir)?;
+    check_writable(&log_dir)?;
     if let Some(zxid) = storage::finish_restore(disk().as_ref(), &snapshot_dir, &log_dir)? {
         let name = format!("before-restore.{:x}", zxid.0);
         let (snapshots, logs) = (snapshot_dir.join(&name), log_dir.join(&name));
@@ -107,6 +111,20 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         purge,
         commits,
     })
+}
+
+/// Fails if the server may not create files in `directory`. It would otherwise look healthy until its first write.
+fn check_writable(directory: &Path) -> Result<(), storage::Error> {
+    let probe = directory.join("tmp.writable");
+    // Remove a leftover first, because it may belong to another user.
+    let _ = disk().remove(&probe);
+    match disk().create(&probe).map(drop).and_then(|()| disk().remove(&probe)) {
+        Err(source) if matches!(source.kind(), ErrorKind::PermissionDenied | ErrorKind::ReadOnlyFilesystem) => {
+            Err(storage::Error::Io { action: "create files in", path: directory.to_owned(), source })
+        }
+        // A server must be able to start on a full disk, so that it can purge.
+        _ => Ok(()),
+    }
 }
 
 /// Returns the storage recovery options for `config`.
@@ -174,7 +192,7 @@ pub(crate) fn directories(config: &ServerConfig) -> [&Path; 2] {
 /// Checks that `dataDir` and `dataLogDir` exist, for `datadir.autocreate=false`. Subdirectories are still created.
 fn require_directories(config: &ServerConfig) -> Result<(), ServerError> {
     for directory in directories(config) {
-        if disk().list(directory).is_err_and(|error| error.kind() == std::io::ErrorKind::NotFound) {
+        if disk().list(directory).is_err_and(|error| error.kind() == ErrorKind::NotFound) {
             return Err(ServerError::NoDirectory { directory: directory.to_owned() });
         }
     }

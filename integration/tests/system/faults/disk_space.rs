@@ -114,6 +114,23 @@ async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a server started although it could not write to `version-2` in its `dataLogDir`. It passed its
+/// health checks, and exited at the first write.
+#[test]
+fn server_does_not_start_on_a_read_only_log_directory() -> TestResult {
+    let Some(logs) = SmallTmpfs::mount(1)? else { return Ok(()) };
+    // Only `version-2` is read-only, as if another user owned it. Permissions would have no effect on root.
+    let parent = tempfile::tempdir()?;
+    std::os::unix::fs::symlink(logs.path(), parent.path().join("version-2"))?;
+    let log_dir = parent.path().display().to_string();
+    let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("dataLogDir", log_dir.as_str())])?;
+    server.stop()?;
+    logs.make_read_only()?;
+    assert!(server.start_again().is_err());
+    assert!(server.log().contains("cannot create files in"), "{}", server.log_tail());
+    Ok(())
+}
+
 /// Regression test: the metrics described the disk with the fewest free bytes. A small, empty log disk therefore hid a
 /// large data disk that was almost full from the alert `MenagerieDiskSpaceLow`.
 #[test]
