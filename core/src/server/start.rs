@@ -392,7 +392,7 @@ fn open_replica(
     let snapshotter = Arc::new(Snapshotter::new(config, purge, Arc::clone(&shared), Arc::clone(metrics)));
     finish_recovery(config, &snapshotter, needs_snapshot)?;
     let space = DiskSpaceMonitor::new(config, Arc::clone(metrics));
-    let writer = DiskWorker {
+    let mut writer = DiskWorker {
         queue: Arc::default(),
         events: events.clone(),
         is_concurrent: false,
@@ -401,7 +401,7 @@ fn open_replica(
         inline_exit: None,
         store,
         _locks: locks,
-        trigger: snapshot_trigger(config, txns_replayed, needs_snapshot, &snapshotter),
+        trigger: SnapshotTrigger::new(snapshot_policy(config), fastrand::u64(..)),
         reclaimer: SpaceReclaimer::new(config, &space, &shared, metrics),
         space,
         commits,
@@ -412,6 +412,10 @@ fn open_replica(
         metrics: Arc::clone(metrics),
         restart_requested,
     };
+    // The replayed transactions count toward the next snapshot, unless one was just written.
+    if !needs_snapshot && writer.trigger.record_sync(txns_replayed, 0, 0) == RollOrSnapshotDecision::RollAndSnapshot {
+        writer.start_snapshot();
+    }
     Ok((replica, shared, writer))
 }
 
@@ -511,21 +515,6 @@ fn ensemble_settings(mut zab: zab::ZabConfig, config: &ServerConfig, shared: &Sh
         }
     }
     zab
-}
-
-/// Creates the snapshot trigger. Starts a snapshot at once if recovery replayed enough transactions and none was just
-/// written.
-fn snapshot_trigger(
-    config: &ServerConfig,
-    replayed: u64,
-    is_written: bool,
-    snapshotter: &Arc<Snapshotter>,
-) -> SnapshotTrigger {
-    let mut trigger = SnapshotTrigger::new(snapshot_policy(config), fastrand::u64(..));
-    if !is_written && trigger.record_sync(replayed, 0, 0) == RollOrSnapshotDecision::RollAndSnapshot {
-        snapshotter.start();
-    }
-    trigger
 }
 
 fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {

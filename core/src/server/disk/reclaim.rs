@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
-use super::snapshotter::{Snapshotter, log_outcome};
+use super::snapshotter::{Snapshotter, log_outcome, uncompressed_bytes};
 use super::space::{DiskSpaceMonitor, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes};
 use crate::replica::SharedReplicaState;
 use crate::server::ServerConfig;
@@ -21,8 +21,6 @@ use crate::storage::{self, LogIterator, SnapshotFile, snapshot::SnapshotReader};
 use crate::wire::Zxid;
 use crate::zab::ZabInput;
 
-/// Bytes that a snapshot stores for each znode besides its path and data: two lengths, the ACL key and the stat.
-const ZNODE_OVERHEAD_BYTES: u64 = 76;
 /// Space counts as low this far above the point at which writes pause, so that writes can continue while space is
 /// freed. The unit is the default value of `minFreeDiskInKb` for the file system.
 const MARGIN_IN_RESERVES: u64 = 4;
@@ -215,8 +213,7 @@ impl DiskSpaceReclaimJob {
 
     /// Estimates the size of an uncompressed snapshot, in bytes.
     fn snapshot_bytes(&self) -> u64 {
-        let tree = self.shared.tree();
-        tree.approximate_data_size() + ZNODE_OVERHEAD_BYTES * tree.len() as u64
+        uncompressed_bytes(&self.shared.tree())
     }
 
     /// Measures the free space of the data directories. Returns `None` if there is enough, if the check is disabled, or

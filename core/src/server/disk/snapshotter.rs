@@ -18,6 +18,9 @@ use crate::storage;
 use crate::storage::snapshot::{self, SnapshotOptions};
 use crate::wire::Zxid;
 
+/// Bytes that a snapshot stores for each znode besides its path and data: two lengths, the ACL key and the stat.
+const ZNODE_OVERHEAD_BYTES: u64 = 76;
+
 /// Writes snapshots of the shared tree.
 pub(crate) struct Snapshotter {
     pub(crate) missing: Arc<MissingFileStatus>,
@@ -151,6 +154,11 @@ impl Snapshotter {
     /// Returns whether a snapshot cannot finish until more of the log is written.
     pub(super) fn is_waiting_for_log(&self) -> bool {
         lock(&self.log).is_snapshot_waiting
+    }
+
+    /// Estimates the least size of the next snapshot in bytes, which is 0 with compression. Takes the tree lock.
+    pub(crate) fn min_bytes(&self) -> u64 {
+        if self.options.compression.is_some() { 0 } else { uncompressed_bytes(&self.shared.tree()) }
     }
 
     /// Returns whether the snapshot thread is running.
@@ -310,6 +318,11 @@ impl Snapshotter {
             tracing::error!(%error, "cannot start the purge thread; periodic purging is off until a restart");
         }
     }
+}
+
+/// Estimates the size of an uncompressed snapshot of `tree`, in bytes.
+pub(super) fn uncompressed_bytes(tree: &DataTree) -> u64 {
+    tree.approximate_data_size() + ZNODE_OVERHEAD_BYTES * tree.len() as u64
 }
 
 /// Logs the outcome of a background snapshot.

@@ -92,11 +92,12 @@ impl DiskSpaceMonitor {
         self.allowance = self.allowance.saturating_sub(bytes);
     }
 
-    /// Returns whether a snapshot as large as the previous one fits above the reserve. Calls `purge` before refusing.
-    pub(crate) fn admit_snapshot(&self, purge: impl FnOnce()) -> bool {
+    /// Returns whether a snapshot fits above the reserve, assuming that it is as large as the previous one and has at
+    /// least `min_bytes`. Calls `purge` before refusing.
+    pub(crate) fn admit_snapshot(&self, min_bytes: u64, purge: impl FnOnce()) -> bool {
         let snapshot_dir = &self.gauge.snapshot_dir;
         let last = storage::snapshot_files(disk().as_ref(), snapshot_dir).ok().and_then(|mut files| files.pop());
-        let bytes = last.and_then(|file| disk().len(&file.path).ok()).unwrap_or(0);
+        let bytes = last.and_then(|file| disk().len(&file.path).ok()).unwrap_or(0).max(min_bytes);
         let fits = || self.gauge.measure(snapshot_dir).is_none_or(|space| space.usable() > bytes);
         if fits() {
             return true;
@@ -209,11 +210,11 @@ mod tests {
         let config = ServerConfig { data_dir, min_free_disk_kb: Some(u64::MAX), ..ServerConfig::default() };
         let (mut space, mut purges) = (DiskSpaceMonitor::new(&config, Arc::default()), 0);
         assert!(!space.admit(1, || purges += 1) && !space.admit(0, || purges += 1));
-        assert!(!space.admit_snapshot(|| purges += 1));
+        assert!(!space.admit_snapshot(0, || purges += 1));
         assert!(space.metrics.disk_is_full.load(Ordering::Relaxed));
 
         space.gauge.reserve = Some(1);
-        assert!(space.admit(1, || purges += 1) && space.admit_snapshot(|| purges += 1));
+        assert!(space.admit(1, || purges += 1) && space.admit_snapshot(0, || purges += 1));
         assert!(!space.metrics.disk_is_full.load(Ordering::Relaxed));
         assert_eq!(purges, 2);
 

@@ -423,8 +423,8 @@ impl DiskWorker {
             return Ok(());
         }
         self.store.roll()?;
-        if checkpoint.snapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
-            self.snapshotter.start();
+        if checkpoint.snapshot {
+            self.start_snapshot();
         }
         // Sending fails only if the requester, the scrub thread or an operator action, has stopped waiting.
         let _ = checkpoint.done.send(self.snapshotter.durable());
@@ -440,9 +440,16 @@ impl DiskWorker {
         if due != RollOrSnapshotDecision::No {
             self.roll()?;
         }
-        if due == RollOrSnapshotDecision::RollAndSnapshot && self.space.admit_snapshot(|| self.snapshotter.purge()) {
-            self.snapshotter.start();
+        if due == RollOrSnapshotDecision::RollAndSnapshot {
+            self.start_snapshot();
         }
         Ok(())
+    }
+
+    /// Starts a background snapshot, if the disk has room for it.
+    pub(crate) fn start_snapshot(&self) {
+        if self.space.admit_snapshot(self.snapshotter.min_bytes(), || self.snapshotter.purge()) {
+            self.snapshotter.start();
+        }
     }
 }

@@ -48,21 +48,26 @@ async fn flipped_bit_in_the_only_snapshot_is_repaired() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn damaged_snapshot_is_repaired_if_only_its_replacement_fits() -> TestResult {
     let Some(disk) = SmallTmpfs::mount(4)? else { return Ok(()) };
-    let mut ensemble = builder(1)?.set("autopurge.purgeInterval", "0").prepare()?;
-    std::os::unix::fs::symlink(disk.path(), ensemble.member(1).version_dir())?;
-    ensemble.start_all()?;
-    wait_until_serving(&mut ensemble)?;
     // The disk has room for the log and two snapshots with this data, but not for a third snapshot.
-    let client = ensemble.connect_to(&[1]).await?;
-    for path in ["/a", "/b"] {
-        client.create(path, vec![1; 550_000], CreateMode::Persistent).await?;
-    }
-    client.close().await?;
+    let mut ensemble = start_on(&disk, 2).await?;
     // The first repair writes a snapshot at the last zxid, which the second one must overwrite.
     for repairs in [1, 2] {
         flip_bit(&files(&ensemble, "snapshot.")?.pop().ok_or("no snapshot")?, 40)?;
         ensemble.wait("the snapshot was not repaired", |it| (metric(it, "repairs") == repairs).then_some(()))?;
     }
+    Ok(())
+}
+
+/// Regression test: the size of a snapshot was assumed to be that of the previous one. After the tree had grown, the
+/// server filled its own disk, including the reserve.
+#[tokio::test(flavor = "multi_thread")]
+async fn snapshot_of_a_grown_tree_is_skipped_if_it_does_not_fit() -> TestResult {
+    let Some(disk) = SmallTmpfs::mount(4)? else { return Ok(()) };
+    let ensemble = start_on(&disk, 4).await?;
+    flip_bit(&files(&ensemble, "snapshot.")?.pop().ok_or("no snapshot")?, 40)?;
+    let has_logged = |text: &str| ensemble.member(1).log().contains(text);
+    assert!(wait::until(REPAIR_TIMEOUT, || has_logged("cannot repair the damage yet")), "{}", ensemble.log_tails());
+    assert!(has_logged("skipping snapshot") && !has_logged("No space left"), "{}", ensemble.log_tails());
     Ok(())
 }
 
@@ -158,6 +163,20 @@ async fn start(members: usize) -> TestResult<ProcessEnsemble> {
     let client = ensemble.connect_to(&[1]).await?;
     for n in 0..ZNODES {
         client.create(&format!("/n{n}"), "data", CreateMode::Persistent).await?;
+    }
+    client.close().await?;
+    Ok(ensemble)
+}
+
+/// Starts a standalone server on `disk` with purging off, and creates `znodes` znodes of 550 kB each.
+async fn start_on(disk: &SmallTmpfs, znodes: usize) -> TestResult<ProcessEnsemble> {
+    let mut ensemble = builder(1)?.set("autopurge.purgeInterval", "0").prepare()?;
+    std::os::unix::fs::symlink(disk.path(), ensemble.member(1).version_dir())?;
+    ensemble.start_all()?;
+    wait_until_serving(&mut ensemble)?;
+    let client = ensemble.connect_to(&[1]).await?;
+    for n in 0..znodes {
+        client.create(&format!("/n{n}"), vec![1; 550_000], CreateMode::Persistent).await?;
     }
     client.close().await?;
     Ok(ensemble)
