@@ -29,6 +29,8 @@ pub(crate) struct MissingFileStatus {
     pub(super) found: AtomicU64,
     /// The value that `found` had at the start of the last scrub or final snapshot that ended with intact files.
     pub(super) scrubbed: AtomicU64,
+    /// Whether a scrub has found unrepaired damage other than in the newest snapshot, so that the logs are suspect.
+    pub(super) is_log_damaged: AtomicBool,
     /// The error of the last check, if it could not recreate the files.
     failure: Mutex<Option<String>>,
     /// Set by a graceful stop, to have the disk thread check the files once more before it exits.

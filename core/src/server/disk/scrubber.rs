@@ -116,6 +116,7 @@ impl Scrubber {
                 return false;
             }
             Err(damage) => {
+                snapshotter.missing.is_log_damaged.fetch_or(damage.snapshot.is_none(), Ordering::AcqRel);
                 if !metrics.is_damaged.swap(true, Ordering::Relaxed) {
                     metrics.damage_found.add(1);
                     tracing::error!(error = %damage.error, "scrubbing found damage in a file that a restart would need");
@@ -133,6 +134,7 @@ impl Scrubber {
             }
         }
         metrics.is_damaged.store(false, Ordering::Relaxed);
+        snapshotter.missing.is_log_damaged.store(false, Ordering::Release);
         metrics.passes.add(1);
         true
     }

@@ -138,9 +138,11 @@ impl DiskWorker {
     /// Writes a final snapshot if files were missing since the last scrub, if a scrub has found damage that is not
     /// repaired yet, or if no snapshot is left.
     fn replace_missing_files(&mut self) -> Result<(), Error> {
-        let is_unrepaired =
-            self.snapshotter.missing.is_unrepaired() || self.metrics.scrub.is_damaged.load(Ordering::Relaxed);
-        if !is_unrepaired && !self.missing.lacks_snapshot() {
+        let status = &self.snapshotter.missing;
+        // If only a snapshot is damaged, the logs stay: recovery needs them if the final snapshot is damaged too.
+        let is_log_suspect = status.is_unrepaired() || status.is_log_damaged.load(Ordering::Acquire);
+        let is_damaged = self.metrics.scrub.is_damaged.load(Ordering::Relaxed);
+        if !is_log_suspect && !is_damaged && !self.missing.lacks_snapshot() {
             return Ok(());
         }
         // Until `scrubbed` reaches this count, the stop reports that the data was not saved.
@@ -156,7 +158,7 @@ impl DiskWorker {
             // applies a transaction first. A member may have, so it must report the loss at its next start.
             self.store.lower_watermarks(last)?;
         }
-        if is_unrepaired && (!self.is_ensemble_member() || last >= self.snapshotter.durable()) {
+        if is_log_suspect && (!self.is_ensemble_member() || last >= self.snapshotter.durable()) {
             // Recovery reads the last log even if the snapshot covers it, and would refuse a damaged copy.
             let name = format!("damaged.{:x}", last.0);
             if let Some(directory) = self.snapshotter.with_files(|| self.store.move_logs_aside(&name))? {
