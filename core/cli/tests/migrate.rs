@@ -15,7 +15,7 @@ use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::RealDisk;
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
-use menagerie_core::wire::{Acl, Zxid};
+use menagerie_core::wire::{Acl, Perms, Zxid};
 use rustix::process::Signal;
 
 use crate::program::{menagerie, read_until, send_signal, stderr_lines};
@@ -380,4 +380,68 @@ fn rollback_instructions_warn_if_the_quorum_needs_the_member() {
     let file = stub_ensemble(home.path(), "", |id, text| if id == 2 { String::new() } else { text });
     let (code, output) = run_migrate(&file, &["--apply", "--timeout", "1"]);
     assert!(code == Some(1) && output.contains("would lose the quorum"), "{output}");
+}
+
+/// Regression test: `sasl` ACLs passed the check if `zoo.cfg` had the provider but no JAAS file, which ZooKeeper takes
+/// only as a JVM flag. No client could then log in to a replaced member.
+#[test]
+fn sasl_acls_need_the_jaas_file() {
+    let acl = vec![Acl::new(Perms::ALL, "sasl", "ann")];
+    let create = CreateTxn { path: "/ledger".to_owned(), data: None, acl, ephemeral: false, parent_cversion: -1 };
+    let txn = Txn::Create(false, create);
+    let mut tree = DataTree::new();
+    tree.apply(&TxnHeader { zxid: Zxid(1), kind: txn.kind().code(), ..TxnHeader::default() }, &txn, &mut Vec::new());
+    let home = tempfile::tempdir().unwrap();
+    let provider = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
+    let file = stub_ensemble(home.path(), provider, AS_ZOOKEEPER);
+    write_snapshot(&home.path().join("data/version-2"), &tree);
+    let (code, output) = run_migrate(&file, &["--without-digests"]);
+    assert!(code == Some(1) && output.contains("clients would lose access to /ledger"), "{output}");
+}
+
+/// Regression test: the checks did not verify a member's own certificate, so one that Menagerie rejects was found only
+/// after the member had been stopped.
+#[test]
+fn unacceptable_member_certificate_is_reported() {
+    let home = tempfile::tempdir().unwrap();
+    let [right, wrong] = ["127.0.0.1", "192.0.2.1"].map(|host| {
+        let (key, store) = (rcgen::KeyPair::generate().unwrap(), home.path().join(format!("{host}.pem")));
+        let certificate = rcgen::CertificateParams::new([host.to_owned()]).unwrap().self_signed(&key).unwrap();
+        fs::write(&store, certificate.pem() + &key.serialize_pem()).unwrap();
+        store.display().to_string()
+    });
+    for (own, trusted, setting, expected) in [
+        (&right, &right, "", [false, false]),
+        (&wrong, &wrong, "", [true, false]),
+        (&wrong, &wrong, "ssl.quorum.hostnameVerification=false", [false, false]),
+        (&right, &wrong, "", [false, true]),
+    ] {
+        let stores = format!("ssl.quorum.keyStore.location={own}\nssl.quorum.trustStore.location={trusted}");
+        let member = tempfile::tempdir().unwrap();
+        let file = stub_ensemble(member.path(), &format!("sslQuorum=true\n{stores}\n{setting}"), AS_ZOOKEEPER);
+        let (_, output) = run_migrate(&file, &["--json"]);
+        let reported = ["is not for 127.0.0.1", "not signed by a trusted CA"].map(|text| output.contains(text));
+        assert_eq!(reported, expected, "{output}");
+    }
+}
+
+/// Regression test: `--back` reported nothing for TLS settings that ZooKeeper cannot use, such as the book's examples.
+#[test]
+fn rollback_reports_tls_settings_that_zookeeper_cannot_use() {
+    let netty = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory";
+    for (settings, expected, is_reported) in [
+        ("secureClientPort=8".to_owned(), "NettyServerCnxnFactory", true),
+        (format!("secureClientPort=8\n{netty}"), "NettyServerCnxnFactory", false),
+        ("ssl.keyStore.keyLocation=/tls.key".to_owned(), "ssl.keyStore.keyLocation=", true),
+        ("ssl.quorum.crlFile=/crl.pem".to_owned(), "ssl.quorum.crlFile=", true),
+        ("X509AuthenticationProvider.identity=uri".to_owned(), "identity=uri", true),
+        ("ssl.trustStore.location=/ca.crt".to_owned(), "ssl.trustStore.type", true),
+        ("ssl.trustStore.location=/ca.crt\nssl.trustStore.type=PEM".to_owned(), "ssl.trustStore.type", false),
+        ("ssl.trustStore.location=/ca.pem".to_owned(), "ssl.trustStore.type", false),
+    ] {
+        let home = tempfile::tempdir().unwrap();
+        let file = stub_ensemble(home.path(), &settings, |_, text| text);
+        let (code, output) = run_migrate(&file, &["--back", "--without-digests", "--json"]);
+        assert!(code == Some(0) && output.contains(expected) == is_reported, "{settings}: {output}");
+    }
 }

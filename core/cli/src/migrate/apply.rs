@@ -21,7 +21,7 @@ use super::plan::{self, MemberReplacementStep, MigrationPlan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
 use super::survey::EnsembleSurvey;
-use super::{data_checks, digests, files, text};
+use super::{certificates, data_checks, digests, files, text};
 
 /// Interval between checks while waiting for a member to stop or catch up.
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -68,6 +68,8 @@ pub(super) async fn apply(
             return Ok(());
         };
         let mut found = checks::find(&survey, goal);
+        let problems = async { Ok::<_, Infallible>(certificates::find(&survey, goal).await) };
+        found.extend(interrupts.run_until_interrupted(problems).await.map_err(to_idle_error)?);
         if !step.keeps_quorum {
             found.push(quorum_loss_finding(step.id));
         }

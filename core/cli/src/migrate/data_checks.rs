@@ -102,13 +102,23 @@ fn unsupported_schemes(tree: &DataTree, config: &ServerConfig) -> BTreeMap<Strin
     while let Some(path) = paths.pop() {
         let Some(node) = tree.node(&path) else { continue };
         let schemes: BTreeSet<&str> = node.acl().iter().map(|entry| entry.id.scheme.as_str()).collect();
-        for scheme in schemes.into_iter().filter(|scheme| *scheme != "world" && !config.auth.has_scheme(scheme)) {
+        for scheme in schemes.into_iter().filter(|scheme| !is_usable(scheme, config)) {
             let first = || AclSchemeUsage { count: 0, path: path.clone() };
             found.entry(scheme.to_owned()).or_insert_with(first).count += 1;
         }
         paths.extend(node.children().map(|name| path::join(&path, name)));
     }
     found
+}
+
+/// Returns whether clients can obtain an identity of `scheme`.
+fn is_usable(scheme: &str, config: &ServerConfig) -> bool {
+    match scheme {
+        "world" => true,
+        // The provider only allows the scheme in ACLs. A login also needs the JAAS file.
+        "sasl" => config.auth.sasl && config.sasl.is_some(),
+        _ => config.auth.has_scheme(scheme),
+    }
 }
 
 fn scheme_finding(scheme: &str, usage: &AclSchemeUsage) -> MigrationFinding {

@@ -12,6 +12,7 @@
 //! through four-letter words, as an operator would query them. The tool never writes to the ensemble.
 
 mod apply;
+mod certificates;
 mod checks;
 mod collect;
 mod commands;
@@ -81,6 +82,7 @@ pub async fn run(options: MigrateOptions) -> u8 {
     }
     let survey = collect::collect_survey(&targets).await;
     let mut findings = checks::find(&survey, goal);
+    findings.extend(certificates::find(&survey, goal).await);
     let plan = plan::plan(&survey, goal, &options.commands);
     if goal == ServerImplementation::Menagerie && !plan.steps.is_empty() {
         findings.extend(data_checks::find(&survey));

@@ -43,6 +43,12 @@ const FLAG_ONLY_KEYS: [&str; 7] = [
     "znode.container.maxPerMinute",
 ];
 
+/// The only connection factory with which ZooKeeper accepts TLS from clients.
+const NETTY_FACTORY: &str = "org.apache.zookeeper.server.NettyServerCnxnFactory";
+
+/// The file name extensions from which `KeyStoreFileType` derives a store's type. They are case-sensitive.
+const STORE_EXTENSIONS: [&str; 3] = [".pem", ".p12", ".jks"];
+
 /// Returns a blocker for each value with which ZooKeeper would not start, and a warning for each key that it needs as a
 /// JVM flag. A missing flag is no blocker, because this tool cannot see the flags of the start command.
 pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
@@ -55,7 +61,7 @@ pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
     for (key, value) in &local.keys {
         settings.insert(key.as_str(), value.trim());
     }
-    for (key, value) in settings {
+    for (&key, &value) in &settings {
         if let Some(form) = required_form(key, value) {
             let description = format!("{key}={value}: ZooKeeper 3.9 and earlier do not start with this value");
             add(Blocker, description, format!("write {form} in zoo.cfg; no restart is needed"));
@@ -66,11 +72,20 @@ pub(super) fn find(id: i64, local: &LocalMemberInfo) -> Vec<MigrationFinding> {
                 description,
                 format!("make sure that ZooKeeper starts with -D{key}={value} in SERVER_JVMFLAGS"),
             );
+        } else if let Some((problem, remedy)) = tls_problem(key, value, &settings) {
+            add(Warning, format!("{key}={value}: {problem}"), remedy);
         }
     }
     for file in &local.bom_files {
         let description = format!("{} starts with a byte order mark, which ZooKeeper reads as text", file.display());
         add(Blocker, description, "save the file without a byte order mark; no restart is needed".to_owned());
+    }
+    let tls = &local.config.tls;
+    if (tls.client_address.is_some() || tls.client_port_unification)
+        && settings.get("serverCnxnFactory") != Some(&NETTY_FACTORY)
+    {
+        let description = "ZooKeeper's default connection factory does not support TLS for clients";
+        add(Warning, description.to_owned(), format!("set serverCnxnFactory={NETTY_FACTORY}, unless a JVM flag does"));
     }
     let mut members = local.config.ensemble.iter().flat_map(|list| list.members.values());
     if members.any(|member| member.secure_client.is_some()) {
@@ -92,4 +107,30 @@ fn required_form(key: &str, value: &str) -> Option<&'static str> {
         _ => return None,
     };
     (!is_valid).then_some(form)
+}
+
+/// Returns the problem and the remedy if ZooKeeper would ignore the TLS setting `key`, or could not use it.
+fn tls_problem(key: &str, value: &str, settings: &BTreeMap<&str, &str>) -> Option<(&'static str, String)> {
+    if key == "X509AuthenticationProvider.identity" && value.eq_ignore_ascii_case("uri") {
+        return Some(("ZooKeeper identifies a client by its subject", "add the subjects to the x509 ACLs".to_owned()));
+    }
+    let (store, name) = key.rsplit_once('.').filter(|_| key.starts_with("ssl.") && !value.is_empty())?;
+    let type_key = format!("{store}.type");
+    let has_type = settings.get(type_key.as_str()).is_some_and(|kind| !kind.is_empty())
+        || STORE_EXTENSIONS.iter().any(|extension| value.ends_with(extension));
+    match name {
+        "keyLocation" => Some((
+            "ZooKeeper ignores this key, and would find no private key",
+            format!("put the key, in PKCS#8 form, and its certificate into the file of {store}.location"),
+        )),
+        "crlFile" => Some((
+            "ZooKeeper ignores this key, and would accept the revoked certificates",
+            "wait until they have expired, or move to a new CA".to_owned(),
+        )),
+        "location" if !has_type => Some((
+            "ZooKeeper cannot derive the store's type from this file name",
+            format!("set {type_key} to PEM, PKCS12 or JKS, unless a JVM flag does"),
+        )),
+        _ => None,
+    }
 }

@@ -31,6 +31,8 @@ pub enum TlsHandshakeFailureReason {
     WrongPurpose,
     /// The peer rejected the local certificate, or requires one.
     Refused,
+    /// The peer's certificate chain has a signature algorithm or a critical extension that is not supported.
+    UnsupportedCertificate,
 }
 
 impl TlsHandshakeFailureReason {
@@ -82,6 +84,8 @@ impl TlsHandshakeFailureReason {
             CertificateError::Revoked => Self::Revoked,
             CertificateError::NotValidForName => Self::WrongName,
             CertificateError::InvalidPurpose => Self::WrongPurpose,
+            CertificateError::UnhandledCriticalExtension
+            | CertificateError::UnsupportedSignatureAlgorithmContext { .. } => Self::UnsupportedCertificate,
             _ => Self::Other,
         }
     }
@@ -117,7 +121,12 @@ impl fmt::Display for TlsHandshakeFailureReason {
             }
             Self::WrongPurpose => {
                 "the key usage of the peer's certificate does not allow this use: its \
-                 keyStore needs a certificate with digitalSignature, and serverAuth or clientAuth"
+                 keyStore needs a certificate with digitalSignature, and serverAuth or clientAuth, which \
+                 its intermediate CAs must allow too"
+            }
+            Self::UnsupportedCertificate => {
+                "the peer's certificate chain has an unsupported signature, such as SHA-1, or an unsupported \
+                 critical extension, such as certificatePolicies: reissue it with SHA-256 and without that extension"
             }
             Self::Refused => {
                 "the peer rejected the local certificate or requires one: check the local keyStore, and the \

@@ -1,11 +1,13 @@
 //! Verifies a member's own certificates as another member with the same settings would.
 
 use rustls::CertificateError;
-use rustls::pki_types::UnixTime;
+use rustls::pki_types::{CertificateDer, UnixTime};
+use tokio::net::lookup_host;
 
 use super::certificate::CertificateUsage;
 use super::reload::{self, FileStamp};
 use super::settings::{ClientAuth, TlsConfig};
+use super::stream::certificate_belongs_to_host;
 use super::{build, store};
 
 /// Warns once for each version of the files if a member's trust store rejects its own certificate.
@@ -35,9 +37,7 @@ impl OwnCertificateChecker {
             return;
         }
         self.file_stamps = file_stamps;
-        let rejected = rejection(accepting, connecting, CertificateUsage::Server)
-            .or_else(|| rejection(connecting, accepting, CertificateUsage::Client));
-        if let Some((store, error)) = rejected {
+        if let Some((store, error)) = self.trust_error() {
             tracing::warn!(
                 ?store,
                 reason = %describe(&error),
@@ -45,6 +45,61 @@ impl OwnCertificateChecker {
             );
         }
     }
+
+    /// Returns the reasons why other members would reject this one, each with advice. `hosts` are the hosts of its
+    /// `server.N` line. Blocks on file I/O.
+    pub(crate) async fn problems(&self, hosts: &[String]) -> Vec<String> {
+        let mut problems = Vec::new();
+        if let Some((store, error)) = self.trust_error() {
+            problems.push(format!("its own trust store rejects the certificate in {store}: {}", describe(&error)));
+        }
+        let (accepting, connecting) = (&self.accepting, &self.connecting);
+        let checks_clients = accepting.verify_client_names && accepting.client_auth != ClientAuth::None;
+        for (own, is_checked) in [(accepting, connecting.verify_server_names), (connecting, checks_clients)] {
+            if is_checked
+                && let Some((store, chain)) = own_chain(own)
+                && let Some(leaf) = chain.first()
+                && is_for_another_host(leaf, hosts).await
+            {
+                problems.push(format!(
+                    "the certificate in {store} is not for {}: reissue it, or set \
+                     ssl.quorum.hostnameVerification=false on all members",
+                    hosts.join(" or ")
+                ));
+            }
+        }
+        problems.dedup();
+        problems
+    }
+
+    fn trust_error(&self) -> Option<(String, CertificateError)> {
+        rejection(&self.accepting, &self.connecting, CertificateUsage::Server)
+            .or_else(|| rejection(&self.connecting, &self.accepting, CertificateUsage::Client))
+    }
+}
+
+/// Returns true if `hosts` have addresses, but `certificate` matches none. A member's own line may have the wildcard
+/// address, which is skipped.
+async fn is_for_another_host(certificate: &CertificateDer<'_>, hosts: &[String]) -> bool {
+    let mut addresses = Vec::new();
+    for host in hosts {
+        if let Ok(found) = lookup_host((host.as_str(), 0)).await {
+            addresses.extend(found.map(|address| address.ip()).filter(|address| !address.is_unspecified()));
+        }
+    }
+    for address in &addresses {
+        if certificate_belongs_to_host(certificate, *address, hosts).await {
+            return false;
+        }
+    }
+    !addresses.is_empty()
+}
+
+/// Returns the name of the key store and its certificate chain, or `None` if the store is unreadable.
+fn own_chain(config: &TlsConfig) -> Option<(String, Vec<CertificateDer<'static>>)> {
+    let key_store = config.key_store.as_ref()?;
+    let (_, chain) = store::read(key_store).ok()?.keys.pop()?;
+    Some((key_store.to_string(), chain))
 }
 
 /// Returns the key store of `own` and the reason, if `peer` rejects its certificate. Skips unreadable stores, which
@@ -53,11 +108,10 @@ fn rejection(own: &TlsConfig, peer: &TlsConfig, usage: CertificateUsage) -> Opti
     if usage == CertificateUsage::Client && peer.client_auth == ClientAuth::None {
         return None;
     }
-    let key_store = own.key_store.as_ref()?;
-    let (_, chain) = store::read(key_store).ok()?.keys.pop()?;
+    let (key_store, chain) = own_chain(own)?;
     let (leaf, intermediates) = chain.split_first()?;
     let error = build::trust(peer).ok()?.verify(leaf, intermediates, usage, UnixTime::now()).err()?;
-    Some((key_store.to_string(), error))
+    Some((key_store, error))
 }
 
 fn describe(error: &CertificateError) -> String {
@@ -69,6 +123,12 @@ fn describe(error: &CertificateError) -> String {
         CertificateError::Revoked => "revoked in ssl.quorum.crlFile: issue a new one",
         CertificateError::InvalidPurpose => {
             "wrong key usage: a member needs digitalSignature, serverAuth and clientAuth"
+        }
+        CertificateError::UnhandledCriticalExtension => {
+            "its chain has an unsupported critical extension, such as certificatePolicies: reissue it without"
+        }
+        CertificateError::UnsupportedSignatureAlgorithmContext { .. } => {
+            "its chain has an unsupported signature, such as SHA-1: reissue it with SHA-256"
         }
         other => return format!("{other:?}"),
     };

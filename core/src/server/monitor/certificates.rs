@@ -77,6 +77,16 @@ impl ServerConfig {
         }
         Ok(())
     }
+
+    /// Returns the reasons why members with the same settings would reject this member's certificate, each with
+    /// advice. Empty without `sslQuorum`. Blocks on file I/O, and resolves host names.
+    #[doc(hidden)]
+    pub async fn member_certificate_problems(&self) -> Vec<String> {
+        let member = self.ensemble.as_ref().zip(self.server_id).and_then(|(list, id)| list.members.get(&id));
+        let Some(member) = member.filter(|_| self.tls.quorum) else { return Vec::new() };
+        let hosts: Vec<String> = member.addresses.iter().map(|address| address.host.clone()).collect();
+        OwnCertificateChecker::new(&self.tls.members).problems(&hosts).await
+    }
 }
 
 /// Returns the TLS settings with which the server accepts connections, each with the prefix of its keys.

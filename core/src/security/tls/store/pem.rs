@@ -19,14 +19,21 @@ use crate::wire::Secret;
 const ENCRYPTED_KEY_MARKERS: (&str, &str) =
     ("-----BEGIN ENCRYPTED PRIVATE KEY-----", "-----END ENCRYPTED PRIVATE KEY-----");
 
+const MALFORMED: &str =
+    "malformed PEM: each section needs a BEGIN line, lines of base64 and an END line; check for lost line breaks";
+
 /// Parses the PEM sections in `text` in order, and skips sections of unknown types.
 pub(in crate::security::tls) fn parse(text: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDecodeError> {
-    if String::from_utf8_lossy(text).contains("Proc-Type: 4,ENCRYPTED") {
+    // rustls finds a section only at the start of a line. ZooKeeper also reads one after a byte order mark, or in files
+    // that were concatenated without a final newline.
+    let text = String::from_utf8_lossy(text).replace('\u{feff}', "").replace("----------BEGIN ", "-----\n-----BEGIN ");
+    if text.contains("Proc-Type: 4,ENCRYPTED") {
         return Err(KeyStoreDecodeError::Cipher);
     }
     let mut contents = KeyStoreContents::default();
-    for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(text) {
-        let (kind, der) = section.map_err(|error| KeyStoreDecodeError::Other(format!("malformed PEM: {error}")))?;
+    for section in <(SectionKind, Vec<u8>)>::pem_slice_iter(text.as_bytes()) {
+        // The parser's error quotes the input, which may be a private key.
+        let (kind, der) = section.map_err(|_| KeyStoreDecodeError::Other(MALFORMED.into()))?;
         match kind {
             SectionKind::Certificate => contents.certificates.push(CertificateDer::from(der)),
             SectionKind::Crl => contents.revocations.push(der.into()),
@@ -36,7 +43,7 @@ pub(in crate::security::tls) fn parse(text: &[u8], password: &Secret) -> Result<
             _ => {}
         }
     }
-    for der in encrypted_keys(&String::from_utf8_lossy(text))? {
+    for der in encrypted_keys(&text)? {
         if password.is_empty() {
             return Err(KeyStoreDecodeError::Other("its key is encrypted, but no password is configured".into()));
         }

@@ -112,3 +112,21 @@ fn size_limit_applies_to_a_pipe() {
     let error = read(&CertificateStoreConfig::file(format!("/dev/fd/{}", reader.as_raw_fd()))).unwrap_err().to_string();
     assert!(error.contains("too large for a key or trust store"), "{error}");
 }
+
+/// Regression test: a section was skipped or rejected if it followed a byte order mark, or a file that had been
+/// concatenated without a final newline. ZooKeeper reads both.
+#[test]
+fn pem_section_may_follow_a_byte_order_mark_or_another_section() {
+    for text in [format!("\u{feff}{PKCS8}{CERTIFICATE}"), format!("{}{CERTIFICATE}", PKCS8.trim_end())] {
+        assert_has_expected_key(&read(&CertificateStoreConfig::pem(text.clone())).unwrap(), &text);
+    }
+}
+
+/// Regression test: if the line breaks of a PEM file had been lost, the error listed the bytes of the private key.
+#[test]
+fn malformed_pem_error_does_not_quote_the_file() {
+    for text in [PKCS8.replace('\n', " "), PKCS8.replace('\n', "\\n")] {
+        let error = parse(text.as_bytes(), &Secret::default()).unwrap_err().to_string();
+        assert!(error.contains("malformed PEM") && error.len() < 200, "{error}");
+    }
+}

@@ -7,8 +7,8 @@
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor, UnixTime};
 use rustls::{CertificateError, DistinguishedName, OtherError};
 use webpki::{
-    CertRevocationList, EndEntityCert, KeyUsage, OwnedCertRevocationList, RevocationOptionsBuilder,
-    UnknownStatusPolicy, anchor_from_trusted_cert,
+    CertRevocationList, EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage, OwnedCertRevocationList,
+    RevocationOptionsBuilder, UnknownStatusPolicy, anchor_from_trusted_cert,
 };
 
 use super::certificate::{CertificateUsage, ParsedCertificate};
@@ -107,11 +107,27 @@ impl TrustStore {
             &self.authorities,
             intermediates,
             now,
-            usage,
+            UsageOrAny(usage),
             revocation,
             None,
         );
         chain.map(|_| ()).map_err(to_certificate_error)
+    }
+}
+
+/// Accepts `anyExtendedKeyUsage` (OID 2.5.29.37.0) in place of the required usage, as Java does.
+struct UsageOrAny(KeyUsage);
+
+impl ExtendedKeyUsageValidator for UsageOrAny {
+    fn validate(&self, iter: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
+        match self.0.validate(iter) {
+            Err(webpki::Error::RequiredEkuNotFoundContext(usages))
+                if usages.present.iter().any(|oid| matches!(oid[..], [2, 5, 29, 37, 0])) =>
+            {
+                Ok(())
+            }
+            other => other,
+        }
     }
 }
 
@@ -130,6 +146,14 @@ fn to_certificate_error(error: webpki::Error) -> CertificateError {
         | webpki::Error::CaUsedAsEndEntity
         | webpki::Error::EndEntityUsedAsCa
         | webpki::Error::InvalidSignatureForPublicKey => CertificateError::UnknownIssuer,
+        webpki::Error::RequiredEkuNotFoundContext(_) => CertificateError::InvalidPurpose,
+        webpki::Error::UnsupportedCriticalExtension => CertificateError::UnhandledCriticalExtension,
+        webpki::Error::UnsupportedSignatureAlgorithmContext(context) => {
+            CertificateError::UnsupportedSignatureAlgorithmContext {
+                signature_algorithm_id: context.signature_algorithm_id,
+                supported_algorithms: context.supported_algorithms,
+            }
+        }
         other => CertificateError::Other(OtherError(std::sync::Arc::new(other))),
     }
 }

@@ -181,3 +181,36 @@ fn v1_certificate_needs_a_trusted_issuer_and_cannot_act_as_a_ca() {
     let revoking = TrustStore::new(vec![file("authority.crt")], &[file("revoked.crl")]).unwrap();
     assert_eq!(verify(&revoking, &file("leaf.crt")), Err(Revoked));
 }
+
+/// Regression test: a certificate with `anyExtendedKeyUsage` was rejected if a CA had signed it. ZooKeeper accepts it.
+#[test]
+fn any_extended_key_usage_allows_both_roles() {
+    let ca = authority("ours");
+    let leaf = signed(&ca, |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::Any]);
+    assert_eq!(verify(&trusting(&[ca.der()]), &leaf), Ok(()));
+}
+
+/// Regression test: some certificates were refused with only the name of a library's error, and the failure was not
+/// audited as a login.
+#[test]
+fn rejection_of_an_unsupported_certificate_names_the_cause() {
+    let explain = |result: Result<(), CertificateError>| {
+        let error = std::io::Error::other(rustls::Error::InvalidCertificate(result.unwrap_err()));
+        crate::security::tls::TlsHandshakeFailureReason::describe(&error)
+    };
+    let root = authority("root");
+    let trust = trusting(&[root.der()]);
+    let mut extension = rcgen::CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![0x05, 0x00]);
+    extension.set_criticality(true);
+    let leaf = signed(&root, |params| params.custom_extensions = vec![extension]);
+    let message = explain(trust.verify(&leaf, &[], CertificateUsage::Client, now()));
+    assert!(message.contains("critical extension"), "{message}");
+
+    let mut params = params("servers");
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
+    let issuer = TestCa::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
+    let leaf = signed(&issuer, |_| {});
+    let message = explain(trust.verify(&leaf, &[issuer.der().clone()], CertificateUsage::Client, now()));
+    assert!(message.contains("key usage"), "{message}");
+}

@@ -168,8 +168,13 @@ fn audit_login(context: &ServerContext, remote: SocketAddr, name: &str, result: 
 /// Returns whether `failure` concerns the client certificate. Other failures, such as port scans, are not audited as
 /// logins.
 fn is_certificate_failure(failure: TlsHandshakeFailureReason) -> bool {
-    use TlsHandshakeFailureReason::{NoCertificate, OutOfDate, Revoked, UnknownIssuer, WrongName, WrongPurpose};
-    matches!(failure, NoCertificate | OutOfDate | Revoked | UnknownIssuer | WrongName | WrongPurpose)
+    use TlsHandshakeFailureReason::{
+        NoCertificate, OutOfDate, Revoked, UnknownIssuer, UnsupportedCertificate, WrongName, WrongPurpose,
+    };
+    matches!(
+        failure,
+        NoCertificate | OutOfDate | Revoked | UnknownIssuer | UnsupportedCertificate | WrongName | WrongPurpose
+    )
 }
 
 async fn starts_with_tls(stream: &TcpStream) -> Result<bool, TlsHandshakeError> {
