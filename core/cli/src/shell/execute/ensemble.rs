@@ -1,7 +1,9 @@
 //! The `config` and `reconfig` commands, which read and change the ensemble's membership.
 
-use menagerie_core::wire::Stat;
-use menagerie_core::wire::ensemble::EnsembleConfig;
+use std::net::IpAddr;
+
+use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig};
+use menagerie_core::wire::{HostPort, Stat};
 use serde_json::json;
 
 use super::super::command::ReconfigArgs;
@@ -69,11 +71,20 @@ fn config_json(text: &str, stat: bool, node: &Stat, out: OutputWriter<'_>) -> Re
     let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));
     let members: serde_json::Map<_, _> = members.collect();
     let version = format!("{:x}", ensemble.version);
-    let mut config = json!({ "version": version, "servers": members, "clientHosts": client_hosts(&ensemble) });
+    let hosts: Vec<_> = ensemble.members.values().filter_map(connectable_client_address).collect();
+    let mut config = json!({ "version": version, "servers": members, "clientHosts": hosts });
     if stat {
         config["stat"] = json!(StatJson::from(node));
     }
     Ok(ShellOutputSettings::json(out, &config)?)
+}
+
+/// Returns the member's client address, with the member's own host in place of a wildcard address.
+fn connectable_client_address(member: &ConfiguredMember) -> Option<String> {
+    let client = member.client.as_ref()?;
+    let is_wildcard = client.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+    let host = if is_wildcard { &member.addresses.first()?.host } else { &client.host };
+    Some(HostPort { host: host.clone(), port: client.port }.to_string())
 }
 
 fn parse(text: &str) -> Result<EnsembleConfig, ShellExecutionError> {
@@ -87,11 +98,8 @@ fn parse(text: &str) -> Result<EnsembleConfig, ShellExecutionError> {
 fn client_config_line(text: &str) -> Result<String, ShellExecutionError> {
     let ensemble = parse(text)?;
     let version = if text.is_empty() { String::new() } else { format!("{:x}", ensemble.version) };
-    Ok(format!("{version} {}", client_hosts(&ensemble).join(",")))
-}
-
-fn client_hosts(ensemble: &EnsembleConfig) -> Vec<String> {
-    ensemble.members.values().filter_map(|member| member.client.as_ref()).map(ToString::to_string).collect()
+    let clients = ensemble.members.values().filter_map(|member| member.client.as_ref());
+    Ok(format!("{version} {}", clients.map(ToString::to_string).collect::<Vec<_>>().join(",")))
 }
 
 /// Reads the membership lines of a configuration file, joined as a `reconfig` request expects them.
@@ -129,6 +137,15 @@ mod tests {
         assert_eq!(hosts(TEXT), "100000000 127.0.0.1:2181,0.0.0.0:2182");
         assert_eq!(hosts(""), " ");
         assert_eq!(hosts("server.x=1"), "unreadable");
+    }
+
+    /// Regression test: `clientHosts` listed `0.0.0.0` for a member whose line had only a client port.
+    #[test]
+    fn json_client_hosts_name_the_members() {
+        let mut out = Vec::new();
+        assert!(config_json(TEXT, false, &Stat::default(), &mut out).is_ok());
+        let text = String::from_utf8_lossy(&out);
+        assert!(text.contains(r#""clientHosts":["127.0.0.1:2181","h2:2182"]"#), "{text}");
     }
 
     #[test]
