@@ -16,14 +16,14 @@ pub(crate) fn blocks(page: &str, language: &str) -> Vec<String> {
 }
 
 /// A fenced code block.
-pub(crate) struct FencedBlock<'a> {
+pub(crate) struct MarkdownCodeBlock<'a> {
     /// The 1-based line number of the opening fence.
     pub(crate) line: usize,
     pub(crate) language: &'a str,
     pub(crate) lines: Vec<&'a str>,
 }
 
-impl<'a> FencedBlock<'a> {
+impl<'a> MarkdownCodeBlock<'a> {
     /// Returns each line of the block with its line number on the page.
     pub(crate) fn numbered(&self) -> impl Iterator<Item = (usize, &'a str)> {
         (self.line + 1..).zip(self.lines.iter().copied())
@@ -31,7 +31,7 @@ impl<'a> FencedBlock<'a> {
 }
 
 /// Returns all fenced blocks, including blocks inside lists and block quotes.
-pub(crate) fn fenced(page: &str) -> Vec<FencedBlock<'_>> {
+pub(crate) fn fenced(page: &str) -> Vec<MarkdownCodeBlock<'_>> {
     let mut found = Vec::new();
     let mut rest = (1..).zip(page.lines());
     while let Some((line, text)) = rest.next() {
@@ -41,7 +41,7 @@ pub(crate) fn fenced(page: &str) -> Vec<FencedBlock<'_>> {
             let (fence, _) = opening.split_at(opening.len() - language.len());
             let inside = rest.by_ref().map(|(_, inner)| inner.get(text.len() - opening.len()..).unwrap_or_default());
             let lines = inside.take_while(|inner| !inner.starts_with(fence)).collect();
-            found.push(FencedBlock { line, language: language.trim(), lines });
+            found.push(MarkdownCodeBlock { line, language: language.trim(), lines });
         }
     }
     found

@@ -56,7 +56,7 @@ impl LoopbackHosts {
         let options = shell_options(&format!("{}.1:2181", self.net));
         let shell = Shell::open(options, Arc::new(|_| ()), ShellOutputDestination::Raw)?;
         let mut states = shell.client().states();
-        states.wait_for(menagerie_core::client::State::is_connected).await;
+        states.wait_for(menagerie_core::client::SessionState::is_connected).await;
         Ok(shell)
     }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use menagerie::shell::{PasswordLoginOptions, Shell, ShellFlow, ShellOptions, ShellOutputDestination};
 use menagerie_book::Result;
-use menagerie_core::client::State;
+use menagerie_core::client::SessionState;
 use menagerie_core::embedded::Server;
 
 use crate::blocks::{blocks, fenced};
@@ -172,7 +172,7 @@ impl TestShell {
         // The book shows the output that scripts get. Session state changes are printed only in interactive use.
         let shell = Shell::open(options, printer, ShellOutputDestination::Raw)?;
         let mut states = shell.client().states();
-        states.wait_for(State::is_connected).await;
+        states.wait_for(SessionState::is_connected).await;
         Ok(Self { shell, async_output })
     }
 

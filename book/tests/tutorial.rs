@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 
 use menagerie_book::Result;
 
-use crate::blocks::{FencedBlock, fenced, prose};
+use crate::blocks::{MarkdownCodeBlock, fenced, prose};
 use crate::sources::{chapters, chinese, files, has_extension, normalize, root, source, translation, tutorial};
 
 /// The number of code characters that fit the book's width on a desktop.
@@ -81,7 +81,7 @@ fn visible_rust_lines_fit_the_page_width() -> Result {
         let text = fs::read_to_string(&page)?;
         let blocks = fenced(&text);
         for (number, line) in
-            blocks.iter().filter(|block| block.language.starts_with("rust")).flat_map(FencedBlock::numbered)
+            blocks.iter().filter(|block| block.language.starts_with("rust")).flat_map(MarkdownCodeBlock::numbered)
         {
             if !line.trim_start().starts_with("# ") && line.chars().count() > MAX_COLUMNS {
                 wide.push(format!("{}:{number}", page.strip_prefix(source())?.display()));

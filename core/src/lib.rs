@@ -15,7 +15,7 @@
 //!
 #![cfg_attr(all(feature = "client", feature = "server"), doc = "```")]
 #![cfg_attr(not(all(feature = "client", feature = "server")), doc = "```ignore")]
-//! use menagerie_core::client::{Client, EventKind, Version};
+//! use menagerie_core::client::{Client, WatchedEventKind, Version};
 //! use menagerie_core::embedded::Server;
 //! use menagerie_core::wire::CreateMode;
 //!
@@ -30,7 +30,7 @@
 //!
 //!     // The write succeeds only if the znode has not changed since the read.
 //!     client.set_data("/greeting", "hi", Version::Is(stat.version)).await?;
-//!     assert_eq!(watch.changed().await.kind, EventKind::NodeDataChanged);
+//!     assert_eq!(watch.changed().await.kind, WatchedEventKind::NodeDataChanged);
 //!
 //!     client.close().await?;
 //!     server.stop().await;

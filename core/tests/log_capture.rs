@@ -20,12 +20,12 @@ impl LogCapture {
 }
 
 #[derive(Default)]
-struct LineVisitor {
+struct LogLineVisitor {
     message: String,
     fields: String,
 }
 
-impl Visit for LineVisitor {
+impl Visit for LogLineVisitor {
     fn record_debug(&mut self, field: &Field, value: &dyn Debug) {
         if field.name() == "message" {
             self.message = format!("{value:?}");
@@ -41,7 +41,7 @@ impl Subscriber for LogCapture {
     }
 
     fn event(&self, event: &Event<'_>) {
-        let mut line = LineVisitor::default();
+        let mut line = LogLineVisitor::default();
         event.record(&mut line);
         self.0.lock().unwrap().push(format!("{}{} {}", event.metadata().level(), line.fields, line.message));
     }

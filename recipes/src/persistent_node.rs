@@ -38,7 +38,7 @@ use tracing::debug;
 use crate::common::error::Error;
 use crate::common::retry::Backoff;
 use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
-use crate::node_keeper::spec::{NodeConflictPolicy, NodeSpec, PersistentNodeStatus};
+use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
@@ -81,7 +81,7 @@ pub enum PersistentNodeKind {
 }
 
 /// A sender that is dropped once the attempt to delete the `touch` child has ended, whether or not it succeeded.
-type TouchCleanupNotifier = oneshot::Sender<()>;
+type TouchNodeCleanupNotifier = oneshot::Sender<()>;
 
 /// A handle that keeps a znode in place. See [the module](self) for its guarantees.
 ///
@@ -105,7 +105,7 @@ pub struct PersistentNode {
     node: NodeKeeper,
     /// The stop signal for the task that refreshes a TTL znode, or `None` for other kinds of znode. Using or dropping
     /// it stops the periodic writes and deletes the `touch` child.
-    touching: Option<oneshot::Sender<TouchCleanupNotifier>>,
+    touching: Option<oneshot::Sender<TouchNodeCleanupNotifier>>,
 }
 
 impl PersistentNode {
@@ -216,7 +216,7 @@ impl PersistentNodeBuilder {
         };
         let child = path::join(&path, TOUCH);
         let mut node =
-            NodeKeeper::start(NodeSpec { client: client.clone(), path, mode, ttl, data, parents, on_conflict });
+            NodeKeeper::start(NodeKeeperConfig { client: client.clone(), path, mode, ttl, data, parents, on_conflict });
         node.wait_until_created().await?;
         let touching = if let Some(ttl) = ttl {
             Some(start_touching(&client, child, ttl, node.keep_alive()).await?)
@@ -255,7 +255,7 @@ async fn start_touching(
     child: String,
     ttl: Duration,
     keep_parent: NodeKeepAliveGuard,
-) -> Result<oneshot::Sender<TouchCleanupNotifier>, Error> {
+) -> Result<oneshot::Sender<TouchNodeCleanupNotifier>, Error> {
     let target = CleanupTarget::Unique(child.clone());
     let cleanup = CleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
     touch(client, &child, ttl).await?;
@@ -269,7 +269,7 @@ async fn keep_touching(
     child: String,
     ttl: Duration,
     cleanup: CleanupGuard,
-    stop_rx: oneshot::Receiver<TouchCleanupNotifier>,
+    stop_rx: oneshot::Receiver<TouchNodeCleanupNotifier>,
     keep_parent: NodeKeepAliveGuard,
 ) {
     let touches = async {

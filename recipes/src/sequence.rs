@@ -36,7 +36,7 @@ use tracing::{Instrument, debug_span};
 use crate::common::error::Error;
 use crate::common::number::{is_overflowed, short_synthetic_number};
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::protected::{LockNaming, NamingScheme as _, WaitQueueChildKind};
+use crate::reliable_write::protected::{ContenderNamingScheme as _, LockNaming, WaitQueueChildKind};
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
 use crate::wait_queue::queue::WaitQueue;

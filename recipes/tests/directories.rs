@@ -13,7 +13,7 @@ use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::{Queue, QueueLayout};
-use menagerie_recipes::rw_lock::RwNaming;
+use menagerie_recipes::rw_lock::RwLockNaming;
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{
     Barrier, Counter, DoubleBarrier, Election, Error, Group, Lock, LockNaming, ParentPolicy, RwLock, Sequence,
@@ -113,7 +113,7 @@ async fn item_directories_and_directories_shared_with_other_libraries_persist() 
         queue.take().await?.ack().await?;
     }
     Lock::acquire("/lock").on(&client).naming(LockNaming::Kazoo).await?.release().await?;
-    RwLock::read("/rw").on(&client).naming(RwNaming::Kazoo).await?.release().await?;
+    RwLock::read("/rw").on(&client).naming(RwLockNaming::Kazoo).await?.release().await?;
     // Once the second container is reaped, the reaper has checked every znode that existed when the first was reaped.
     for container in ["/first", "/second"] {
         Lock::acquire(container).on(&client).await?.release().await?;

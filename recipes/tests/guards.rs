@@ -13,7 +13,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme};
 use menagerie_recipes::lock::ExclusiveLock;
-use menagerie_recipes::rw_lock::RwNaming;
+use menagerie_recipes::rw_lock::RwLockNaming;
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{Barrier, ContenderStream, Election, Error, Lock, LossPolicy, LossReason, RwLock, with_client};
 
@@ -210,7 +210,7 @@ async fn regaining_the_leadership_does_not_restart_the_grace_period() -> TestRes
 #[tokio::test]
 async fn rw_lock_with_kazoo_names_can_be_revoked() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let lock = RwLock::at(service.path("table")).on(&client).naming(RwNaming::Kazoo);
+    let lock = RwLock::at(service.path("table")).on(&client).naming(RwLockNaming::Kazoo);
     let reader = lock.read().await?;
     assert!(reader.path().contains("__rlock__"), "{}", reader.path());
     assert_eq!(lock.request_revoke("").await?.len(), 1);

@@ -8,7 +8,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{FaultProxy, TestResult, TestService, eventually, lock_ignoring_poison, soon};
-use menagerie_core::client::{Client, State, Version};
+use menagerie_core::client::{Client, SessionState, Version};
 use menagerie_core::wire::{CreateMode, path};
 use menagerie_recipes::Partition;
 use menagerie_recipes::partition::{MemberPartitionAssignment, PartitionShareGuard};
@@ -175,7 +175,7 @@ impl ChurnHarness {
             PartitionMemberFault::Expire => {
                 let ChurnMember { client, proxy, .. } = &self.members[index];
                 let session = client.bind_session();
-                soon("the session is established", session.states().wait_for(State::is_connected)).await?;
+                soon("the session is established", session.states().wait_for(SessionState::is_connected)).await?;
                 proxy.partition().await;
                 self.service.expire(&session).await?;
                 proxy.heal();

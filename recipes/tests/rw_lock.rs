@@ -11,7 +11,7 @@ use crate::support::{
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::rw_lock::{ReadGuard, RwLock, RwLockMode, RwNaming, WriteGuard};
+use menagerie_recipes::rw_lock::{ReadGuard, RwLock, RwLockMode, RwLockNaming, WriteGuard};
 use menagerie_recipes::testing::PausedClockGuard;
 use menagerie_recipes::{Error, Lock, LossPolicy, LossReason, with_client};
 
@@ -49,7 +49,7 @@ async fn readers_share_writers_exclude_and_order_is_fifo() -> TestResult {
 async fn znode_names_match_curator_or_kazoo_and_cannot_be_mixed() -> TestResult {
     let (service, client) = start_with_client().await?;
     for (naming, read, write) in
-        [(RwNaming::Curator, "-__READ__", "-__WRIT__"), (RwNaming::Kazoo, "__rlock__", "__lock__")]
+        [(RwLockNaming::Curator, "-__READ__", "-__WRIT__"), (RwLockNaming::Kazoo, "__rlock__", "__lock__")]
     {
         let path = service.path(write);
         let lock = RwLock::at(&path).on(&client);
@@ -61,7 +61,7 @@ async fn znode_names_match_curator_or_kazoo_and_cannot_be_mixed() -> TestResult 
         let seen: Vec<_> = queue.iter().map(|one| (one.mode, &one.contender.payload[..])).collect();
         assert_eq!(seen, [(RwLockMode::Read, &b"host-1"[..]), (RwLockMode::Write, &b"host-2"[..])]);
         assert_eq!(queue[0].contender.token, reader.token());
-        let other = if naming == RwNaming::Curator { RwNaming::Kazoo } else { RwNaming::Curator };
+        let other = if naming == RwLockNaming::Curator { RwLockNaming::Kazoo } else { RwLockNaming::Curator };
         let refused = lock.read().naming(other).await;
         assert!(matches!(refused, Err(Error::ForeignNames { .. })), "{refused:?}");
         let refused = Lock::acquire(&path).on(&client).await;

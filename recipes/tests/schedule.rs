@@ -333,7 +333,7 @@ async fn new_unnamed_time_zone_has_no_ticks_in_the_past() -> TestResult {
 }
 
 /// The three processes of the year-long test. Their clocks differ by up to 40 minutes.
-struct ScheduleProcesses {
+struct ScheduleTestProcesses {
     service: TestService,
     schedule: Schedule,
     clocks: [watch::Sender<Timestamp>; 3],
@@ -342,7 +342,7 @@ struct ScheduleProcesses {
     calls: Arc<Mutex<Vec<(Timestamp, i64)>>>,
 }
 
-impl ScheduleProcesses {
+impl ScheduleTestProcesses {
     fn set_time(&self, seconds: i64) {
         for (clock, skew) in self.clocks.iter().zip([-1200, 0, 1200]) {
             clock.send_replace(at(seconds + skew));
@@ -391,7 +391,7 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
     let schedule = Schedule::at(service.path("nightly"), "30 2 * * *")?.time_zone(TimeZone::posix(BERLIN)?);
     let schedule = schedule.on(&observer).history(8);
     let (clocks, runners) = ([0; 3].map(|_| watch::Sender::new(at(0))), service.path("nightly/runners"));
-    let mut fleet = ScheduleProcesses {
+    let mut fleet = ScheduleTestProcesses {
         service,
         schedule: schedule.clone(),
         clocks,

@@ -1,13 +1,13 @@
 //! Expires the session under every recipe, with an explicit and with the ambient client.
 //!
-//! To add a recipe, write a function that ends with [`Fixture::close`], and name it in [`ROWS`].
+//! To add a recipe, write a function that ends with [`SessionExpiryFixture::close`], and name it in [`ROWS`].
 
 use std::ops::ControlFlow;
 use std::time::Duration;
 
 use futures_util::StreamExt;
 use futures_util::future::LocalBoxFuture;
-use menagerie_core::client::{Client, State};
+use menagerie_core::client::{Client, SessionState};
 use menagerie_recipes::counter::IdAllocator;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
 use menagerie_recipes::lock::ExclusiveLock;
@@ -30,13 +30,13 @@ use crate::support::{
     AMBIENT_CLIENT_LOCK, FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, soon, wait_for_children,
 };
 
-type Row = (&'static str, fn(&Fixture) -> LocalBoxFuture<'_, TestResult>);
+type SessionExpiryCase = (&'static str, fn(&SessionExpiryFixture) -> LocalBoxFuture<'_, TestResult>);
 
 macro_rules! rows {
     ($($row:ident),* $(,)?) => { &[$((stringify!($row), |fixture| Box::pin($row(fixture)))),*] };
 }
 
-const ROWS: &[Row] = rows![
+const ROWS: &[SessionExpiryCase] = rows![
     lock,
     durable_lock,
     multi_lock,
@@ -79,7 +79,7 @@ macro_rules! on {
     }};
 }
 
-struct Fixture {
+struct SessionExpiryFixture {
     service: TestService,
     proxy: FaultProxy,
     /// The client under test. It connects through `proxy`, and runs its session on a dedicated thread, as by default.
@@ -89,7 +89,7 @@ struct Fixture {
     is_ambient: bool,
 }
 
-impl Fixture {
+impl SessionExpiryFixture {
     async fn start(is_ambient: bool) -> TestResult<Self> {
         let service = TestService::server().await?;
         let proxy = FaultProxy::start(service.hosts()).await?;
@@ -97,7 +97,7 @@ impl Fixture {
         if is_ambient {
             init(client.clone());
         }
-        Ok(Fixture { other: service.client().await?, service, proxy, client, is_ambient })
+        Ok(SessionExpiryFixture { other: service.client().await?, service, proxy, client, is_ambient })
     }
 
     /// Expires the session during a partition, and waits until the client has noticed.
@@ -106,7 +106,7 @@ impl Fixture {
         self.proxy.partition().await;
         self.service.expire(&session).await?;
         self.proxy.heal();
-        assert_eq!(session.states().ended().await, State::Expired);
+        assert_eq!(session.states().ended().await, SessionState::Expired);
         Ok(())
     }
 
@@ -152,9 +152,9 @@ impl Fixture {
 
 async fn run_rows(is_ambient: bool) -> TestResult {
     for (name, row) in ROWS {
-        let fixture = Fixture::start(is_ambient).await?;
+        let fixture = SessionExpiryFixture::start(is_ambient).await?;
         soon(name, row(&fixture)).await?.map_err(|error| format!("{name}: {error}"))?;
-        assert_eq!(fixture.client.state(), State::Closed, "{name}");
+        assert_eq!(fixture.client.state(), SessionState::Closed, "{name}");
     }
     Ok(())
 }
@@ -178,7 +178,7 @@ async fn assert_lost(held: &HeldResource) {
     assert!(held.client().exists("/").await.is_err_and(|error| error.is_session_expired()));
 }
 
-async fn lock(f: &Fixture) -> TestResult {
+async fn lock(f: &SessionExpiryFixture) -> TestResult {
     let lock = on!(f, Lock::at("/lock"));
     let (guard, ticket) = (lock.acquire().loss_policy(LossPolicy::Expired).await?, lock.enqueue().await?);
     let mut contenders = lock.watch_contenders().await?;
@@ -193,7 +193,7 @@ async fn lock(f: &Fixture) -> TestResult {
     Ok(())
 }
 
-async fn durable_lock(f: &Fixture) -> TestResult {
+async fn durable_lock(f: &SessionExpiryFixture) -> TestResult {
     let lock = on!(f, Lock::at("/lock"));
     let guard = lock.acquire().durable("host-1").await?;
     f.expire().await?;
@@ -202,7 +202,7 @@ async fn durable_lock(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn multi_lock(f: &Fixture) -> TestResult {
+async fn multi_lock(f: &SessionExpiryFixture) -> TestResult {
     let blocker = Lock::acquire("/b").on(&f.other).await?;
     let wait = on!(f, Lock::acquire_all(["/a", "/b"]));
     let guards = f.expire_during(wait, ("/b", 2), async || blocker.release().await).await?;
@@ -210,7 +210,7 @@ async fn multi_lock(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn exclusive_lock(f: &Fixture) -> TestResult {
+async fn exclusive_lock(f: &SessionExpiryFixture) -> TestResult {
     let blocker = ExclusiveLock::at("/locks/a").on(&f.other).acquire().await?;
     let wait = on!(f, ExclusiveLock::at("/locks/a")).acquire();
     let guard = f.expire_during(wait, ("/locks", 1), async || blocker.release().await).await?;
@@ -219,7 +219,7 @@ async fn exclusive_lock(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn rw_lock(f: &Fixture) -> TestResult {
+async fn rw_lock(f: &SessionExpiryFixture) -> TestResult {
     let lock = on!(f, RwLock::at("/lock"));
     let reader = lock.read().await?;
     let writer = f.expire_during(lock.write(), ("/lock", 2), async || Ok(())).await?;
@@ -228,7 +228,7 @@ async fn rw_lock(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn semaphore(f: &Fixture) -> TestResult {
+async fn semaphore(f: &SessionExpiryFixture) -> TestResult {
     let pool = on!(f, Semaphore::at("/pool", SemaphoreLimit::Fixed(1)));
     let first = pool.acquire().await?;
     let second = f.expire_during(pool.acquire(), ("/pool/locks", 1), async || Ok(())).await?;
@@ -237,7 +237,7 @@ async fn semaphore(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn election(f: &Fixture) -> TestResult {
+async fn election(f: &SessionExpiryFixture) -> TestResult {
     let election = on!(f, Election::at("/leader"));
     let (first, observer) = (election.campaign("first").await?, election.observe().await?);
     let second = f.expire_during(election.campaign("second"), ("/leader", 2), async || Ok(())).await?;
@@ -246,7 +246,7 @@ async fn election(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn election_run(f: &Fixture) -> TestResult {
+async fn election_run(f: &SessionExpiryFixture) -> TestResult {
     let (led, mut epochs) = tokio::sync::mpsc::unbounded_channel();
     let run = Election::run("/leader", "host-1", |leader| {
         led.send(leader.epoch()).ok();
@@ -262,7 +262,7 @@ async fn election_run(f: &Fixture) -> TestResult {
     checked
 }
 
-async fn barrier(f: &Fixture) -> TestResult {
+async fn barrier(f: &SessionExpiryFixture) -> TestResult {
     let (held, raised) = (on!(f, Barrier::hold("/held")).await?, on!(f, Barrier::at("/gates/raised")));
     raised.raise().await?;
     f.expire_during(raised.wait(), ("/gates", 1), async || raised.lift().await.map(drop)).await?;
@@ -270,7 +270,7 @@ async fn barrier(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn double_barrier(f: &Fixture) -> TestResult {
+async fn double_barrier(f: &SessionExpiryFixture) -> TestResult {
     let barrier = on!(f, DoubleBarrier::at("/step"));
     let guard = barrier.enter(1).await?;
     f.expire().await?;
@@ -280,13 +280,13 @@ async fn double_barrier(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn latch(f: &Fixture) -> TestResult {
+async fn latch(f: &SessionExpiryFixture) -> TestResult {
     let latch = on!(f, Latch::at("/latches/a", 1));
     f.expire_during(latch.wait(), ("/latches", 1), async || latch.count_down().await.map(drop)).await?;
     f.close().await
 }
 
-async fn group(f: &Fixture) -> TestResult {
+async fn group(f: &SessionExpiryFixture) -> TestResult {
     let group = on!(f, Group::at("/group"));
     let (member, members) = (group.join("host-1").await?, group.members().await?);
     f.expire().await?;
@@ -297,7 +297,7 @@ async fn group(f: &Fixture) -> TestResult {
     Ok(())
 }
 
-async fn partition(f: &Fixture) -> TestResult {
+async fn partition(f: &SessionExpiryFixture) -> TestResult {
     let mut shares = on!(f, Partition::join("/shards", "host-1", ["red"])).rebalance_delay(Duration::ZERO).await?;
     let first = shares.next().await.ok_or("ended")??;
     f.expire().await?;
@@ -307,7 +307,7 @@ async fn partition(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn persistent_node(f: &Fixture) -> TestResult {
+async fn persistent_node(f: &SessionExpiryFixture) -> TestResult {
     let node = on!(f, PersistentNode::start("/node", PersistentNodeKind::Ephemeral, "a")).await?;
     f.expire().await?;
     node.set("b").await?;
@@ -315,7 +315,7 @@ async fn persistent_node(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn counter(f: &Fixture) -> TestResult {
+async fn counter(f: &SessionExpiryFixture) -> TestResult {
     let counter = on!(f, Counter::at("/count"));
     let ids = IdAllocator::of(counter.clone(), 1);
     assert_eq!(ids.next().await?, 0);
@@ -327,7 +327,7 @@ async fn counter(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn shared_value(f: &Fixture) -> TestResult {
+async fn shared_value(f: &SessionExpiryFixture) -> TestResult {
     let value = on!(f, SharedValue::open("/value", 1)).await?;
     let (mut changes, mut latest) = (value.changes(), value.watch().await?);
     changes.next().await.ok_or("ended")??;
@@ -338,7 +338,7 @@ async fn shared_value(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn queue(f: &Fixture) -> TestResult {
+async fn queue(f: &SessionExpiryFixture) -> TestResult {
     let queue = on!(f, Queue::<u32>::at("/queue"));
     queue.put(&1).await?;
     let mut stream = queue.clone().prefetch(2).into_stream();
@@ -355,7 +355,7 @@ async fn queue(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn queue_consume(f: &Fixture) -> TestResult {
+async fn queue_consume(f: &SessionExpiryFixture) -> TestResult {
     let (queue, (started, mut starts)) = (on!(f, Queue::<u32>::at("/queue")), tokio::sync::mpsc::unbounded_channel());
     queue.put(&1).await?;
     let consumer = queue.consume(1, async move |_, context| {
@@ -373,7 +373,7 @@ async fn queue_consume(f: &Fixture) -> TestResult {
     checked
 }
 
-async fn master(f: &Fixture) -> TestResult {
+async fn master(f: &SessionExpiryFixture) -> TestResult {
     let (sender, mut events) = tokio::sync::mpsc::unbounded_channel();
     let master = on!(f, Master::new()).on_event(move |event| drop(sender.send(event)));
     let (ended, checked) = tokio::join!(master.run(), async {
@@ -387,7 +387,7 @@ async fn master(f: &Fixture) -> TestResult {
     checked
 }
 
-async fn worker(f: &Fixture) -> TestResult {
+async fn worker(f: &SessionExpiryFixture) -> TestResult {
     let (started, mut starts) = tokio::sync::mpsc::unbounded_channel::<TaskContext>();
     let worker = on!(f, Worker::new()).handle_raw("echo", async move |input, context| {
         started.send(context.clone())?;
@@ -406,7 +406,7 @@ async fn worker(f: &Fixture) -> TestResult {
     checked
 }
 
-async fn task_client(f: &Fixture) -> TestResult {
+async fn task_client(f: &SessionExpiryFixture) -> TestResult {
     let tasks = on!(f, TaskClient::new());
     let task = tasks.submit_raw("echo", "").await?;
     let (mut results, mut statuses) = (tasks.submit_all_raw("echo", [""]).await?, task.status());
@@ -426,7 +426,7 @@ async fn task_client(f: &Fixture) -> TestResult {
     closed
 }
 
-async fn rate_limit(f: &Fixture) -> TestResult {
+async fn rate_limit(f: &SessionExpiryFixture) -> TestResult {
     let limit = on!(f, RateLimit::at("/limit", 2, Duration::from_hours(1)));
     limit.acquire().await?;
     f.expire().await?;
@@ -434,7 +434,7 @@ async fn rate_limit(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn schedule(f: &Fixture) -> TestResult {
+async fn schedule(f: &SessionExpiryFixture) -> TestResult {
     let schedule = on!(f, Schedule::at("/schedule", "* * * * * *")?);
     let (started, mut ticks) = tokio::sync::mpsc::channel(4);
     let run = schedule.run(|tick| {
@@ -455,7 +455,7 @@ async fn schedule(f: &Fixture) -> TestResult {
     closed
 }
 
-async fn topic(f: &Fixture) -> TestResult {
+async fn topic(f: &SessionExpiryFixture) -> TestResult {
     let topic = on!(f, Topic::<u32>::at("/topic"));
     let mut messages = topic.subscribe(TopicStartPosition::Now).await?;
     for number in [1, 2] {
@@ -468,7 +468,7 @@ async fn topic(f: &Fixture) -> TestResult {
     Ok(())
 }
 
-async fn cache(f: &Fixture) -> TestResult {
+async fn cache(f: &SessionExpiryFixture) -> TestResult {
     let cache = on!(f, Cache::<u32>::at("/cache")).await?;
     cache.ready().await?;
     f.expire().await?;
@@ -477,7 +477,7 @@ async fn cache(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn discovery(f: &Fixture) -> TestResult {
+async fn discovery(f: &SessionExpiryFixture) -> TestResult {
     let registry = on!(f, ServiceRegistry::<()>::at("/services"));
     let first = registry.register(ServiceInstance::new("web")).await?;
     let resolver = on!(f, ServiceResolver::<()>::at("/services", "web")).await?;
@@ -488,7 +488,7 @@ async fn discovery(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn sequence(f: &Fixture) -> TestResult {
+async fn sequence(f: &SessionExpiryFixture) -> TestResult {
     let sequence = on!(f, Sequence::at("/sequence"));
     let first = sequence.next().await?;
     f.expire().await?;
@@ -496,7 +496,7 @@ async fn sequence(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn txn(f: &Fixture) -> TestResult {
+async fn txn(f: &SessionExpiryFixture) -> TestResult {
     let runner = on!(f, TxnRunner::new());
     for expected in ["1", "2"] {
         let increment = runner.run(|t| async move {
@@ -510,7 +510,7 @@ async fn txn(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn two_phase(f: &Fixture) -> TestResult {
+async fn two_phase(f: &SessionExpiryFixture) -> TestResult {
     let transactions = on!(f, TwoPhaseTxn::at("/tx"));
     let tx = transactions.coordinate(["bank"]).begin().await?;
     let bank = transactions.participant(tx.id(), "bank").await?;
@@ -520,7 +520,7 @@ async fn two_phase(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn migration(f: &Fixture) -> TestResult {
+async fn migration(f: &SessionExpiryFixture) -> TestResult {
     let blocker = Lock::acquire("/migrations/shop-lock").on(&f.other).await?;
     let migration = on!(f, Migration::at("/migrations", "shop")).step("1", |step| step.create("/shelf", ""));
     let queue = ("/migrations/shop-lock", 2);
@@ -528,7 +528,7 @@ async fn migration(f: &Fixture) -> TestResult {
     f.close().await
 }
 
-async fn schema(f: &Fixture) -> TestResult {
+async fn schema(f: &SessionExpiryFixture) -> TestResult {
     let checked = Schema::new().on(&f.client);
     f.expire().await?;
     checked.create("/node", "", CreateMode::Persistent).await?;
@@ -536,7 +536,7 @@ async fn schema(f: &Fixture) -> TestResult {
 }
 
 /// A recipe that uses a client from `bind_session` fails when that session expires, instead of using a new session.
-async fn bound_client(f: &Fixture) -> TestResult {
+async fn bound_client(f: &SessionExpiryFixture) -> TestResult {
     let session = f.client.bind_session();
     let (lock, member) = (Lock::at("/lock").on(&session), Group::join("/group", "host-1").on(&session).await?);
     let _guard = Lock::acquire("/lock").on(&f.other).await?;

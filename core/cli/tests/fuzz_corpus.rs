@@ -14,14 +14,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::{Path, PathBuf};
 
 use bytes::{Bytes, BytesMut};
-use menagerie_core::client::{Client, State, Version};
+use menagerie_core::client::{Client, SessionState, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, ConnectResponse, CreateRequest,
-    CreateTtlRequest, GetDataResponse, MultiOp, MultiRequest, MultiResponse, MultiResult, OperatorAction,
-    OperatorActionResponse, PathRecord, PathVersionRequest, PathWatchRequest, RateLimit, ReconfigRequest, ReplyHeader,
-    RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatcherEvent,
+    CreateTtlRequest, GetDataResponse, IdentityRateLimit, MultiOp, MultiRequest, MultiResponse, MultiResult,
+    OperatorAction, OperatorActionResponse, PathRecord, PathVersionRequest, PathWatchRequest, ReconfigRequest,
+    ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatcherEvent,
 };
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Stat, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -108,7 +108,7 @@ async fn corpus_inputs_on_a_socket_do_not_affect_other_clients() {
         let _ = socket.read_to_end(&mut Vec::new()).await;
         client.set_data("/beside", input.clone(), Version::Is(version as i32)).await.unwrap();
     }
-    assert_eq!(client.state(), State::Connected);
+    assert_eq!(client.state(), SessionState::Connected);
     client.close().await.unwrap();
     server.stop().await;
 }
@@ -338,7 +338,7 @@ fn operator_actions() -> Vec<Vec<u8>> {
         OperatorAction::RemoveRateLimit { identity: identity() },
         OperatorAction::ListRateLimits,
     ];
-    let limits = vec![RateLimit { identity: identity(), per_second: 100 }];
+    let limits = vec![IdentityRateLimit { identity: identity(), per_second: 100 }];
     let response = OperatorActionResponse { err: 0, message: "ok".into(), limits };
     actions.iter().map(|action| action.to_bytes().to_vec()).chain([response.to_bytes().to_vec()]).collect()
 }

@@ -120,7 +120,7 @@ impl ClientBuilder {
     /// Allows connecting to a read-only server (one without a quorum) while no read-write server is available. Off by
     /// default.
     ///
-    /// The session is then in [`State::ConnectedReadOnly`](super::State::ConnectedReadOnly): reads may return stale
+    /// The session is then in [`SessionState::ConnectedReadOnly`](super::SessionState::ConnectedReadOnly): reads may return stale
     /// data, and writes fail with [`Error::is_read_only`](super::Error::is_read_only). The client probes the hosts in
     /// turn, at an interval that grows from a second to a minute, and moves to the first read-write server it finds. A
     /// session created on a read-only server exists only there, so the client gets a new session when it moves. It
@@ -140,7 +140,7 @@ impl ClientBuilder {
         self
     }
 
-    /// Makes the client end in [`State::Expired`](super::State::Expired) when its session expires, instead of starting
+    /// Makes the client end in [`SessionState::Expired`](super::SessionState::Expired) when its session expires, instead of starting
     /// a new session. All later calls then fail, as with ZooKeeper's Java client.
     pub fn single_session(mut self) -> Self {
         self.single_session = true;
@@ -158,7 +158,7 @@ impl ClientBuilder {
     ///
     /// The client counts as connected once the server has accepted the login and proved that it also knows the
     /// password. If the server rejects the login or has no SASL configuration, the client ends in
-    /// [`State::AuthFailed`](super::State::AuthFailed). ACLs refer to the user `app` as `sasl:app`.
+    /// [`SessionState::AuthFailed`](super::SessionState::AuthFailed). ACLs refer to the user `app` as `sasl:app`.
     ///
     /// ```
     /// # use menagerie_core::client::{Client, Error};
@@ -191,7 +191,7 @@ impl ClientBuilder {
     ///
     /// While no ticket is available, because the KDC is unreachable or `kinit` must be run, the client keeps retrying
     /// ([`ConnectFailure::NoTicket`](super::ConnectFailure::NoTicket)). If the server rejects the ticket, the client
-    /// ends in [`State::AuthFailed`](super::State::AuthFailed).
+    /// ends in [`SessionState::AuthFailed`](super::SessionState::AuthFailed).
     ///
     /// ```
     /// # use menagerie_core::client::{Client, Error};

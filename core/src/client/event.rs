@@ -2,12 +2,12 @@
 
 use crate::wire;
 
-use super::State;
+use super::SessionState;
 
 /// The kind of a watch event: a change to a znode, or a change to the watch itself.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum EventKind {
+pub enum WatchedEventKind {
     /// The znode was created.
     NodeCreated,
     /// The znode was deleted.
@@ -27,29 +27,29 @@ pub enum EventKind {
     AuthFailed,
 }
 
-impl EventKind {
+impl WatchedEventKind {
     /// Returns `true` if the event reports the end of the session.
     pub const fn is_final(self) -> bool {
-        matches!(self, EventKind::SessionExpired | EventKind::Closed | EventKind::AuthFailed)
+        matches!(self, WatchedEventKind::SessionExpired | WatchedEventKind::Closed | WatchedEventKind::AuthFailed)
     }
 
     /// Converts a notification's type code. Returns `None` for codes that servers do not send.
     pub(super) fn from_wire(code: i32) -> Option<Self> {
         match wire::WatchEventType::from_i32(code)? {
-            wire::WatchEventType::NodeCreated => Some(EventKind::NodeCreated),
-            wire::WatchEventType::NodeDeleted => Some(EventKind::NodeDeleted),
-            wire::WatchEventType::NodeDataChanged => Some(EventKind::NodeDataChanged),
-            wire::WatchEventType::NodeChildrenChanged => Some(EventKind::NodeChildrenChanged),
+            wire::WatchEventType::NodeCreated => Some(WatchedEventKind::NodeCreated),
+            wire::WatchEventType::NodeDeleted => Some(WatchedEventKind::NodeDeleted),
+            wire::WatchEventType::NodeDataChanged => Some(WatchedEventKind::NodeDataChanged),
+            wire::WatchEventType::NodeChildrenChanged => Some(WatchedEventKind::NodeChildrenChanged),
             _ => None,
         }
     }
 
     /// Returns the event that ends all watches when the session enters the final `state`.
-    pub(super) fn from_final_state(state: State) -> Self {
+    pub(super) fn from_final_state(state: SessionState) -> Self {
         match state {
-            State::Expired => EventKind::SessionExpired,
-            State::AuthFailed => EventKind::AuthFailed,
-            _ => EventKind::Closed,
+            SessionState::Expired => WatchedEventKind::SessionExpired,
+            SessionState::AuthFailed => WatchedEventKind::AuthFailed,
+            _ => WatchedEventKind::Closed,
         }
     }
 }
@@ -58,9 +58,9 @@ impl EventKind {
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct WatchedEvent {
     /// The kind of event.
-    pub kind: EventKind,
+    pub kind: WatchedEventKind,
     /// The path of the affected znode, or the watched path for `Resynced` and for events that end the session.
     pub path: String,
     /// The session state when the event arrived.
-    pub state: State,
+    pub state: SessionState,
 }

@@ -23,7 +23,7 @@ use super::task::extensions::ClientExtensionMap;
 use super::task::shared::SharedSessionState;
 use super::task::trace::RequestTrace;
 use super::watch::WatchEventReceiver;
-use super::{Error, SessionCredentials, SessionStateWatch, State};
+use super::{Error, SessionCredentials, SessionState, SessionStateWatch};
 use crate::wire::jute::Encode;
 use crate::wire::{Acl, OpCode, Zxid, path};
 
@@ -99,7 +99,7 @@ impl Client {
 
     /// Returns a handle that is bound to the current session. On a bound handle, returns a clone.
     ///
-    /// A bound handle never moves to a new session. After an expiry its state stays [`State::Expired`] and all its
+    /// A bound handle never moves to a new session. After an expiry its state stays [`SessionState::Expired`] and all its
     /// calls fail. Use one for calls that depend on an ephemeral znode, and pass one to a recipe that must stop when
     /// the session ends. Like any handle, it keeps the client open.
     ///
@@ -183,9 +183,9 @@ impl Client {
 
     /// Returns the state of this handle's session.
     ///
-    /// An unbound handle moves to the new session at once, so an expiry shows here as [`State::Connecting`]. Use
+    /// An unbound handle moves to the new session at once, so an expiry shows here as [`SessionState::Connecting`]. Use
     /// [`Client::states`] to observe expiries.
-    pub fn state(&self) -> State {
+    pub fn state(&self) -> SessionState {
         self.bound.as_ref().map_or_else(|| self.inner.chain.current_state(), |session| session.state.get())
     }
 
@@ -219,7 +219,7 @@ impl Client {
     /// plus the negotiated timeout.
     ///
     /// After that time the session may have expired, and another client may own any resource that its ephemeral znodes
-    /// protected, even while [`Client::state`] is still [`State::Suspended`]. Returns `None` before a session is
+    /// protected, even while [`Client::state`] is still [`SessionState::Suspended`]. Returns `None` before a session is
     /// established and after it has ended. An unbound handle reports on its newest session, so ask the
     /// [bound](Client::bind_session) handle that created the znodes. A session that is resumed with
     /// [credentials](super::ClientBuilder::auth) reports `None` until the server has accepted them.
@@ -233,7 +233,7 @@ impl Client {
     /// On Linux and Android, the returned instant moves earlier by the time the machine has slept, because the
     /// monotonic clock stops during sleep.
     ///
-    /// Replies from a read-only server ([`State::ConnectedReadOnly`]) do not extend this time, because that server
+    /// Replies from a read-only server ([`SessionState::ConnectedReadOnly`]) do not extend this time, because that server
     /// cannot know whether the quorum has expired the session.
     pub fn valid_until(&self) -> Option<Instant> {
         self.shared().published().valid_until.and_then(|until| self.inner.chain.clock.instant(until))
@@ -310,7 +310,7 @@ impl Client {
     ///
     /// If all clients get the same list, they rebalance evenly with as few moves as possible. A client that moves first
     /// waits up to a third of the session timeout for its outstanding replies, so calls do not normally fail. It is
-    /// then briefly [`State::Suspended`].
+    /// then briefly [`SessionState::Suspended`].
     ///
     /// # Errors
     /// Fails without any change if the list is invalid or has a chroot, or if this handle has ended.

@@ -9,7 +9,7 @@ use crate::wire::proto::PASSWORD_LENGTH;
 
 /// The state of a session.
 ///
-/// Only a server can declare a session expired. A disconnected client stays [`State::Suspended`] until it reaches a
+/// Only a server can declare a session expired. A disconnected client stays [`SessionState::Suspended`] until it reaches a
 /// server, however long that takes. Use [`Client::valid_until`](super::Client::valid_until) to stop acting as a lock
 /// holder or leader in time.
 ///
@@ -18,7 +18,7 @@ use crate::wire::proto::PASSWORD_LENGTH;
 /// `Expired`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
 #[non_exhaustive]
-pub enum State {
+pub enum SessionState {
     /// Establishing a session: the first one, a resumed one, or a new one after an expiry.
     Connecting,
     /// Connected to a read-write server.
@@ -37,30 +37,30 @@ pub enum State {
     AuthFailed,
 }
 
-impl State {
+impl SessionState {
     /// Returns `true` if the client is connected to a server, including a read-only one.
     pub const fn is_connected(self) -> bool {
-        matches!(self, State::Connected | State::ConnectedReadOnly)
+        matches!(self, SessionState::Connected | SessionState::ConnectedReadOnly)
     }
 
     /// Returns `true` if the session has ended. After an expiry the client may continue with a new one; see
     /// [`Client::has_ended`](super::Client::has_ended).
     pub const fn is_session_over(self) -> bool {
-        matches!(self, State::Expired | State::Closed | State::AuthFailed)
+        matches!(self, SessionState::Expired | SessionState::Closed | SessionState::AuthFailed)
     }
 }
 
-/// A subscription to the [`State`] of a client handle.
+/// A subscription to the [`SessionState`] of a client handle.
 ///
-/// A slow reader may skip short-lived states, but it receives [`State::Expired`] once for every session that has
+/// A slow reader may skip short-lived states, but it receives [`SessionState::Expired`] once for every session that has
 /// expired, and then the latest state.
 ///
 /// ```
-/// # use menagerie_core::client::{Client, State};
+/// # use menagerie_core::client::{Client, SessionState};
 /// # async fn example(client: Client) {
 /// let mut states = client.states();
 /// while let Some(state) = states.next().await {
-///     if state == State::Expired {
+///     if state == SessionState::Expired {
 ///         println!("the session has ended, and a new one follows");
 ///     }
 /// }
@@ -79,7 +79,7 @@ pub struct SessionStateWatch {
 
 impl SessionStateWatch {
     /// Returns the current state.
-    pub fn current(&self) -> State {
+    pub fn current(&self) -> SessionState {
         self.receiver.borrow().state
     }
 
@@ -88,12 +88,12 @@ impl SessionStateWatch {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn next(&mut self) -> Option<State> {
+    pub async fn next(&mut self) -> Option<SessionState> {
         loop {
             let latest = *self.receiver.borrow_and_update();
             if self.renewals < latest.renewals {
                 self.renewals += 1;
-                return Some(State::Expired);
+                return Some(SessionState::Expired);
             }
             if self.changes < latest.changes {
                 self.changes = latest.changes;
@@ -114,19 +114,19 @@ impl SessionStateWatch {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn wait_for(&mut self, mut wanted: impl FnMut(State) -> bool) -> State {
+    pub async fn wait_for(&mut self, mut wanted: impl FnMut(SessionState) -> bool) -> SessionState {
         loop {
             let latest = *self.receiver.borrow_and_update();
-            if self.renewals < latest.renewals && wanted(State::Expired) {
+            if self.renewals < latest.renewals && wanted(SessionState::Expired) {
                 self.renewals += 1;
-                return State::Expired;
+                return SessionState::Expired;
             }
             (self.changes, self.renewals) = (latest.changes, latest.renewals);
             if wanted(latest.state) || latest.state.is_session_over() {
                 return latest.state;
             }
             if self.receiver.changed().await.is_err() {
-                return State::Closed;
+                return SessionState::Closed;
             }
         }
     }
@@ -135,7 +135,7 @@ impl SessionStateWatch {
     ///
     /// # Cancel safety
     /// This method is cancel safe.
-    pub async fn ended(&mut self) -> State {
+    pub async fn ended(&mut self) -> SessionState {
         self.wait_for(|_| false).await
     }
 }
@@ -149,7 +149,7 @@ pub(crate) struct SessionStateSender(watch::Sender<PublishedSessionState>);
 struct PublishedSessionState {
     /// The latest state. `Expired`, `Closed` and `AuthFailed` are final here. An expiry that a new session follows
     /// increments `renewals` and sets `Connecting` instead.
-    state: State,
+    state: SessionState,
     changes: u64,
     renewals: u64,
 }
@@ -157,24 +157,24 @@ struct PublishedSessionState {
 impl SessionStateSender {
     pub(crate) fn new() -> Self {
         SessionStateSender(watch::Sender::new(PublishedSessionState {
-            state: State::Connecting,
+            state: SessionState::Connecting,
             changes: 0,
             renewals: 0,
         }))
     }
 
-    pub(crate) fn get(&self) -> State {
+    pub(crate) fn get(&self) -> SessionState {
         self.0.borrow().state
     }
 
-    pub(crate) fn set(&self, state: State) {
+    pub(crate) fn set(&self, state: SessionState) {
         self.0.send_modify(|latest| *latest = PublishedSessionState { state, changes: latest.changes + 1, ..*latest });
     }
 
     /// Publishes that the session has expired and a new one is connecting.
     pub(crate) fn report_renewal(&self) {
         self.0.send_modify(|PublishedSessionState { state, changes, renewals }| {
-            (*state, *changes, *renewals) = (State::Connecting, *changes + 1, *renewals + 1);
+            (*state, *changes, *renewals) = (SessionState::Connecting, *changes + 1, *renewals + 1);
         });
     }
 
@@ -213,11 +213,11 @@ mod tests {
     async fn subscription_ends_after_the_last_state() {
         let sender = SessionStateSender::new();
         let mut states = sender.subscribe();
-        sender.set(State::Connected);
-        assert_eq!(states.next().await, Some(State::Connected));
-        sender.set(State::Expired);
-        assert_eq!((states.next().await, states.next().await), (Some(State::Expired), None));
-        assert_eq!(states.wait_for(State::is_connected).await, State::Expired);
+        sender.set(SessionState::Connected);
+        assert_eq!(states.next().await, Some(SessionState::Connected));
+        sender.set(SessionState::Expired);
+        assert_eq!((states.next().await, states.next().await), (Some(SessionState::Expired), None));
+        assert_eq!(states.wait_for(SessionState::is_connected).await, SessionState::Expired);
     }
 
     #[tokio::test]
@@ -226,16 +226,16 @@ mod tests {
         let (mut states, mut waiter) = (sender.subscribe(), sender.subscribe());
         for _ in 0..3 {
             sender.report_renewal();
-            sender.set(State::Connected);
+            sender.set(SessionState::Connected);
         }
-        for expected in [State::Expired, State::Expired, State::Expired, State::Connected] {
+        for expected in [SessionState::Expired, SessionState::Expired, SessionState::Expired, SessionState::Connected] {
             assert_eq!(states.next().await, Some(expected));
         }
-        assert_eq!(waiter.wait_for(State::is_session_over).await, State::Expired);
-        assert_eq!(waiter.wait_for(State::is_connected).await, State::Connected);
-        sender.set(State::Closed);
-        assert_eq!((states.next().await, states.next().await), (Some(State::Closed), None));
-        assert_eq!(waiter.ended().await, State::Closed);
+        assert_eq!(waiter.wait_for(SessionState::is_session_over).await, SessionState::Expired);
+        assert_eq!(waiter.wait_for(SessionState::is_connected).await, SessionState::Connected);
+        sender.set(SessionState::Closed);
+        assert_eq!((states.next().await, states.next().await), (Some(SessionState::Closed), None));
+        assert_eq!(waiter.ended().await, SessionState::Closed);
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
 use super::task::published::SessionTaskStatus;
-use super::{AwaitedResourceGuard, Client, ClientUnavailableReason, ConnectFailure, HostConnectFailure, State};
+use super::{Client, ClientUnavailableReason, ConnectFailure, HostConnectFailure, SessionState, WaitLabelGuard};
 use crate::wire::Zxid;
 
 /// A snapshot of a session. See [`Client::status`].
@@ -13,7 +13,7 @@ use crate::wire::Zxid;
 #[non_exhaustive]
 pub struct SessionStatus {
     /// The session state.
-    pub state: State,
+    pub state: SessionState,
     /// The session ID, or 0 until a new session is established.
     pub session_id: i64,
     /// Address of the connected server. `None` while disconnected or with a custom transport.
@@ -84,7 +84,9 @@ impl Client {
         let (state, shared) = (self.state(), self.shared());
         let published = shared.published();
         match state {
-            State::Expired => Some(ClientUnavailableReason::Expired { is_early: published.session.expired_early }),
+            SessionState::Expired => {
+                Some(ClientUnavailableReason::Expired { is_early: published.session.expired_early })
+            }
             state if state.is_session_over() => None,
             state if state.is_connected() => self
                 .inner
@@ -99,11 +101,11 @@ impl Client {
         }
     }
 
-    /// Records a resource that the application is waiting for, until the [`AwaitedResourceGuard`] is dropped.
+    /// Records a resource that the application is waiting for, until the [`WaitLabelGuard`] is dropped.
     ///
     /// The client lists these labels in its outage warnings. Recipes such as locks and queues set them automatically.
-    pub fn label_wait(&self, label: impl Into<String>) -> AwaitedResourceGuard {
-        AwaitedResourceGuard::register(&self.inner.chain.wait_labels, label.into())
+    pub fn label_wait(&self, label: impl Into<String>) -> WaitLabelGuard {
+        WaitLabelGuard::register(&self.inner.chain.wait_labels, label.into())
     }
 }
 

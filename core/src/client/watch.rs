@@ -4,12 +4,12 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use super::State;
+use super::SessionState;
 use super::chroot::Chroot;
-use super::event::{EventKind, WatchedEvent};
+use super::event::{WatchedEvent, WatchedEventKind};
 use super::session::request::{SessionCommand, WatchId};
 use super::task::event_queue::WatchEventQueue;
-use super::task::shared::DriverCommandSender;
+use super::task::shared::SessionDriverCommandSender;
 
 /// The application's side of a watch, created when the call is made. Dropping it removes the watch.
 #[derive(Debug)]
@@ -17,7 +17,7 @@ pub(super) struct WatchEventReceiver {
     pub(super) queue: Arc<WatchEventQueue>,
     pub(super) id: WatchId,
     pub(super) chroot: Chroot,
-    pub(super) commands: DriverCommandSender,
+    pub(super) commands: SessionDriverCommandSender,
 }
 
 impl WatchEventReceiver {
@@ -25,7 +25,7 @@ impl WatchEventReceiver {
         self.queue.poll_next(context).map(|event| {
             event.map(|event| match event.kind {
                 // On overflow the queue reuses the last event's path, so substitute the watched path.
-                EventKind::Resynced => WatchedEvent { path: self.path(), ..event },
+                WatchedEventKind::Resynced => WatchedEvent { path: self.path(), ..event },
                 _ => WatchedEvent { path: self.chroot.to_client_path(event.path), ..event },
             })
         })
@@ -38,7 +38,7 @@ impl WatchEventReceiver {
 
     /// Returns the `Closed` event to report when the queue has ended and is empty.
     fn closed_event(&self) -> WatchedEvent {
-        WatchedEvent { kind: EventKind::Closed, path: self.path(), state: State::Closed }
+        WatchedEvent { kind: WatchedEventKind::Closed, path: self.path(), state: SessionState::Closed }
     }
 }
 
@@ -67,7 +67,7 @@ impl OneshotWatch {
         OneshotWatch { registration }
     }
 
-    /// Waits for the change, or for the end of the session ([`EventKind::is_final`]).
+    /// Waits for the change, or for the end of the session ([`WatchedEventKind::is_final`]).
     ///
     /// # Cancel safety
     /// Dropping the future drops the watch. To keep it, use [`OneshotWatch::poll_changed`] or keep the pinned future.
@@ -76,7 +76,7 @@ impl OneshotWatch {
     }
 
     /// Like [`OneshotWatch::changed`], but does not consume the watch. After the event, further polls return
-    /// [`EventKind::Closed`].
+    /// [`WatchedEventKind::Closed`].
     pub fn poll_changed(&mut self, context: &mut Context<'_>) -> Poll<WatchedEvent> {
         self.registration.poll_next(context).map(|event| event.unwrap_or_else(|| self.registration.closed_event()))
     }
@@ -85,7 +85,7 @@ impl OneshotWatch {
 /// A stream of all changes to a znode or a subtree, depending on the [`AddWatchMode`](crate::wire::AddWatchMode). It
 /// lasts until it is dropped or the session ends.
 ///
-/// Servers do not replay events that a persistent watch missed, so the stream yields [`EventKind::Resynced`] after
+/// Servers do not replay events that a persistent watch missed, so the stream yields [`WatchedEventKind::Resynced`] after
 /// every reconnect. Read the watched znodes again when it does.
 ///
 /// Up to 4096 events are buffered. On overflow they are replaced by one `Resynced` event, so a slow consumer uses

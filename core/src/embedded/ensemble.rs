@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tempfile::TempDir;
 
-use super::proxy::{PartitionProxy, ProxyLinkState};
+use super::proxy::{NetworkPartitionProxy, ProxyLinkState};
 use super::{EmbeddedError, ServerBuilder, port, start};
 use crate::server::{self, ServerConfig, ServerId, ZabRole};
 use crate::wire::ensemble::{self, ConfiguredMember as Listed, MemberRole as ListedRole, PeerAddress};
@@ -47,7 +47,7 @@ pub struct Ensemble {
 struct EmbeddedMember {
     config: ServerConfig,
     /// The proxy that this member's clients connect to.
-    proxy: PartitionProxy,
+    proxy: NetworkPartitionProxy,
     server: Option<server::Server>,
     pause_guard: Option<server::EventLoopPauseGuard>,
 }
@@ -311,7 +311,7 @@ impl EnsembleBuilder {
             config.server_id = Some(*id);
             config.standalone_enabled = false;
             (config.init_limit_ticks, config.sync_limit_ticks) = (Some(self.limit_ticks), Some(self.limit_ticks));
-            let proxy = PartitionProxy::open(loopback(layout.ports[0])).await.map_err(EmbeddedError::Port)?;
+            let proxy = NetworkPartitionProxy::open(loopback(layout.ports[0])).await.map_err(EmbeddedError::Port)?;
             members.insert(*id, EmbeddedMember { config, proxy, server: None, pause_guard: None });
         }
         let mut ensemble = Ensemble { members, proxies, _directory: directory };
@@ -330,7 +330,7 @@ struct MemberPortsAndRole {
     is_observer: bool,
 }
 
-type PeerProxies = BTreeMap<(ServerId, ServerId), [PartitionProxy; 2]>;
+type PeerProxies = BTreeMap<(ServerId, ServerId), [NetworkPartitionProxy; 2]>;
 
 /// Starts the proxies for every ordered pair of members.
 async fn start_peer_proxies(layouts: &BTreeMap<ServerId, MemberPortsAndRole>) -> std::io::Result<PeerProxies> {
@@ -341,7 +341,10 @@ async fn start_peer_proxies(layouts: &BTreeMap<ServerId, MemberPortsAndRole>) ->
         {
             proxies.insert(
                 (*from, *to),
-                [PartitionProxy::open(loopback(*quorum)).await?, PartitionProxy::open(loopback(*election)).await?],
+                [
+                    NetworkPartitionProxy::open(loopback(*quorum)).await?,
+                    NetworkPartitionProxy::open(loopback(*election)).await?,
+                ],
             );
         }
     }
@@ -382,7 +385,8 @@ mod tests {
         let layouts = BTreeMap::from([1, 2].map(|id| (id, MemberPortsAndRole { ports: [1; 3], is_observer: false })));
         let proxies = start_peer_proxies(&layouts).await.unwrap();
         let ensemble = Ensemble { members: BTreeMap::new(), proxies, _directory: tempfile::tempdir().unwrap() };
-        let states = || [(1, 2), (2, 1)].map(|link| ensemble.proxies[&link].each_ref().map(PartitionProxy::link_state));
+        let states =
+            || [(1, 2), (2, 1)].map(|link| ensemble.proxies[&link].each_ref().map(NetworkPartitionProxy::link_state));
         ensemble.mute(1, 2);
         let forward = ProxyLinkState { to_target: false, from_target: true };
         let backward = ProxyLinkState { to_target: true, from_target: false };
@@ -404,7 +408,7 @@ mod tests {
         ensemble.resume(1);
         for (&(from, to), proxies) in &ensemble.proxies {
             let expected = if from == 2 || to == 2 { ProxyLinkState::BLOCKED } else { ProxyLinkState::OPEN };
-            assert_eq!(proxies.each_ref().map(PartitionProxy::link_state), [expected; 2], "{from} to {to}");
+            assert_eq!(proxies.each_ref().map(NetworkPartitionProxy::link_state), [expected; 2], "{from} to {to}");
         }
         ensemble.resume(2);
         assert!(ensemble.proxies.values().flatten().all(|proxy| proxy.link_state() == ProxyLinkState::OPEN));

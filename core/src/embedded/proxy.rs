@@ -29,15 +29,15 @@ impl ProxyLinkState {
 
 /// A listening TCP proxy. Dropping it closes all forwarded connections.
 #[derive(Debug)]
-pub(super) struct PartitionProxy {
+pub(super) struct NetworkPartitionProxy {
     address: SocketAddr,
     link_state: watch::Sender<ProxyLinkState>,
     _stop: DropGuard,
 }
 
-impl PartitionProxy {
+impl NetworkPartitionProxy {
     /// Starts a proxy to `target` on a free port of 127.0.0.1. The target does not have to be listening yet.
-    pub(super) async fn open(target: SocketAddr) -> std::io::Result<PartitionProxy> {
+    pub(super) async fn open(target: SocketAddr) -> std::io::Result<NetworkPartitionProxy> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
         let address = listener.local_addr()?;
         let (link_state, state_rx) = watch::channel(ProxyLinkState::OPEN);
@@ -47,7 +47,7 @@ impl PartitionProxy {
         tasks.spawn(async move {
             stopped.run_until_cancelled(accept(listener, target, state_rx, &forwarded, &stopped)).await;
         });
-        Ok(PartitionProxy { address, link_state, _stop: stop.drop_guard() })
+        Ok(NetworkPartitionProxy { address, link_state, _stop: stop.drop_guard() })
     }
 
     pub(super) fn address(&self) -> SocketAddr {

@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::state::tree::{DataTree, PendingTree};
-use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, RateLimit, SetDataRequest};
+use crate::wire::proto::{CreateRequest, IdentityRateLimit, MultiOp, MultiRequest, PathVersionRequest, SetDataRequest};
 use crate::wire::{Acl, CreateMode, ErrorCode, OpCode, path};
 
 /// The parent of all limits. It is created with the first limit, and only a super user can write to it.
@@ -14,15 +14,15 @@ pub const MAX_LIMITS: usize = 256;
 
 /// Returns the limits in `tree`, sorted by identity. Skips a znode whose data is not a positive number, and returns no
 /// limits if an ordinary client could have written to the parent.
-pub fn stored(tree: &DataTree) -> Vec<RateLimit> {
+pub fn stored(tree: &DataTree) -> Vec<IdentityRateLimit> {
     let parent = tree.node(LIMITS_PATH).filter(|parent| is_trusted(parent.acl(), parent.persisted().aversion));
     let Some(parent) = parent else { return Vec::new() };
     let read = |name: &str| {
         let data = tree.node(&path::join(LIMITS_PATH, name))?.data()?;
         let per_second = std::str::from_utf8(data).ok()?.parse().ok().filter(|rate: &i32| *rate > 0)?;
-        Some(RateLimit { identity: name.replace("%2F", "/").replace("%25", "%"), per_second })
+        Some(IdentityRateLimit { identity: name.replace("%2F", "/").replace("%25", "%"), per_second })
     };
-    let mut limits: Vec<RateLimit> = parent.children().take(MAX_LIMITS).filter_map(read).collect();
+    let mut limits: Vec<IdentityRateLimit> = parent.children().take(MAX_LIMITS).filter_map(read).collect();
     limits.sort_unstable_by(|left, right| left.identity.cmp(&right.identity));
     limits
 }

@@ -50,7 +50,7 @@ pub use error::ServerError;
 #[doc(hidden)]
 pub use monitor::four_letter_client::FourLetterClient;
 #[doc(hidden)]
-pub use telemetry::log_queue::LogQueue;
+pub use telemetry::log_queue::LogMessageQueue;
 
 pub use crate::zab::{ServerId, ZabRole};
 

@@ -21,12 +21,12 @@ use super::context::registry::{ConnectionEventSink, ConnectionRegistry};
 use super::context::stored_membership;
 use super::context::throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
 use super::disk::dispatch::SharedDiskWorker;
-use super::disk::history::{LogHistoryReaders, TxnLogReadSettings};
+use super::disk::history::{LearnerLogReaders, TxnLogReadSettings};
 use super::disk::missing::MissingFileCheck;
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::SpaceReclaimer;
 use super::disk::recover::{RecoveredState, directories, recover, recover_options};
-use super::disk::scrubber::{Scrubber, ScrubberContext};
+use super::disk::scrubber::{DiskScrubber, ScrubberContext};
 use super::disk::snapshotter::Snapshotter;
 use super::disk::space::DiskSpaceMonitor;
 use super::disk::writer::DiskWorker;
@@ -38,7 +38,7 @@ use super::driver::peers::{LocalReconfigResources, ReceivedSnapshots, ZabNetwork
 use super::frontend::client_port::ClientPorts;
 use super::frontend::listener;
 use super::mailbox::{self, LoopEvent, LoopEventReceiver, LoopEventSender};
-use super::quorum::{MemberSettings, PeerDiagnosticsExchange, PeerInputSink, QuorumTransport};
+use super::quorum::{PeerDiagnosticsExchange, PeerInputSink, QuorumMemberSettings, QuorumTransport};
 use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{ActivityTracker, EnsembleMetricsRecorder, ServerMetrics};
@@ -46,7 +46,7 @@ use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError
 use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
-use crate::storage::{self, MemberMarker, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
+use crate::storage::{self, MemberMarkerFile, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::{HostPort, Zxid};
 use crate::zab;
@@ -74,7 +74,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     let clock = UptimeClock::start();
     let activity = ActivityTracker::new(config.tracking.enabled, config.tracking.slow_request_ms);
     let metrics = Arc::new(ServerMetrics { activity, ..ServerMetrics::default() });
-    let member = MemberSettings::from_config(&config);
+    let member = QuorumMemberSettings::from_config(&config);
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
     let recovered = blocking(move || recover_and_check_members(&recovering.0, recovering.1.as_ref())).await?;
     metrics.recovery_time.add(clock.monotonic_ms());
@@ -122,7 +122,7 @@ fn recover_and_check_members(
     config: &ServerConfig,
     member: Option<&zab::ZabConfig>,
 ) -> Result<RecoveredState, ServerError> {
-    let (marker, directory) = (MemberMarker::EnsembleMember, version_dir(&config.data_dir));
+    let (marker, directory) = (MemberMarkerFile::EnsembleMember, version_dir(&config.data_dir));
     let has_other_voters = member.is_some_and(|member| member.ensemble.has_other_participant(member.server_id));
     // This comes before recovery, which may change the files. Recovery also reports a directory that cannot be read.
     let is_former_member = !has_other_voters && marker.exists(disk().as_ref(), &directory).unwrap_or(false);
@@ -140,7 +140,7 @@ fn recover_and_check_members(
         check_reconfig(config, &member.ensemble, &recovered)?;
     } else {
         // The history now continues without the members that the data lists.
-        MemberMarker::DynamicMembership.set(disk().as_ref(), &directory, false)?;
+        MemberMarkerFile::DynamicMembership.set(disk().as_ref(), &directory, false)?;
     }
     if has_other_voters {
         create_marker(marker, &directory)?;
@@ -160,7 +160,7 @@ fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path
     // A crash just after that reconfig can leave `ensembleMember` behind. The stored list is outdated if the member has
     // run with a static list since.
     let is_same_reconfig = stored.version == member.ensemble.version && Zxid(stored.version).counter() != 0;
-    Ok(is_same_reconfig && MemberMarker::DynamicMembership.exists(disk().as_ref(), directory)?)
+    Ok(is_same_reconfig && MemberMarkerFile::DynamicMembership.exists(disk().as_ref(), directory)?)
 }
 
 /// Fails if `reconfigEnabled` was removed since the last start, and the data holds a reconfig with other quorums than
@@ -173,7 +173,7 @@ fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path
 /// Also fails if `reconfigEnabled` was added since the last start, and such a leftover list would replace the voters of
 /// an unversioned `own`. Ignoring that list is not enough, because the log and the leader's snapshots contain it too.
 fn check_reconfig(config: &ServerConfig, own: &EnsembleConfig, recovered: &RecoveredState) -> Result<(), ServerError> {
-    let (marker, directory) = (MemberMarker::DynamicMembership, version_dir(&config.data_dir));
+    let (marker, directory) = (MemberMarkerFile::DynamicMembership, version_dir(&config.data_dir));
     if config.reconfig_enabled {
         // ZooKeeper writes no marker. Its lists have a version, and are behind its data while a reconfig is pending.
         if own.version == 0
@@ -214,7 +214,7 @@ fn has_same_voters(left: &EnsembleConfig, right: &EnsembleConfig) -> bool {
 
 /// Creates `marker` in `directory`, unless the disk is full. A server must be able to start then, so that it can purge.
 /// An existing marker stays.
-fn create_marker(marker: MemberMarker, directory: &Path) -> Result<(), storage::Error> {
+fn create_marker(marker: MemberMarkerFile, directory: &Path) -> Result<(), storage::Error> {
     match marker.set(disk().as_ref(), directory, true) {
         Err(storage::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => Ok(()),
         written => written,
@@ -267,7 +267,7 @@ struct ServerStartupResources {
 /// Binds the quorum and election ports and sets up communication with the other members.
 async fn open_quorum(
     config: &ServerConfig,
-    member: &MemberSettings,
+    member: &QuorumMemberSettings,
     events: LoopEventSender,
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
@@ -288,7 +288,7 @@ async fn open_quorum(
         log_dir: version_dir(&config.data_log_dir),
         max_entry_bytes: config.max_entry_bytes(),
     };
-    let readers = LogHistoryReaders::new(location, events);
+    let readers = LearnerLogReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
     let own = LocalReconfigResources { id: config.server_id, files, client_port, write_throttle };
     Ok(ZabNetworkDriver::new(quorum, snapshots, history, own))
@@ -296,7 +296,7 @@ async fn open_quorum(
 
 fn assemble(
     config: ServerConfig,
-    member: Option<MemberSettings>,
+    member: Option<QuorumMemberSettings>,
     resources: ServerStartupResources,
     recovered: RecoveredState,
     peers: Option<ZabNetworkDriver>,
@@ -377,7 +377,7 @@ fn assemble(
 /// Creates the replica, its shared state and the disk thread's state from the recovered files.
 fn open_replica(
     config: &ServerConfig,
-    member: Option<MemberSettings>,
+    member: Option<QuorumMemberSettings>,
     recovered: RecoveredState,
     sink: ConnectionEventSink,
     clock: UptimeClock,
@@ -430,7 +430,7 @@ fn with_scrubber(mut server: Server, stop: mpsc::Receiver<()>) -> Result<Server,
         events: context.events.clone(),
         stop,
     };
-    if let Some(scrubber) = Scrubber::new(&context.config, links) {
+    if let Some(scrubber) = DiskScrubber::new(&context.config, links) {
         server.threads.push(spawn("menagerie-scrub", move || scrubber.run())?);
     }
     Ok(server)
@@ -484,7 +484,7 @@ fn request_throttle(config: &ServerConfig) -> WriteThrottle {
 
 fn make_replica(
     config: &ServerConfig,
-    member: Option<(MemberSettings, zab::RecoveredZabState)>,
+    member: Option<(QuorumMemberSettings, zab::RecoveredZabState)>,
     shared: &Arc<SharedReplicaState>,
     now: replica::MonotonicAndWallTime,
 ) -> Result<Replica, ServerError> {
@@ -494,7 +494,8 @@ fn make_replica(
     let settings = replica::ReplicaConfig { session_secret, ..replica_config(config) };
     let Some((member, history)) = member else { return Ok(Replica::new(settings, Arc::clone(shared), now)) };
     let mut zab = ensemble_settings(member.zab, config, shared);
-    zab.is_unconfirmed_copy = MemberMarker::UnconfirmedCopy.exists(disk().as_ref(), &version_dir(&config.data_dir))?;
+    zab.is_unconfirmed_copy =
+        MemberMarkerFile::UnconfirmedCopy.exists(disk().as_ref(), &version_dir(&config.data_dir))?;
     Ok(Replica::new_member(settings, zab, history, Arc::clone(shared), now)?)
 }
 

@@ -57,7 +57,7 @@ pub(super) struct BufferedChecksumReader<R> {
 }
 
 /// Decodes Jute values from a `ChecksumRead` and tracks the byte offset.
-pub(super) struct StreamDecoder<S> {
+pub(super) struct JuteStreamDecoder<S> {
     source: S,
     offset: u64,
     max_length: usize,
@@ -156,10 +156,10 @@ fn read_rest(reader: &mut impl Read, limit: u64) -> io::Result<Vec<u8>> {
     Ok(rest)
 }
 
-impl<S: ChecksumRead> StreamDecoder<S> {
+impl<S: ChecksumRead> JuteStreamDecoder<S> {
     /// Creates a decoder that rejects strings and buffers longer than `max_length` bytes.
     pub(super) fn new(source: S, max_length: usize) -> Self {
-        StreamDecoder { source, offset: 0, max_length }
+        JuteStreamDecoder { source, offset: 0, max_length }
     }
 
     /// Returns the number of bytes read so far.
@@ -172,7 +172,7 @@ impl<S: ChecksumRead> StreamDecoder<S> {
         checksum::value(&self.source.adler())
     }
 
-    /// Returns a copy of the running checksum, so that the caller can extend it over [`StreamDecoder::rest`].
+    /// Returns a copy of the running checksum, so that the caller can extend it over [`JuteStreamDecoder::rest`].
     pub(super) fn adler(&mut self) -> Adler32 {
         self.source.adler()
     }
@@ -300,7 +300,7 @@ mod tests {
 
     use super::*;
 
-    fn read(input: &mut StreamDecoder<impl ChecksumRead>) -> (i32, bool, Vec<u8>, i64, i64, Vec<u8>) {
+    fn read(input: &mut JuteStreamDecoder<impl ChecksumRead>) -> (i32, bool, Vec<u8>, i64, i64, Vec<u8>) {
         let mut data = Vec::new();
         let (number, has_data) = (input.int().unwrap(), input.buffer(&mut data).unwrap());
         let (after, checksum) = (input.long().unwrap(), input.checksum());
@@ -321,7 +321,7 @@ mod tests {
                 Ok(3)
             }
         }
-        let mut input = StreamDecoder::new(
+        let mut input = JuteStreamDecoder::new(
             BufferedChecksumReader::new(BufReader::with_capacity(3, InterruptingReader(false))),
             100,
         );
@@ -336,11 +336,13 @@ mod tests {
         bytes.extend(1..=20);
         bytes.extend((-2_i64).to_be_bytes());
         bytes.extend(b"the rest");
-        let expected = read(&mut StreamDecoder::new(UnbufferedChecksumReader::new(&bytes[..]), 100));
+        let expected = read(&mut JuteStreamDecoder::new(UnbufferedChecksumReader::new(&bytes[..]), 100));
         assert_eq!((expected.0, expected.2.len(), expected.3, &expected.5[..]), (7, 20, -2, &b"the rest"[..]));
         for capacity in 1..=bytes.len() {
-            let mut input =
-                StreamDecoder::new(BufferedChecksumReader::new(BufReader::with_capacity(capacity, &bytes[..])), 100);
+            let mut input = JuteStreamDecoder::new(
+                BufferedChecksumReader::new(BufReader::with_capacity(capacity, &bytes[..])),
+                100,
+            );
             assert_eq!(read(&mut input), expected, "with {capacity} bytes at once");
             assert!(
                 matches!(input.int(), Err(StreamDecodeError::Format { reason, .. }) if reason == "it ends too early")

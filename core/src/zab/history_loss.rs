@@ -1,7 +1,7 @@
 //! How a running member gives up its history, and with it the right to serve, lead and vote.
 
 use super::election::epoch_in_vote;
-use super::peer::{RoleState, ZabPeer, ZabShutdownState};
+use super::peer::{ZabPeer, ZabRoleState, ZabShutdownState};
 use super::{MissingVotes, RoleExitReason, ServerId, ZabOutput};
 use crate::wire::quorum::VoteNotification;
 
@@ -9,11 +9,11 @@ impl ZabPeer {
     /// Returns the voters that cannot help to elect a leader, if this member is in an election, knows of a voter that
     /// may have lost data, and the intact voters that respond do not form a quorum.
     pub fn missing_votes(&self) -> Option<MissingVotes> {
-        self.election.missing_votes().filter(|_| matches!(self.state, RoleState::Looking))
+        self.election.missing_votes().filter(|_| matches!(self.state, ZabRoleState::Looking))
     }
 
     pub(super) fn on_damaged(&mut self, now_ms: u64, reason: String) {
-        let is_standalone = matches!(&self.state, RoleState::Leading(leader) if leader.is_standalone());
+        let is_standalone = matches!(&self.state, ZabRoleState::Leading(leader) if leader.is_standalone());
         if !is_standalone && self.core.epochs.has_history() {
             tracing::warn!(%reason, "this member will not serve or vote until it has synced with a leader");
             self.give_up_history(now_ms, reason);

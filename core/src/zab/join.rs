@@ -12,7 +12,7 @@
 use super::election::FailedWinnerProgress;
 use super::leader::Leader;
 use super::learner::Learner;
-use super::peer::{RoleState, ZabPeer};
+use super::peer::{ZabPeer, ZabRoleState};
 use super::{RoleExitReason, ZabOutput};
 
 /// Once another candidate's turn has begun, a learner gives the elected server the join timeout divided by this number
@@ -39,13 +39,13 @@ impl ZabPeer {
         }
         match self.state {
             // This server has not won, so release the learners that believe it has.
-            RoleState::Looking => {
+            ZabRoleState::Looking => {
                 let links = std::mem::take(&mut self.early_learners).into_keys();
                 self.core.outputs.extend(links.map(|link| ZabOutput::Disconnect { link }));
                 Ok(())
             }
-            RoleState::Leading(_) => Err(RoleExitReason::NoQuorumInTime),
-            RoleState::Learning(_) => Err(RoleExitReason::Unreachable),
+            ZabRoleState::Leading(_) => Err(RoleExitReason::NoQuorumInTime),
+            ZabRoleState::Learning(_) => Err(RoleExitReason::Unreachable),
         }
     }
 
@@ -53,9 +53,9 @@ impl ZabPeer {
     /// a quorum, and of a learner that has not reached the winner.
     pub(super) fn on_superseded(&mut self, now_ms: u64) {
         let is_stuck = match &self.state {
-            RoleState::Looking => false,
-            RoleState::Leading(leader) => leader.quorum_missing_since_ms().is_some(),
-            RoleState::Learning(learner) => learner.awaits_leader_info() && learner.link().is_none(),
+            ZabRoleState::Looking => false,
+            ZabRoleState::Leading(leader) => leader.quorum_missing_since_ms().is_some(),
+            ZabRoleState::Learning(learner) => learner.awaits_leader_info() && learner.link().is_none(),
         };
         if is_stuck {
             self.restart_election(now_ms, RoleExitReason::Superseded);
@@ -69,32 +69,32 @@ impl ZabPeer {
     /// if it has neither copied a more recent history nor started to sync a quorum.
     pub(super) fn join_progress(&self) -> Option<FailedWinnerProgress> {
         match &self.state {
-            RoleState::Learning(learner) if learner.has_copied_history(&self.core) => {
+            ZabRoleState::Learning(learner) if learner.has_copied_history(&self.core) => {
                 Some(FailedWinnerProgress::HistoryCopied)
             }
-            RoleState::Leading(leader) if leader.is_synchronizing() => Some(FailedWinnerProgress::EpochAccepted),
+            ZabRoleState::Leading(leader) if leader.is_synchronizing() => Some(FailedWinnerProgress::EpochAccepted),
             _ => None,
         }
     }
 
     fn join_deadline_ms(&self) -> Option<u64> {
         let since_ms = match &self.state {
-            RoleState::Looking if self.early_learners.is_empty() => None,
-            RoleState::Looking => return Some(self.early_learners_since_ms + self.election.turn_ms()),
-            RoleState::Leading(leader) => leader.quorum_missing_since_ms(),
+            ZabRoleState::Looking if self.early_learners.is_empty() => None,
+            ZabRoleState::Looking => return Some(self.early_learners_since_ms + self.election.turn_ms()),
+            ZabRoleState::Leading(leader) => leader.quorum_missing_since_ms(),
             // A server that reports LEADING may need time for its disk, and notifies its voters if it gives up.
-            RoleState::Learning(learner) if learner.link().is_some() && self.election.is_leader_confirmed() => None,
-            RoleState::Learning(learner) => learner.awaits_leader_info().then_some(self.role_started_ms),
+            ZabRoleState::Learning(learner) if learner.link().is_some() && self.election.is_leader_confirmed() => None,
+            ZabRoleState::Learning(learner) => learner.awaits_leader_info().then_some(self.role_started_ms),
         };
         let timeout_ms = self.election.join_timeout_ms();
-        let reply_deadline_ms = (self.superseded_ms.filter(|_| matches!(self.state, RoleState::Learning(_))))
+        let reply_deadline_ms = (self.superseded_ms.filter(|_| matches!(self.state, ZabRoleState::Learning(_))))
             .map_or(u64::MAX, |asked_ms| asked_ms + timeout_ms / QUERY_TIMEOUT_DIVISOR);
         Some(reply_deadline_ms.min(since_ms? + timeout_ms))
     }
 
     /// Returns when to ask the elected server whether it leads, if it has not proposed an epoch by then.
     fn leader_query_ms(&self) -> Option<u64> {
-        let RoleState::Learning(learner) = &self.state else { return None };
+        let ZabRoleState::Learning(learner) = &self.state else { return None };
         (learner.awaits_leader_info() && self.election.should_query_leader())
             .then(|| self.superseded_ms.unwrap_or(self.role_started_ms + self.election.join_timeout_ms() / 2))
     }
@@ -102,14 +102,14 @@ impl ZabPeer {
     /// Tracks the quorum of a leader that is not established, and starts or ends a history transfer.
     pub(super) fn advance_join(&mut self, now_ms: u64) {
         match &mut self.state {
-            RoleState::Looking => {}
-            RoleState::Leading(leader) if leader.is_established() => {}
-            RoleState::Leading(leader) if leader.is_donor() => {
+            ZabRoleState::Looking => {}
+            ZabRoleState::Leading(leader) if leader.is_established() => {}
+            ZabRoleState::Leading(leader) if leader.is_donor() => {
                 if leader.links().next().is_none() {
                     self.restart_election(now_ms, RoleExitReason::HistoryTransferEnded);
                 }
             }
-            RoleState::Leading(leader) => {
+            ZabRoleState::Leading(leader) => {
                 leader.track_quorum(&self.core, now_ms);
                 let Some((link, donor)) = leader.history_donor(&self.core) else { return };
                 tracing::warn!(donor, "a learner has a more recent history but cannot lead; copying its history");
@@ -117,12 +117,12 @@ impl ZabPeer {
                 let others = leader.links().filter(|other| *other != link);
                 self.core.outputs.extend(others.map(|link| ZabOutput::Disconnect { link }));
                 let learner = Learner::copying(&mut self.core, now_ms, donor, link, is_static);
-                self.state = RoleState::Learning(Box::new(learner));
+                self.state = ZabRoleState::Learning(Box::new(learner));
             }
-            RoleState::Learning(learner) => {
+            ZabRoleState::Learning(learner) => {
                 let Some((link, last)) = learner.history_request() else { return };
                 let donor = Leader::donor(&mut self.core, now_ms, (learner.leader(), link), last);
-                self.state = RoleState::Leading(Box::new(donor));
+                self.state = ZabRoleState::Leading(Box::new(donor));
             }
         }
     }

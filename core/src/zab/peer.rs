@@ -40,7 +40,7 @@ pub struct RecoveredZabState {
 }
 
 #[derive(Debug)]
-pub(super) enum RoleState {
+pub(super) enum ZabRoleState {
     Looking,
     Leading(Box<Leader>),
     Learning(Box<Learner>),
@@ -48,7 +48,7 @@ pub(super) enum RoleState {
 
 /// How often a member has refused to sync with a leader since it last served clients (see `refusal.rs`).
 #[derive(Debug, Default)]
-pub(super) struct LeaderSyncRefusalCount {
+pub(super) struct LeaderSyncRefusalState {
     pub(super) count: u32,
     /// Whether the last refusal was logged as an error about the leader's history.
     pub(super) is_reported: bool,
@@ -61,11 +61,11 @@ pub(super) struct LeaderSyncRefusalCount {
 pub struct ZabPeer {
     pub(super) core: ZabPeerCore,
     pub(super) election: FastLeaderElection,
-    pub(super) state: RoleState,
+    pub(super) state: ZabRoleState,
     pub(super) resignation: ZabShutdownState,
     /// Learners that connected before this server's election ended, each with its first packet.
     pub(super) early_learners: BTreeMap<LinkId, Option<ZabPacket>>,
-    pub(super) refusals: LeaderSyncRefusalCount,
+    pub(super) refusals: LeaderSyncRefusalState,
     /// The time at which the oldest of `early_learners` connected.
     pub(super) early_learners_since_ms: u64,
     pub(super) role_started_ms: u64,
@@ -112,20 +112,20 @@ impl ZabPeer {
         // A standalone server has no learners to sync, so the window keeps no committed entries.
         let log = RecentLog::new(last, Vec::new(), 0, 0);
         let mut peer = Self::looking(ZabPeerCore::new(config, members, Epochs::default(), log));
-        peer.state = RoleState::Leading(Box::new(Leader::standalone(&peer.core, now_ms)));
+        peer.state = ZabRoleState::Leading(Box::new(Leader::standalone(&peer.core, now_ms)));
         peer
     }
 
     fn looking(core: ZabPeerCore) -> Self {
         let election = FastLeaderElection::new(&core.config, &core.members);
-        let (state, resignation) = (RoleState::Looking, ZabShutdownState::None);
+        let (state, resignation) = (ZabRoleState::Looking, ZabShutdownState::None);
         ZabPeer {
             core,
             election,
             state,
             resignation,
             early_learners: BTreeMap::new(),
-            refusals: LeaderSyncRefusalCount::default(),
+            refusals: LeaderSyncRefusalState::default(),
             early_learners_since_ms: 0,
             role_started_ms: 0,
             superseded_ms: None,
@@ -161,10 +161,10 @@ impl ZabPeer {
     /// Returns the time at which [`ZabInput::Tick`] is next due, in milliseconds.
     pub fn poll_timeout(&self) -> u64 {
         let due = match &self.state {
-            RoleState::Looking if self.suspended => u64::MAX,
-            RoleState::Looking => self.election.due_ms(),
-            RoleState::Leading(leader) => leader.due_ms(),
-            RoleState::Learning(learner) => learner.due_ms(),
+            ZabRoleState::Looking if self.suspended => u64::MAX,
+            ZabRoleState::Looking => self.election.due_ms(),
+            ZabRoleState::Leading(leader) => leader.due_ms(),
+            ZabRoleState::Learning(learner) => learner.due_ms(),
         };
         let due = due.min(self.disk_deadline_ms().unwrap_or(u64::MAX));
         let due = due.min(self.join_due_ms().unwrap_or(u64::MAX));
@@ -188,7 +188,7 @@ impl ZabPeer {
             return Err(ProposeError::NotLeading);
         }
         self.core.now_ms = now_ms;
-        let RoleState::Leading(leader) = &self.state else { return Err(ProposeError::NotLeading) };
+        let ZabRoleState::Leading(leader) = &self.state else { return Err(ProposeError::NotLeading) };
         if leader.is_established() && leader.is_counter_exhausted() {
             self.restart_election(now_ms, RoleExitReason::CounterExhausted);
             return Err(ProposeError::NotLeading);
@@ -197,7 +197,7 @@ impl ZabPeer {
             self.check_reconfig(&members)?;
         }
         match &mut self.state {
-            RoleState::Leading(leader) => leader.propose(&mut self.core, payload),
+            ZabRoleState::Leading(leader) => leader.propose(&mut self.core, payload),
             _ => Err(ProposeError::NotLeading),
         }
     }
@@ -210,7 +210,7 @@ impl ZabPeer {
     /// Returns the zxid of the newest proposal on the leader, and the last logged zxid on any other member.
     pub fn last_proposed(&self) -> Zxid {
         match &self.state {
-            RoleState::Leading(leader) if leader.is_established() => leader.last_proposed(),
+            ZabRoleState::Leading(leader) if leader.is_established() => leader.last_proposed(),
             _ => self.core.log.last(),
         }
     }
@@ -218,7 +218,7 @@ impl ZabPeer {
     /// Returns the number of uncommitted proposals, or 0 if this member is not the leader.
     pub fn outstanding(&self) -> usize {
         match &self.state {
-            RoleState::Leading(leader) => leader.outstanding(),
+            ZabRoleState::Leading(leader) => leader.outstanding(),
             _ => 0,
         }
     }
@@ -227,14 +227,14 @@ impl ZabPeer {
     /// be established yet.
     pub fn learner_stats(&self) -> Option<LearnerStats> {
         match &self.state {
-            RoleState::Leading(leader) => Some(leader.learner_stats(|id| self.core.members.quorums().is_voter(id))),
-            RoleState::Looking | RoleState::Learning(_) => None,
+            ZabRoleState::Leading(leader) => Some(leader.learner_stats(|id| self.core.members.quorums().is_voter(id))),
+            ZabRoleState::Looking | ZabRoleState::Learning(_) => None,
         }
     }
 
     /// Returns the progress of each connected learner. There is none unless this member is the leader.
     pub fn learner_progress(&self) -> impl Iterator<Item = LearnerProgress> {
-        let leader = if let RoleState::Leading(leader) = &self.state { Some(leader) } else { None };
+        let leader = if let ZabRoleState::Leading(leader) = &self.state { Some(leader) } else { None };
         leader.map(|leader| leader.learner_progress()).into_iter().flatten()
     }
 
@@ -248,18 +248,18 @@ impl ZabPeer {
     /// not.
     pub fn compares_digests(&self) -> bool {
         match &self.state {
-            RoleState::Looking => false,
-            RoleState::Leading(_) => self.core.config.compares_digests,
-            RoleState::Learning(learner) => learner.compares_digests,
+            ZabRoleState::Looking => false,
+            ZabRoleState::Leading(_) => self.core.config.compares_digests,
+            ZabRoleState::Learning(learner) => learner.compares_digests,
         }
     }
 
     /// Returns whether this member leads, or follows a leader that is known to be a Menagerie server.
     pub fn leader_runs_menagerie(&self) -> bool {
         match &self.state {
-            RoleState::Looking => false,
-            RoleState::Leading(_) => true,
-            RoleState::Learning(learner) => learner.leader_runs_menagerie,
+            ZabRoleState::Looking => false,
+            ZabRoleState::Leading(_) => true,
+            ZabRoleState::Learning(learner) => learner.leader_runs_menagerie,
         }
     }
 
@@ -267,9 +267,9 @@ impl ZabPeer {
     /// the answer as of its last lag probe.
     pub fn has_only_menagerie_members(&self) -> bool {
         match &self.state {
-            RoleState::Looking => false,
-            RoleState::Leading(leader) => leader.has_only_menagerie_learners(),
-            RoleState::Learning(learner) => learner.has_only_menagerie_members,
+            ZabRoleState::Looking => false,
+            ZabRoleState::Leading(leader) => leader.has_only_menagerie_learners(),
+            ZabRoleState::Learning(learner) => learner.has_only_menagerie_members,
         }
     }
 
@@ -277,26 +277,26 @@ impl ZabPeer {
     /// election and under a ZooKeeper leader. Always true on a standalone server.
     pub fn leader_protects_sessions(&self) -> bool {
         match &self.state {
-            RoleState::Looking => false,
-            RoleState::Leading(leader) => leader.is_standalone() || self.core.config.protects_sessions,
-            RoleState::Learning(learner) => learner.protects_sessions,
+            ZabRoleState::Looking => false,
+            ZabRoleState::Leading(leader) => leader.is_standalone() || self.core.config.protects_sessions,
+            ZabRoleState::Learning(learner) => learner.protects_sessions,
         }
     }
 
     /// Returns whether this member leads a learner that can check only ZooKeeper's session passwords.
     pub fn has_unprotecting_learner(&self) -> bool {
-        matches!(&self.state, RoleState::Leading(leader) if leader.has_unprotecting_learner())
+        matches!(&self.state, ZabRoleState::Leading(leader) if leader.has_unprotecting_learner())
     }
 
     /// Returns whether this member leads, and all other configured members are connected and protect sessions.
     pub fn all_members_protect_sessions(&self) -> bool {
-        matches!(&self.state, RoleState::Leading(leader) if leader.all_members_protect_sessions(&self.core))
+        matches!(&self.state, ZabRoleState::Leading(leader) if leader.all_members_protect_sessions(&self.core))
     }
 
     /// Sets whether learners that can check only ZooKeeper's session passwords must wait before they sync. Has an
     /// effect only on an established leader, and only until its role ends.
     pub fn delay_unprotecting_learners(&mut self, delays: bool) {
-        if let RoleState::Leading(leader) = &mut self.state {
+        if let ZabRoleState::Leading(leader) = &mut self.state {
             leader.delay_unprotecting_learners(&mut self.core, delays);
         }
     }
@@ -334,11 +334,11 @@ impl ZabPeer {
     /// Returns the state that this member reports in election notifications.
     pub fn server_state(&self) -> ServerState {
         match &self.state {
-            RoleState::Looking => ServerState::Looking,
-            RoleState::Leading(leader) if leader.is_donor() => ServerState::Following,
-            RoleState::Leading(_) => ServerState::Leading,
-            RoleState::Learning(_) if self.core.members.observes() => ServerState::Observing,
-            RoleState::Learning(_) => ServerState::Following,
+            ZabRoleState::Looking => ServerState::Looking,
+            ZabRoleState::Leading(leader) if leader.is_donor() => ServerState::Following,
+            ZabRoleState::Leading(_) => ServerState::Leading,
+            ZabRoleState::Learning(_) if self.core.members.observes() => ServerState::Observing,
+            ZabRoleState::Learning(_) => ServerState::Following,
         }
     }
 
@@ -378,12 +378,12 @@ impl ZabPeer {
             ZabInput::LinkClosed { link } => {
                 self.early_learners.remove(&link);
                 match &mut self.state {
-                    RoleState::Looking => Ok(()),
-                    RoleState::Leading(leader) => {
+                    ZabRoleState::Looking => Ok(()),
+                    ZabRoleState::Leading(leader) => {
                         leader.link_closed(link);
                         Ok(())
                     }
-                    RoleState::Learning(learner) => {
+                    ZabRoleState::Learning(learner) => {
                         let leader_down = self.election.is_unreachable(learner.leader());
                         learner.link_closed(now_ms, link, leader_down)
                     }
@@ -391,7 +391,7 @@ impl ZabPeer {
             }
             ZabInput::Connected { link, leader } => {
                 match &mut self.state {
-                    RoleState::Learning(learner) => learner.connected(&mut self.core, now_ms, link, leader),
+                    ZabRoleState::Learning(learner) => learner.connected(&mut self.core, now_ms, link, leader),
                     _ => self.core.emit(ZabOutput::Disconnect { link }),
                 }
                 Ok(())
@@ -407,50 +407,54 @@ impl ZabPeer {
             (_, ZabInput::Touched(touches)) => self.core.touch(touches),
             (_, ZabInput::Digest { zxid, digest }) => self.on_own_digest(zxid, digest),
             (_, ZabInput::DigestMismatch) => self.on_digest_mismatch(),
-            (RoleState::Learning(learner), ZabInput::ConnectFailed { leader }) => {
+            (ZabRoleState::Learning(learner), ZabInput::ConnectFailed { leader }) => {
                 learner.connect_failed(now_ms, leader, self.election.is_unreachable(leader))?;
             }
-            (RoleState::Learning(learner), ZabInput::LinkActivity { link }) if learner.link() == Some(link) => {
+            (ZabRoleState::Learning(learner), ZabInput::LinkActivity { link }) if learner.link() == Some(link) => {
                 learner.record_activity(&self.core, now_ms);
             }
-            (RoleState::Leading(leader), ZabInput::LinkActivity { link }) => {
+            (ZabRoleState::Leading(leader), ZabInput::LinkActivity { link }) => {
                 leader.record_activity(&self.core, now_ms, link);
             }
-            (RoleState::Leading(leader), ZabInput::Flushed { link }) => leader.on_flushed(&mut self.core, now_ms, link),
-            (RoleState::Learning(learner), ZabInput::SnapshotReceived { link }) => {
+            (ZabRoleState::Leading(leader), ZabInput::Flushed { link }) => {
+                leader.on_flushed(&mut self.core, now_ms, link)
+            }
+            (ZabRoleState::Learning(learner), ZabInput::SnapshotReceived { link }) => {
                 learner.snapshot_received(&mut self.core, link)?;
             }
-            (RoleState::Learning(learner), ZabInput::SnapshotMembers { link, members }) => {
+            (ZabRoleState::Learning(learner), ZabInput::SnapshotMembers { link, members }) => {
                 learner.snapshot_members(&self.core, link, members)?;
             }
-            (RoleState::Learning(learner), ZabInput::SnapshotConflicts { link }) => {
+            (ZabRoleState::Learning(learner), ZabInput::SnapshotConflicts { link }) => {
                 learner.snapshot_conflicts(&self.core, link)?;
             }
             (_, ZabInput::Purging { oldest_snapshot }) => {
                 self.core.oldest_snapshot = self.core.oldest_snapshot.max(oldest_snapshot);
             }
-            (RoleState::Learning(learner), ZabInput::Forward(request)) => learner.forward(&mut self.core, request),
-            (RoleState::Learning(learner), ZabInput::Revalidate { session, timeout_ms }) => {
+            (ZabRoleState::Learning(learner), ZabInput::Forward(request)) => learner.forward(&mut self.core, request),
+            (ZabRoleState::Learning(learner), ZabInput::Revalidate { session, timeout_ms }) => {
                 learner.revalidate(&mut self.core, session, timeout_ms);
             }
-            (RoleState::Leading(leader), ZabInput::SessionRevalidated { link, session, valid }) => {
+            (ZabRoleState::Leading(leader), ZabInput::SessionRevalidated { link, session, valid }) => {
                 leader.session_revalidated(&mut self.core, link, session, valid);
             }
-            (RoleState::Leading(leader), ZabInput::History { link, entries }) => {
+            (ZabRoleState::Leading(leader), ZabInput::History { link, entries }) => {
                 leader.on_history(&mut self.core, now_ms, link, entries);
             }
-            (RoleState::Leading(leader), ZabInput::NoHistory { link }) => {
+            (ZabRoleState::Leading(leader), ZabInput::NoHistory { link }) => {
                 leader.on_no_history(&mut self.core, now_ms, link);
             }
-            (RoleState::Leading(leader), ZabInput::AnswerSync { link }) => {
+            (ZabRoleState::Leading(leader), ZabInput::AnswerSync { link }) => {
                 leader.request_read(&mut self.core, ReadIndexRequest::Sync(link));
             }
-            (RoleState::Leading(leader), ZabInput::Probe) => {
+            (ZabRoleState::Leading(leader), ZabInput::Probe) => {
                 leader.request_read(&mut self.core, ReadIndexRequest::Probe(None));
             }
-            (RoleState::Leading(leader), ZabInput::TransferLeadership { to }) => leader.begin_transfer(&self.core, to),
-            (RoleState::Learning(learner), ZabInput::Probe) => learner.probe(&mut self.core),
-            (RoleState::Learning(_), ZabInput::FallenBehind) => return Err(RoleExitReason::FallenBehind),
+            (ZabRoleState::Leading(leader), ZabInput::TransferLeadership { to }) => {
+                leader.begin_transfer(&self.core, to)
+            }
+            (ZabRoleState::Learning(learner), ZabInput::Probe) => learner.probe(&mut self.core),
+            (ZabRoleState::Learning(_), ZabInput::FallenBehind) => return Err(RoleExitReason::FallenBehind),
             _ => {}
         }
         Ok(())
@@ -464,9 +468,9 @@ impl ZabPeer {
             self.start_election(now_ms, now_ms);
         }
         match &mut self.state {
-            RoleState::Looking => {}
-            RoleState::Leading(leader) => leader.on_persisted(&mut self.core, now_ms),
-            RoleState::Learning(learner) => learner.on_persisted(&mut self.core),
+            ZabRoleState::Looking => {}
+            ZabRoleState::Leading(leader) => leader.on_persisted(&mut self.core, now_ms),
+            ZabRoleState::Learning(learner) => learner.on_persisted(&mut self.core),
         }
         self.note_established();
     }
@@ -488,10 +492,10 @@ impl ZabPeer {
         let state = self.server_state();
         self.election.on_notification(now_ms, state, from, notification, &mut self.core.outputs);
         match &mut self.state {
-            RoleState::Leading(leader) if self.election.is_in_later_round(notification) => {
+            ZabRoleState::Leading(leader) if self.election.is_in_later_round(notification) => {
                 leader.on_voter_defected(&self.core, from)
             }
-            RoleState::Learning(learner) if self.election.is_in_later_round(notification) => {
+            ZabRoleState::Learning(learner) if self.election.is_in_later_round(notification) => {
                 learner.on_later_round(from)
             }
             _ => Ok(()),
@@ -501,9 +505,11 @@ impl ZabPeer {
     fn on_own_digest(&mut self, zxid: Zxid, digest: Option<u64>) {
         let vote = DigestVote { digest, is_copy: self.core.tree.is_copy };
         match &mut self.state {
-            RoleState::Looking => {}
-            RoleState::Leading(leader) => leader.on_digest_vote(&mut self.core, None, zxid, vote),
-            RoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, TreeDigestMessage::Report(vote)),
+            ZabRoleState::Looking => {}
+            ZabRoleState::Leading(leader) => leader.on_digest_vote(&mut self.core, None, zxid, vote),
+            ZabRoleState::Learning(learner) => {
+                learner.send_digest(&mut self.core, zxid, TreeDigestMessage::Report(vote))
+            }
         }
     }
 
@@ -511,9 +517,9 @@ impl ZabPeer {
         self.core.tree.is_suspect = self.core.config.compares_digests;
         let zxid = self.core.log.delivered();
         match &mut self.state {
-            RoleState::Looking => {}
-            RoleState::Leading(leader) => leader.compare_digests_soon(&mut self.core),
-            RoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, TreeDigestMessage::Mismatch),
+            ZabRoleState::Looking => {}
+            ZabRoleState::Leading(leader) => leader.compare_digests_soon(&mut self.core),
+            ZabRoleState::Learning(learner) => learner.send_digest(&mut self.core, zxid, TreeDigestMessage::Mismatch),
         }
     }
 
@@ -521,9 +527,9 @@ impl ZabPeer {
     /// down for this reason, because no other member could replace it.
     fn disk_deadline_ms(&self) -> Option<u64> {
         let requires_disk = match &self.state {
-            RoleState::Looking => false,
-            RoleState::Leading(_) => !self.is_quorum_by_itself(),
-            RoleState::Learning(learner) => learner.requires_disk_progress(),
+            ZabRoleState::Looking => false,
+            ZabRoleState::Leading(_) => !self.is_quorum_by_itself(),
+            ZabRoleState::Learning(learner) => learner.requires_disk_progress(),
         };
         if requires_disk { self.core.disk_stall_deadline_ms() } else { None }
     }
@@ -534,21 +540,21 @@ impl ZabPeer {
         }
         self.check_join(now_ms)?;
         match &mut self.state {
-            RoleState::Looking if self.suspended => Ok(()),
-            RoleState::Looking => {
+            ZabRoleState::Looking if self.suspended => Ok(()),
+            ZabRoleState::Looking => {
                 self.election.tick(now_ms, &mut self.core.outputs);
                 Ok(())
             }
-            RoleState::Leading(leader) => leader.tick(&mut self.core, now_ms),
-            RoleState::Learning(learner) => learner.tick(&mut self.core, now_ms),
+            ZabRoleState::Leading(leader) => leader.tick(&mut self.core, now_ms),
+            ZabRoleState::Learning(learner) => learner.tick(&mut self.core, now_ms),
         }
     }
 
     fn on_accepted(&mut self, now_ms: u64, link: LinkId) {
         match &mut self.state {
-            RoleState::Leading(leader) if !leader.is_donor() => leader.on_accepted(&self.core, now_ms, link),
+            ZabRoleState::Leading(leader) if !leader.is_donor() => leader.on_accepted(&self.core, now_ms, link),
             // Other members may finish the election first and connect before this server knows that it won.
-            RoleState::Looking if self.early_learners.len() < MAX_EARLY_LEARNERS && !self.suspended => {
+            ZabRoleState::Looking if self.early_learners.len() < MAX_EARLY_LEARNERS && !self.suspended => {
                 if self.early_learners.is_empty() {
                     self.early_learners_since_ms = now_ms;
                 }
@@ -560,9 +566,9 @@ impl ZabPeer {
 
     fn on_packet(&mut self, now_ms: u64, link: LinkId, packet: ZabPacket) -> Result<(), RoleExitReason> {
         match &mut self.state {
-            RoleState::Leading(leader) => leader.on_packet(&mut self.core, now_ms, link, packet)?,
-            RoleState::Learning(learner) => learner.on_packet(&mut self.core, now_ms, link, packet)?,
-            RoleState::Looking => match self.early_learners.get_mut(&link) {
+            ZabRoleState::Leading(leader) => leader.on_packet(&mut self.core, now_ms, link, packet)?,
+            ZabRoleState::Learning(learner) => learner.on_packet(&mut self.core, now_ms, link, packet)?,
+            ZabRoleState::Looking => match self.early_learners.get_mut(&link) {
                 Some(first @ None) => *first = Some(packet),
                 Some(Some(_)) => {
                     // Protocol violation: a learner must wait for LEADERINFO before it sends a second packet.
@@ -579,18 +585,20 @@ impl ZabPeer {
     /// Once the leader is established, records its epoch for replies to members that join later.
     fn note_established(&mut self) {
         let established = match &self.state {
-            RoleState::Looking => false,
-            RoleState::Leading(leader) => leader.is_established(),
-            RoleState::Learning(learner) => learner.is_serving(),
+            ZabRoleState::Looking => false,
+            ZabRoleState::Leading(leader) => leader.is_established(),
+            ZabRoleState::Learning(learner) => learner.is_serving(),
         };
         if established {
-            self.refusals = LeaderSyncRefusalCount::default();
+            self.refusals = LeaderSyncRefusalState::default();
             self.election.established(self.core.epochs.current());
         }
     }
 
     fn conclude_election(&mut self, now_ms: u64) {
-        while matches!(self.state, RoleState::Looking) && self.resignation == ZabShutdownState::None && !self.suspended
+        while matches!(self.state, ZabRoleState::Looking)
+            && self.resignation == ZabShutdownState::None
+            && !self.suspended
         {
             let Some(vote) = self.election.decision(now_ms) else { return };
             let offers_history = self.election.may_have_older_log(&vote);
@@ -617,10 +625,10 @@ impl ZabPeer {
                 self.core.emit(ZabOutput::Disconnect { link });
             }
             let learner = Learner::new(&mut self.core, now_ms, &vote, offers_history);
-            self.state = RoleState::Learning(Box::new(learner));
+            self.state = ZabRoleState::Learning(Box::new(learner));
             return Ok(());
         }
-        self.state = RoleState::Leading(Box::new(Leader::new(&mut self.core, now_ms)));
+        self.state = ZabRoleState::Leading(Box::new(Leader::new(&mut self.core, now_ms)));
         // Register all early connections before handling any packet. If a packet makes the leader step down, all of
         // them are then closed.
         for link in early_learners.keys() {
@@ -635,7 +643,7 @@ impl ZabPeer {
     }
 
     pub(super) fn restart_election(&mut self, now_ms: u64, reason: RoleExitReason) {
-        if matches!(&self.state, RoleState::Learning(learner) if learner.awaits_leader_info()) {
+        if matches!(&self.state, ZabRoleState::Learning(learner) if learner.awaits_leader_info()) {
             // Do not rejoin this winner for as long as the failed attempt took. The other learners' attempts then time
             // out too, and a quorum is free to elect another server.
             self.election.avoid_leader(now_ms + now_ms.saturating_sub(self.role_started_ms));
@@ -661,9 +669,9 @@ impl ZabPeer {
     /// Ends the current role. Returns whether it had served clients, or `None` if there was no role.
     pub(super) fn leave_role(&mut self, reason: RoleExitReason) -> Option<bool> {
         let (served, links): (bool, Vec<LinkId>) = match &self.state {
-            RoleState::Looking => return None,
-            RoleState::Leading(leader) => (leader.is_established(), leader.links().collect()),
-            RoleState::Learning(learner) => (learner.is_serving(), learner.link().into_iter().collect()),
+            ZabRoleState::Looking => return None,
+            ZabRoleState::Leading(leader) => (leader.is_established(), leader.links().collect()),
+            ZabRoleState::Learning(learner) => (learner.is_serving(), learner.link().into_iter().collect()),
         };
         if reason == RoleExitReason::DiskStalled {
             tracing::error!(%reason, "disk stalled; this member is out of service until the disk recovers");
@@ -678,7 +686,7 @@ impl ZabPeer {
         if served {
             self.core.emit(ZabOutput::RoleChanged(ZabRole::Looking));
         }
-        self.state = RoleState::Looking;
+        self.state = ZabRoleState::Looking;
         Some(served)
     }
 
@@ -704,9 +712,9 @@ impl ZabPeer {
         let last = Zxid::new(self.core.epochs.current(), counter);
         self.core.log.reset(last);
         match &mut self.state {
-            RoleState::Looking => {}
-            RoleState::Leading(leader) => leader.skip_to(last),
-            RoleState::Learning(learner) => learner.skip_to(last),
+            ZabRoleState::Looking => {}
+            ZabRoleState::Leading(leader) => leader.skip_to(last),
+            ZabRoleState::Learning(learner) => learner.skip_to(last),
         }
     }
 }
@@ -735,9 +743,9 @@ impl ZabPeer {
     pub(super) fn conclude_resignation(&mut self, now_ms: u64) {
         let ZabShutdownState::Draining { until_ms } = self.resignation else { return };
         let (serves, may_commit_more) = match &self.state {
-            RoleState::Looking => (false, false),
-            RoleState::Learning(learner) => (learner.is_serving(), false),
-            RoleState::Leading(leader) => {
+            ZabRoleState::Looking => (false, false),
+            ZabRoleState::Learning(learner) => (learner.is_serving(), false),
+            ZabRoleState::Leading(leader) => {
                 let commits = leader.is_established() && leader.handover().is_none();
                 (leader.is_established(), commits && leader.outstanding() > 0)
             }
@@ -750,7 +758,7 @@ impl ZabPeer {
             self.core.emit(ZabOutput::RoleChanged(ZabRole::Looking));
         }
         self.core.emit(ZabOutput::Resigned);
-        (self.state, self.resignation) = (RoleState::Looking, ZabShutdownState::Done);
+        (self.state, self.resignation) = (ZabRoleState::Looking, ZabShutdownState::Done);
         self.early_learners.clear();
     }
 }

@@ -7,7 +7,7 @@
 //! The same backoff applies to a leader with a reconfiguration that this member would ignore.
 
 use super::RoleExitReason;
-use super::peer::{LeaderSyncRefusalCount, RoleState, ZabPeer};
+use super::peer::{LeaderSyncRefusalState, ZabPeer, ZabRoleState};
 
 /// The longest time between two attempts, in multiples of `initLimit`.
 const MAX_BACKOFF_FACTOR: u64 = 16;
@@ -28,7 +28,7 @@ impl ZabPeer {
 
     /// Reports the refusal and starts the backoff, if the current role is about to end because of one.
     pub(super) fn note_refusal(&mut self, now_ms: u64, reason: RoleExitReason) {
-        let RoleState::Learning(learner) = &self.state else { return };
+        let ZabRoleState::Learning(learner) = &self.state else { return };
         let (leader, config, epochs) = (learner.leader(), &self.core.config, self.core.epochs);
         let (first_backoff_ms, is_reported) = match reason {
             RoleExitReason::LeaderBehind { .. } => (config.tick_ms, self.refusals.count >= QUIET_REFUSALS),
@@ -47,7 +47,7 @@ impl ZabPeer {
         self.election.exclude(leader, now_ms.saturating_add(retry_ms));
         let is_for_reconfig = matches!(reason, RoleExitReason::IgnoredReconfig(_));
         self.refusals =
-            LeaderSyncRefusalCount { count: self.refusals.count.saturating_add(1), is_reported, is_for_reconfig };
+            LeaderSyncRefusalState { count: self.refusals.count.saturating_add(1), is_reported, is_for_reconfig };
         if is_for_reconfig {
             tracing::error!(
                 leader,

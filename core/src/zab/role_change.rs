@@ -6,7 +6,7 @@ use bytes::Bytes;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::leader::LeadershipTransferStep;
 use crate::zab::learner::Learner;
-use crate::zab::peer::{RoleState, ZabPeer, ZabShutdownState};
+use crate::zab::peer::{ZabPeer, ZabRoleState, ZabShutdownState};
 use crate::zab::{LeadershipTransferError, ProposeError, RoleExitReason, ServerId};
 
 impl ZabPeer {
@@ -22,7 +22,7 @@ impl ZabPeer {
     /// The [`ProposeError`] that [`ZabPeer::propose`] would return.
     pub fn check_reconfig(&self, members: &EnsembleConfig) -> Result<(), ProposeError> {
         match &self.state {
-            RoleState::Leading(leader) if leader.is_established() => {
+            ZabRoleState::Leading(leader) if leader.is_established() => {
                 if let Some(id) = leader.learner_ignoring_reconfig() {
                     return Err(ProposeError::IgnoredByLearner(id));
                 }
@@ -34,7 +34,7 @@ impl ZabPeer {
 
     /// Returns whether this member leads, and server `id` has synced with it as a follower or as an observer.
     pub fn has_caught_up(&self, id: ServerId) -> bool {
-        matches!(&self.state, RoleState::Leading(leader) if leader.has_caught_up(id))
+        matches!(&self.state, ZabRoleState::Leading(leader) if leader.has_caught_up(id))
     }
 
     /// Checks that [`crate::zab::ZabInput::TransferLeadership`] would start a transfer to `to` now.
@@ -43,15 +43,15 @@ impl ZabPeer {
     /// The reason why the input would be ignored.
     pub fn check_transfer(&self, to: Option<ServerId>) -> Result<(), LeadershipTransferError> {
         match &self.state {
-            RoleState::Leading(leader) => leader.check_transfer(&self.core, to),
-            RoleState::Looking | RoleState::Learning(_) => Err(LeadershipTransferError::Busy),
+            ZabRoleState::Leading(leader) => leader.check_transfer(&self.core, to),
+            ZabRoleState::Looking | ZabRoleState::Learning(_) => Err(LeadershipTransferError::Busy),
         }
     }
 
     /// Advances a transfer of leadership. Once the outstanding proposals are committed or the deadline has passed,
     /// steps down, and votes for the successor if that follower has the whole log.
     pub(in crate::zab) fn conclude_transfer(&mut self, now_ms: u64) {
-        let RoleState::Leading(leader) = &mut self.state else { return };
+        let ZabRoleState::Leading(leader) = &mut self.state else { return };
         let LeadershipTransferStep::StepDown { successor } = leader.advance_transfer(&self.core) else { return };
         self.election.nominee = successor;
         self.restart_election(now_ms, RoleExitReason::Transferred);
@@ -66,14 +66,14 @@ impl ZabPeer {
         self.election.set_members(&self.core.members);
         let may_lead = self.core.members.quorums().may_lead(self.core.config.server_id);
         let leader = match &self.state {
-            RoleState::Looking => None,
+            ZabRoleState::Looking => None,
             // Establishing this leader activated a configuration in which it may not lead. The new members elect
             // another.
-            RoleState::Leading(leader) if leader.handover().is_none() && !may_lead => {
+            ZabRoleState::Leading(leader) if leader.handover().is_none() && !may_lead => {
                 return self.restart_election(now_ms, RoleExitReason::MembersChanged);
             }
-            RoleState::Leading(leader) => leader.handover(),
-            RoleState::Learning(learner) => reconnect_target(learner, self.core.members.observes()),
+            ZabRoleState::Leading(leader) => leader.handover(),
+            ZabRoleState::Learning(learner) => reconnect_target(learner, self.core.members.observes()),
         };
         let Some(leader) = leader else { return };
         // Every member knows the designated leader, so no election is needed.
@@ -87,7 +87,7 @@ impl ZabPeer {
 
     /// During an election, adopts a newer active configuration from a peer's notification.
     pub(in crate::zab) fn adopt_members(&mut self, now_ms: u64, text: &Bytes) {
-        if !matches!(self.state, RoleState::Looking) || self.core.config.parse_reconfig.is_none() {
+        if !matches!(self.state, ZabRoleState::Looking) || self.core.config.parse_reconfig.is_none() {
             return;
         }
         if let Some(members) = self.election.parse_unseen_config(text)

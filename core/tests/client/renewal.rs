@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use menagerie_core::client::{
-    Client, Connect, ConnectFuture, Duplex, Error, EventKind, SessionCredentials, State, Version,
+    Client, Connect, ConnectFuture, Duplex, Error, SessionCredentials, SessionState, Version, WatchedEventKind,
 };
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{AuthPacket, MultiResponse, MultiResult, PathWatchRequest, WatcherEvent, xid};
@@ -55,14 +55,14 @@ async fn calls_made_for_the_old_session_never_run_in_the_new_one() {
     connection.reply(request.xid, 3, NO_NODE, &[]).await;
     let (_, watch) = watch.await.unwrap();
     drop(connection);
-    assert_eq!(states.next().await, Some(State::Suspended));
+    assert_eq!(states.next().await, Some(SessionState::Suspended));
     let (queued, queued_bound) = (client.delete("/a", Version::Any), bound.delete("/a", Version::Any));
     server.accept().await.0.grant(0).await;
 
     let (queued, queued_bound) = (queued.await.unwrap_err(), queued_bound.await.unwrap_err());
     assert!(queued.is_session_expired() && queued.is_retryable() && !queued.may_have_applied(), "{queued}");
     assert!(queued_bound.is_session_expired() && !queued_bound.is_retryable(), "{queued_bound}");
-    assert_eq!(watch.changed().await.kind, EventKind::SessionExpired);
+    assert_eq!(watch.changed().await.kind, WatchedEventKind::SessionExpired);
     assert!(bound.has_ended() && !client.has_ended() && !bound.unbound().has_ended());
     assert!(bound.delete("/a", Version::Any).await.unwrap_err().is_session_expired());
 
@@ -72,7 +72,10 @@ async fn calls_made_for_the_old_session_never_run_in_the_new_one() {
     assert_next_read(&client, &mut connection, "/b").await;
     assert_next_read(&bound.current_session().unwrap(), &mut connection, "/b").await;
     assert_eq!((client.session_id(), bound.session_id()), (8, 7));
-    assert_eq!((states.next().await, states.next().await), (Some(State::Expired), Some(State::Connected)));
+    assert_eq!(
+        (states.next().await, states.next().await),
+        (Some(SessionState::Expired), Some(SessionState::Connected))
+    );
 }
 
 #[tokio::test]
@@ -117,7 +120,7 @@ async fn new_session_has_the_updated_hosts_and_credentials() {
     let mut connection = grant_new(&after, 10).await;
     connection.expect(OpCode::Auth).await;
     connection.reply(xid::AUTH, 0, AUTH_FAILED, &[]).await;
-    assert_eq!(client.states().ended().await, State::AuthFailed);
+    assert_eq!(client.states().ended().await, SessionState::AuthFailed);
     assert!(expired.current_session().unwrap_err().is_auth_failed());
 }
 
@@ -153,7 +156,7 @@ async fn expired_handle_keeps_the_client_open_and_closes_the_new_session() {
             connection.reply(request.xid, 6, 0, &[]).await;
         });
         closed.unwrap();
-        assert_eq!(states.ended().await, State::Closed);
+        assert_eq!(states.ended().await, SessionState::Closed);
     }
 }
 
@@ -163,7 +166,7 @@ async fn single_session_client_ends_with_its_session() {
     let (client, (connection, _)) = tokio::join!(server.builder().single_session().connect(), server.accept_session());
     let client = client.unwrap();
     expire(&server, connection).await;
-    assert_eq!(client.states().ended().await, State::Expired);
+    assert_eq!(client.states().ended().await, SessionState::Expired);
     let error = client.exists("/").await.unwrap_err();
     assert!(error.is_session_expired() && !error.is_retryable(), "{error}");
     assert!(client.current_session().unwrap_err().is_session_expired());
@@ -224,9 +227,9 @@ async fn client_backs_off_while_sessions_expire_at_once() {
     }
     assert!((10..20).contains(&expiries), "{expiries} sessions in ten seconds");
     for _ in 0..expiries {
-        assert_eq!(states.next().await, Some(State::Expired));
+        assert_eq!(states.next().await, Some(SessionState::Expired));
     }
-    assert_eq!(states.next().await, Some(State::Connecting));
+    assert_eq!(states.next().await, Some(SessionState::Connecting));
 
     // A session that lasted at least `MIN_STABLE_LIFETIME` is replaced without delay.
     tokio::time::sleep(Duration::from_secs(2)).await;
@@ -244,7 +247,7 @@ async fn close_that_races_with_an_expiry_ends_the_client() {
     // The session task reads the expiry first. The close command is already queued when it starts the next session.
     connection.grant(0).await;
     client.close().await.unwrap();
-    assert_eq!((client.state(), states.ended().await), (State::Closed, State::Closed));
+    assert_eq!((client.state(), states.ended().await), (SessionState::Closed, SessionState::Closed));
     assert!(client.exists("/").await.unwrap_err().is_closed() && client.current_session().unwrap_err().is_closed());
 }
 
@@ -299,7 +302,7 @@ async fn zxid_of_an_event_is_passed_to_a_resumed_or_new_session() {
     let (_, watch) = watch.await.unwrap();
     let created = WatcherEvent { kind: 1, state: 3, path: "/a".to_owned() };
     connection.reply(xid::NOTIFICATION, 5, 0, &menagerie_core::wire::jute::Encode::to_bytes(&created)).await;
-    assert_eq!(watch.changed().await.kind, EventKind::NodeCreated);
+    assert_eq!(watch.changed().await.kind, WatchedEventKind::NodeCreated);
     assert_eq!(client.session().unwrap().last_zxid, Zxid(5));
 
     drop(connection);

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, EventKind, SessionCredentials, State, Version};
+use menagerie_core::client::{Client, SessionCredentials, SessionState, Version, WatchedEventKind};
 use menagerie_core::wire::proto::{PathRecord, StatResponse};
 use menagerie_core::wire::{AddWatchMode, OpCode, Zxid};
 
@@ -25,7 +25,7 @@ async fn read_only_client_moves_to_a_read_write_server() {
         connection
     });
     let client = client.unwrap();
-    assert_eq!((client.state(), client.session_id()), (State::ConnectedReadOnly, 5));
+    assert_eq!((client.state(), client.session_id()), (SessionState::ConnectedReadOnly, 5));
     assert_eq!(client.status().server, Some(reader.listener.local_addr().unwrap()));
 
     let write = client.set_data("/a", "x", Version::Any);
@@ -62,8 +62,8 @@ async fn read_only_client_moves_to_a_read_write_server() {
     let mut connection = serve.await;
     let rewatch = connection.expect(OpCode::SetWatches2).await;
     connection.reply(rewatch.xid, 2, 0, &[]).await;
-    states.wait_for(|state| state == State::Connected).await;
-    assert_eq!(watch.next().await.unwrap().kind, EventKind::Resynced);
+    states.wait_for(|state| state == SessionState::Connected).await;
+    assert_eq!(watch.next().await.unwrap().kind, WatchedEventKind::Resynced);
     let status = client.status();
     assert_eq!((status.session_id, status.server), (6, Some(writer.listener.local_addr().unwrap())));
     let write = client.set_data("/a", "x", Version::Any);
@@ -96,7 +96,10 @@ async fn status_counts_queued_and_outstanding_requests() {
     let server = ScriptedServer::start().await;
     let (client, mut connection) = server.connect().await;
     let mut status = client.status();
-    assert_eq!((status.state, status.queued, status.outstanding, status.watched_paths), (State::Connected, 0, 0, 0));
+    assert_eq!(
+        (status.state, status.queued, status.outstanding, status.watched_paths),
+        (SessionState::Connected, 0, 0, 0)
+    );
     assert_eq!((status.session_id, status.connections), (7, 1));
     assert_eq!(status.negotiated_timeout, Duration::from_millis(TIMEOUT_MS as u64));
     assert!(status.valid_until.is_some());
@@ -112,7 +115,7 @@ async fn status_counts_queued_and_outstanding_requests() {
     second.await.unwrap();
     assert_eq!(client.status().outstanding, 0);
     drop(connection);
-    client.states().wait_for(|state| state == State::Suspended).await;
+    client.states().wait_for(|state| state == SessionState::Suspended).await;
     let waiting = client.get_data("/b");
     assert_eq!(client.status().server, None);
     drop((waiting, watch));
@@ -180,13 +183,13 @@ async fn close_while_disconnected_closes_the_session_after_reconnecting() {
     let server = ScriptedServer::start().await;
     let (client, connection) = server.connect().await;
     drop(connection);
-    client.states().wait_for(|state| state == State::Suspended).await;
+    client.states().wait_for(|state| state == SessionState::Suspended).await;
     let closed = tokio::select! {
         closed = client.close() => closed,
         () = async { loop { drop(server.accept().await) } } => unreachable!(),
     };
     assert!(closed.unwrap_err().is_connection_loss());
-    assert_eq!(client.state(), State::Closed);
+    assert_eq!(client.state(), SessionState::Closed);
     assert!(client.get_data("/a").await.unwrap_err().is_closed());
     assert!(client.set_hosts("h").unwrap_err().is_closed());
     let (mut connection, connect_request) = server.accept_session().await;

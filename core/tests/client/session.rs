@@ -7,7 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, EventKind, State, Version};
+use menagerie_core::client::{Client, SessionState, Version, WatchedEventKind};
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{
     CheckOrRemoveWatchesRequest, Create2Response, CreateRequest, GetChildrenResponse, GetEphemeralsRequest,
@@ -56,23 +56,23 @@ async fn session_expiry_reaches_calls_watches_and_state_streams() {
     let (client, mut connection) = server.connect().await;
     let client = client.bind_session();
     let mut states = client.states();
-    assert_eq!(states.current(), State::Connected);
+    assert_eq!(states.current(), SessionState::Connected);
     let call = client.exists_and_watch("/a");
     let request = connection.expect(OpCode::Exists).await;
     connection.reply(request.xid, 3, -101, &[]).await;
     let (stat, watch) = call.await.unwrap();
     assert_eq!(stat, None);
     drop(connection);
-    assert_eq!(states.next().await, Some(State::Suspended));
+    assert_eq!(states.next().await, Some(SessionState::Suspended));
     assert!(client.valid_until().is_some());
     let queued = client.get_data("/a");
     let (mut connection, connect_request) = server.accept().await;
     assert_eq!(connect_request.last_zxid_seen, Zxid(3));
     connection.grant(0).await;
-    assert_eq!(states.next().await, Some(State::Expired));
+    assert_eq!(states.next().await, Some(SessionState::Expired));
     assert!(queued.await.unwrap_err().is_session_expired());
     assert!(client.get_data("/a").await.unwrap_err().is_session_expired());
-    assert_eq!(watch.changed().await.kind, EventKind::SessionExpired);
+    assert_eq!(watch.changed().await.kind, WatchedEventKind::SessionExpired);
     assert_eq!(client.valid_until(), None);
 }
 
@@ -122,7 +122,7 @@ async fn watch_survives_a_reconnect_and_fires_for_a_missed_change() {
     connection.notify(3, "/app/a").await;
     connection.reply(request.xid, 6, 0, &[]).await;
     let event = watch.changed().await;
-    assert_eq!((event.kind, event.path.as_str()), (EventKind::NodeDataChanged, "/a"));
+    assert_eq!((event.kind, event.path.as_str()), (WatchedEventKind::NodeDataChanged, "/a"));
 }
 
 #[tokio::test]
@@ -157,7 +157,7 @@ async fn dropped_call_does_not_affect_other_calls() {
     connection.answer(&request, 5, &GetChildrenResponse { children: vec!["c".into()] }).await;
     assert_eq!(second.await.unwrap(), ["c"]);
     drop(connection);
-    client.states().wait_for(|state| state == State::Suspended).await;
+    client.states().wait_for(|state| state == SessionState::Suspended).await;
     drop(client.delete("/never", Version::Any));
     let kept = client.set_data("/a", "y", 3);
     let (mut connection, _) = server.accept_session().await;
@@ -176,16 +176,16 @@ async fn persistent_watch_yields_events_and_resynced_after_a_reconnect() {
     let mut watch = call.await.unwrap();
     connection.notify(1, "/a").await;
     connection.notify(4, "/a").await;
-    assert_eq!(watch.next().await.unwrap().kind, EventKind::NodeCreated);
-    assert_eq!(watch.next().await.unwrap().kind, EventKind::NodeChildrenChanged);
+    assert_eq!(watch.next().await.unwrap().kind, WatchedEventKind::NodeCreated);
+    assert_eq!(watch.next().await.unwrap().kind, WatchedEventKind::NodeChildrenChanged);
     drop(connection);
     let (mut connection, _) = server.accept_session().await;
-    assert_eq!(watch.next().await.unwrap().kind, EventKind::Resynced);
+    assert_eq!(watch.next().await.unwrap().kind, WatchedEventKind::Resynced);
     connection.expect(OpCode::SetWatches2).await;
     drop(client);
     let request = connection.expect(OpCode::CloseSession).await;
     connection.reply(request.xid, 6, 0, &[]).await;
-    assert_eq!(watch.next().await.unwrap().kind, EventKind::Closed);
+    assert_eq!(watch.next().await.unwrap().kind, WatchedEventKind::Closed);
     assert_eq!(watch.next().await, None);
 }
 
@@ -206,11 +206,11 @@ async fn slow_watch_consumer_gets_resynced_on_overflow() {
     connection.answer(&request, 5, &PathRecord { path: "/".into() }).await;
     sync.await.unwrap();
     let event = watch.next().await.unwrap();
-    assert_eq!((event.kind, event.path.as_str()), (EventKind::Resynced, "/a"));
+    assert_eq!((event.kind, event.path.as_str()), (WatchedEventKind::Resynced, "/a"));
     // `Resynced` also replaces the event that overflowed the queue (number 4096).
     for n in 4097..4100 {
         let event = watch.next().await.unwrap();
-        assert_eq!((event.kind, event.path), (EventKind::NodeCreated, format!("/a/{n}")));
+        assert_eq!((event.kind, event.path), (WatchedEventKind::NodeCreated, format!("/a/{n}")));
     }
 }
 
@@ -241,7 +241,7 @@ async fn dropping_the_last_clone_while_disconnected_sends_queued_calls_and_close
     let server = ScriptedServer::start().await;
     let (client, connection) = server.connect().await;
     drop(connection);
-    client.states().wait_for(|state| state == State::Suspended).await;
+    client.states().wait_for(|state| state == SessionState::Suspended).await;
     let call = client.set_data("/a", "x", Version::Any);
     drop(client);
     let (mut connection, connect_request) = server.accept_session().await;
@@ -282,7 +282,7 @@ async fn close_waits_for_the_server_reply() {
     assert!(!close.is_finished());
     connection.reply(request.xid, 5, 0, &[]).await;
     close.await.unwrap().unwrap();
-    assert_eq!(client.state(), State::Closed);
+    assert_eq!(client.state(), SessionState::Closed);
     assert!(client.get_data("/a").await.unwrap_err().is_closed());
     client.close().await.unwrap();
 }
@@ -331,7 +331,7 @@ fn runtime_shutdown_fails_pending_calls() {
     let other = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let error = other.block_on(call).unwrap_err();
     assert!(error.is_connection_loss() && error.may_have_applied(), "{error}");
-    assert_eq!(client.state(), State::Closed);
+    assert_eq!(client.state(), SessionState::Closed);
     connection.input.clear();
 }
 

@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::BytesMut;
 use menagerie_core::client::{
-    Client, ClientBuilder, ClientUnavailableReason, Connect, ConnectFailure, ConnectFuture, Duplex, State,
+    Client, ClientBuilder, ClientUnavailableReason, Connect, ConnectFailure, ConnectFuture, Duplex, SessionState,
 };
 use menagerie_core::wire::jute::{Decode, JuteReader};
 use menagerie_core::wire::proto::{ConnectRequest, RequestHeader, StatResponse, xid};
@@ -187,7 +187,7 @@ async fn servers_behind_the_client_are_reported() {
         assert!(logged[0].contains("last_seen_zxid=0x57"), "{logged:?}");
         assert!(client.unavailable_reason().unwrap().to_string().contains(&older));
         let other = servers.client("one:1").await;
-        assert_eq!((other.session_id(), client.state()), (8, State::Suspended));
+        assert_eq!((other.session_id(), client.state()), (8, SessionState::Suspended));
 
         // Once the servers' zxid has passed the client's, they report the unknown session as expired.
         servers.set_state(FakeServiceState { zxid: 0x60, session: 8, ..HEALTHY });
@@ -207,7 +207,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
     let servers = FakeServers::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
     servers.set_state(FakeServiceState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
-    assert_eq!(client.states().ended().await, State::Expired);
+    assert_eq!(client.states().ended().await, SessionState::Expired);
     let logged = warnings(&lines);
     assert!(
         logged.len() == 1 && logged[0].contains("before its timeout") && logged[0].contains("lost their data"),
@@ -239,7 +239,7 @@ async fn missing_chroot_is_reported() {
     );
 
     servers.set_state(HEALTHY);
-    client.states().wait_for(State::is_connected).await;
+    client.states().wait_for(SessionState::is_connected).await;
     assert!(client.exists("/").await.unwrap().is_some());
     assert_eq!(client.unavailable_reason(), None);
 }
@@ -301,7 +301,7 @@ async fn longest_session_timeout_survives_an_outage() {
     let client = servers.builder("one:1").session_timeout(Duration::MAX).connect_lazily().unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;
     servers.set_state(HEALTHY);
-    assert_eq!(client.states().wait_for(State::is_connected).await, State::Connected);
+    assert_eq!(client.states().wait_for(SessionState::is_connected).await, SessionState::Connected);
     assert_eq!(client.negotiated_timeout(), TIMEOUT);
 }
 
@@ -327,6 +327,6 @@ async fn client_connects_when_every_attempt_takes_seconds() {
     for hosts in ["a:1,b:2,c:3", "a:1,b:2,c:3,d:4,e:5,f:6,g:7"] {
         let connector = Arc::new(SlowConnector(Arc::clone(&servers)));
         let client = servers.builder(hosts).connector(connector).session_timeout(TIMEOUT).connect().await.unwrap();
-        assert_eq!(client.state(), State::Connected);
+        assert_eq!(client.state(), SessionState::Connected);
     }
 }

@@ -2,13 +2,13 @@
 
 use menagerie_core::wire::{CreateMode, Perms, digest_id};
 
-use super::fixture::{CONTENDER_PREFIX, ConsoleServer, create_with_parents, owned_by_ann};
+use super::fixture::{CONTENDER_PREFIX, ConsoleTestServer, create_with_parents, owned_by_ann};
 
 const SAME_ORIGIN: &str = "Host: localhost\r\nOrigin: http://localhost\r\n";
 const ANN_LOGIN: &str = "scheme=digest&user=ann&password=secret";
 
 /// Logs in with `form`. Returns the request headers with the login cookie, and the CSRF token as a form field.
-fn log_in(console: &ConsoleServer, form: &str) -> (String, String) {
+fn log_in(console: &ConsoleTestServer, form: &str) -> (String, String) {
     let between = |text: &str, from, to| text.split_once(from).unwrap().1.split_once(to).unwrap().0.to_owned();
     let response = console.send("POST", "login", SAME_ORIGIN, form);
     assert!(response.contains("; HttpOnly; SameSite=Strict"), "{response}");
@@ -24,7 +24,7 @@ fn assert_response(response: &str, status: &str, text: &str) {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn no_page_leaks_data_protected_by_an_acl() {
-    let console = ConsoleServer::start("4lw.commands.whitelist=*\nconsole.writable=true").await;
+    let console = ConsoleTestServer::start("4lw.commands.whitelist=*\nconsole.writable=true").await;
     let client = console.client().await;
     create_with_parents(&client, "/private", "hidden", owned_by_ann(None)).await;
     create_with_parents(&client, "/public", "", owned_by_ann(Some(Perms::READ))).await;
@@ -66,7 +66,7 @@ async fn no_page_leaks_data_protected_by_an_acl() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn only_super_user_sees_sessions_and_watches_unless_whitelisted() {
-    let console = ConsoleServer::start("").await;
+    let console = ConsoleTestServer::start("").await;
     let client = console.client().await;
     let _watch = client.exists_and_watch("/zookeeper").await.unwrap();
     let (ops, ann) = (log_in(&console, "scheme=sasl&user=ops&password=right").0, log_in(&console, ANN_LOGIN).0);
@@ -85,7 +85,8 @@ async fn only_super_user_sees_sessions_and_watches_unless_whitelisted() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn write_requires_login_csrf_token_and_same_origin() {
-    let console = ConsoleServer::start("4lw.commands.whitelist=*\nconsole.writable=true\njute.maxbuffer=4096").await;
+    let console =
+        ConsoleTestServer::start("4lw.commands.whitelist=*\nconsole.writable=true\njute.maxbuffer=4096").await;
     let client = console.client().await;
     let (ann, token) = log_in(&console, ANN_LOGIN);
     let create = |headers: &str, more: &str| {
@@ -111,7 +112,7 @@ async fn write_requires_login_csrf_token_and_same_origin() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn console_is_read_only_by_default_even_for_the_super_user() {
-    let console = ConsoleServer::start("").await;
+    let console = ConsoleTestServer::start("").await;
     let client = console.client().await;
     create_with_parents(&client, "/private", "kept", owned_by_ann(None)).await;
     assert_response(
@@ -132,7 +133,8 @@ async fn console_is_read_only_by_default_even_for_the_super_user() {
 #[tokio::test(flavor = "multi_thread")]
 async fn console_rejects_unknown_hosts_and_enforces_required_auth() {
     let console =
-        ConsoleServer::start("console.hosts=zk.example\nenforce.auth.enabled=true\nenforce.auth.schemes=digest").await;
+        ConsoleTestServer::start("console.hosts=zk.example\nenforce.auth.enabled=true\nenforce.auth.schemes=digest")
+            .await;
     for (host, status) in [("ZK.example:80", "200"), ("[::1]:80", "200"), ("other.example", "421")] {
         assert_response(&console.send("GET", "login", &format!("Host: {host}\r\n"), ""), status, "default-src 'none'");
     }
@@ -147,7 +149,7 @@ async fn console_rejects_unknown_hosts_and_enforces_required_auth() {
         "location: /console/\r",
     );
     console.server.stop().await;
-    let console = ConsoleServer::start("console.enabled=false").await;
+    let console = ConsoleTestServer::start("console.enabled=false").await;
     assert_response(&console.send("GET", "", SAME_ORIGIN, ""), "404", "");
     console.server.stop().await;
 }
@@ -155,7 +157,7 @@ async fn console_rejects_unknown_hosts_and_enforces_required_auth() {
 #[tokio::test(flavor = "multi_thread")]
 async fn actions_need_the_super_user_a_token_and_a_writable_console() {
     for is_writable in [false, true] {
-        let console = ConsoleServer::start(&format!("console.writable={is_writable}")).await;
+        let console = ConsoleTestServer::start(&format!("console.writable={is_writable}")).await;
         let client = console.client().await;
         let (ann, ann_token) = log_in(&console, ANN_LOGIN);
         let (ops, token) = log_in(&console, "scheme=sasl&user=ops&password=right");

@@ -8,7 +8,7 @@ use menagerie_core::server::ZabRole;
 use menagerie_core::wire::CreateMode;
 
 use super::browser::HeadlessBrowser;
-use super::fixture::{ConsoleServer, create_with_parents};
+use super::fixture::{ConsoleTestServer, create_with_parents};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn activity_page_ranks_the_traffic_of_other_members_and_offers_actions() {
@@ -19,9 +19,9 @@ async fn activity_page_ranks_the_traffic_of_other_members_and_offers_actions() {
     let settings = format!("{members}tickTime=2000\ninitLimit=60\nsyncLimit=60\nconsole.writable=true");
     // With equal histories, the member with the higher id becomes leader.
     let (first, second) =
-        (ConsoleServer::start_member(1, &settings).await, ConsoleServer::start_member(2, &settings).await);
+        (ConsoleTestServer::start_member(1, &settings).await, ConsoleTestServer::start_member(2, &settings).await);
     let (client, holder) = (second.client().await, second.client().await);
-    let third = ConsoleServer::start_member(3, &settings).await;
+    let third = ConsoleTestServer::start_member(3, &settings).await;
     create_with_parents(&holder, "/held", "", CreateMode::Ephemeral).await;
     for path in ["/read/often", "/written"] {
         create_with_parents(&client, path, "", CreateMode::Persistent).await;

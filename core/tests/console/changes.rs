@@ -4,7 +4,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, Perms};
 
 use super::browser::HeadlessBrowser;
-use super::fixture::{ConsoleServer, create_with_parents, owned_by_ann};
+use super::fixture::{ConsoleTestServer, create_with_parents, owned_by_ann};
 
 pub(super) fn log_in(browser: &mut HeadlessBrowser, user: &str) {
     for (field, value) in [("scheme", "digest"), ("user", user), ("password", "secret")] {
@@ -16,7 +16,7 @@ pub(super) fn log_in(browser: &mut HeadlessBrowser, user: &str) {
 #[tokio::test(flavor = "multi_thread")]
 async fn only_authorized_users_can_write() {
     let Some(browser) = &mut HeadlessBrowser::start() else { return };
-    let console = ConsoleServer::start("console.writable=true").await;
+    let console = ConsoleTestServer::start("console.writable=true").await;
     let client = console.client().await;
     create_with_parents(&client, "/limits", "rate=10", owned_by_ann(Some(Perms::READ))).await;
     browser.open(&console.url("tree?path=/limits"));

@@ -15,13 +15,13 @@ use super::TEST_TIMEOUT;
 /// The prefix of a Curator contender's znode name.
 pub(super) const CONTENDER_PREFIX: &str = "_c_01234567-89ab-cdef-0123-456789abcdef";
 
-pub(super) struct ConsoleServer {
+pub(super) struct ConsoleTestServer {
     pub(super) server: Server,
     pub(super) http: SocketAddr,
     _directory: tempfile::TempDir,
 }
 
-impl ConsoleServer {
+impl ConsoleTestServer {
     /// Starts a standalone server with `settings` added to its `zoo.cfg`. It has the SASL super user `ops`, with
     /// password `right`.
     pub(super) async fn start(settings: &str) -> Self {
@@ -39,7 +39,7 @@ impl ConsoleServer {
         let (users, super_users) = ([("ops", "right")].into_iter().collect(), ["ops".to_owned()].into());
         config.sasl = Some(SaslConfig { users, super_users, ..SaslConfig::default() });
         let server = Server::start(config).await.unwrap();
-        ConsoleServer { http: server.admin_address().unwrap(), server, _directory: directory }
+        ConsoleTestServer { http: server.admin_address().unwrap(), server, _directory: directory }
     }
 
     pub(super) async fn client(&self) -> Client {

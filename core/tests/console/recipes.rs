@@ -2,7 +2,7 @@
 
 use menagerie_core::wire::CreateMode;
 
-use super::fixture::{CONTENDER_PREFIX, ConsoleServer, create_with_parents};
+use super::fixture::{CONTENDER_PREFIX, ConsoleTestServer, create_with_parents};
 
 const STATUS: &str = r#"{"schedule":"@daily","time_zone":"UTC","next":"2020-01-04T00:00:00Z","started":0,"missed":3,
     "history":[{"scheduled":"2020-01-01T00:00:00Z","ticks":3,"outcome":"missed","runner":"host-7",
@@ -10,7 +10,7 @@ const STATUS: &str = r#"{"schedule":"@daily","time_zone":"UTC","next":"2020-01-0
 
 #[tokio::test(flavor = "multi_thread")]
 async fn schedule_and_kazoo_semaphore_are_each_listed_as_one_recipe() {
-    let console = ConsoleServer::start("").await;
+    let console = ConsoleTestServer::start("").await;
     let client = console.client().await;
     create_with_parents(&client, "/report", STATUS, CreateMode::Persistent).await;
     create_with_parents(&client, &format!("/pool/{:032x}", 1), "holder", CreateMode::Ephemeral).await;

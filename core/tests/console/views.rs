@@ -10,12 +10,12 @@ use menagerie_core::wire::CreateMode::{Ephemeral, EphemeralSequential, Persisten
 
 use super::browser::HeadlessBrowser;
 use super::changes::log_in;
-use super::fixture::{CONTENDER_PREFIX, ConsoleServer, create_with_parents, owned_by_ann};
+use super::fixture::{CONTENDER_PREFIX, ConsoleTestServer, create_with_parents, owned_by_ann};
 
 #[tokio::test(flavor = "multi_thread")]
 async fn every_view_works_on_a_large_tree() {
     let Some(browser) = &mut HeadlessBrowser::start() else { return };
-    let console = ConsoleServer::start("snapCount=1000000\n4lw.commands.whitelist=cons,wchc,wchp").await;
+    let console = ConsoleTestServer::start("snapCount=1000000\n4lw.commands.whitelist=cons,wchc,wchp").await;
     let (client, holder) = (console.client().await, console.client().await);
     create_recipe_layouts(&holder).await;
     create_large_subtrees(&client, &holder).await;
@@ -179,10 +179,10 @@ async fn follower_console_shows_the_ensemble_and_remote_clients_and_can_write() 
     );
     // With equal histories, the member with the higher id becomes leader.
     let (first, second) =
-        (ConsoleServer::start_member(1, &settings).await, ConsoleServer::start_member(2, &settings).await);
+        (ConsoleTestServer::start_member(1, &settings).await, ConsoleTestServer::start_member(2, &settings).await);
     let client = second.client().await;
     create_with_parents(&client, &format!("/lock/{CONTENDER_PREFIX}-lock-"), "indexer", EphemeralSequential).await;
-    let third = ConsoleServer::start_member(3, &settings).await;
+    let third = ConsoleTestServer::start_member(3, &settings).await;
     let current = format!("{} 0 ", client.last_zxid());
 
     browser.open(&first.url(""));

@@ -26,7 +26,7 @@ use traced_disk::TracedDisk;
 const LOG: &str = "/logs/version-2";
 const LAST: i64 = 12;
 
-type StoreState = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
+type DurableStoreDump = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
 
 /// A store with the transactions up to [`LAST`] in two log files, and snapshots at zxids 0 and 8. One more transaction
 /// is appended but not synced.
@@ -36,7 +36,7 @@ struct StoreFixture {
     log_dir: &'static str,
     store: DurableStore,
     /// The expected state after each transaction, indexed by zxid.
-    states: Vec<StoreState>,
+    states: Vec<DurableStoreDump>,
 }
 
 impl StoreFixture {
@@ -102,11 +102,11 @@ fn step(at: i64) -> GeneratedClientOp {
     }
 }
 
-fn state_of(history: &TxnGenerator) -> StoreState {
+fn state_of(history: &TxnGenerator) -> DurableStoreDump {
     (history.zxid, dump(&history.tree), history.sessions.clone())
 }
 
-fn state(recovered: &RecoveredData) -> StoreState {
+fn state(recovered: &RecoveredData) -> DurableStoreDump {
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
     assert!(recovered.report.gaps.is_empty());
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
@@ -116,7 +116,7 @@ fn state(recovered: &RecoveredData) -> StoreState {
 struct LeaderSnapshot {
     zxid: Zxid,
     bytes: Vec<u8>,
-    state: StoreState,
+    state: DurableStoreDump,
 }
 
 impl LeaderSnapshot {
@@ -146,7 +146,7 @@ const CRASH_POLICIES: [fn(u64) -> u64; 4] = [|_| 0, |all| all, |all| all / 2, |a
 fn at_every_operation(
     log_dir: &'static str,
     act: impl Fn(&mut StoreFixture) -> Result<(), Error>,
-    check: impl Fn(&StoreFixture, bool, StoreState),
+    check: impl Fn(&StoreFixture, bool, DurableStoreDump),
 ) -> u64 {
     for failing in 0.. {
         let mut is_done = false;
@@ -231,7 +231,7 @@ fn logged(fixture: &StoreFixture, suffixes: &[&str]) -> BTreeSet<i64> {
 #[test]
 fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
     let check = |suffixes: &'static [&'static str]| {
-        move |fixture: &StoreFixture, _: bool, _: StoreState| {
+        move |fixture: &StoreFixture, _: bool, _: DurableStoreDump| {
             assert!(logged(fixture, suffixes).is_superset(&(1..=LAST).collect()));
         }
     };

@@ -19,7 +19,7 @@ enum ModelWatchKind {
     Children,
 }
 
-struct ClientLogChecker<'a> {
+struct ClientHistoryChecker<'a> {
     log: &'a ClientHistory,
     replay: &'a ModelReplayResult,
     session: i64,
@@ -40,7 +40,7 @@ pub fn check(
     summary: &mut HistorySummary,
 ) -> Result<(), HistoryViolation> {
     let (in_flight, watches) = Default::default();
-    let mut client = ClientLogChecker { log, replay, session: 0, in_flight, last_zxid: Zxid::ZERO, watches };
+    let mut client = ClientHistoryChecker { log, replay, session: 0, in_flight, last_zxid: Zxid::ZERO, watches };
     for (index, entry) in log.entries.iter().enumerate() {
         client.check_event(&entry.event, summary).map_err(|HistoryViolation { invariant, detail }| {
             let before: Vec<String> = log.entries[index.saturating_sub(CONTEXT_ENTRIES)..=index]
@@ -56,7 +56,7 @@ pub fn check(
     Ok(())
 }
 
-impl<'a> ClientLogChecker<'a> {
+impl<'a> ClientHistoryChecker<'a> {
     fn check_event(
         &mut self,
         event: &'a ClientHistoryEvent,

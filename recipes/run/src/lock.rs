@@ -14,7 +14,7 @@ use crate::signals::Signals;
 use crate::values;
 
 /// The guard of any kind of lock.
-type Guard = Box<dyn Deref<Target = HeldResource>>;
+type BoxedLockGuard = Box<dyn Deref<Target = HeldResource>>;
 
 /// The options of `lock`.
 #[derive(Debug, clap::Args)]
@@ -68,7 +68,7 @@ pub(crate) struct LeaderCliOptions {
 
 impl LockCliOptions {
     /// Acquires the lock. Returns `None` if it is not free and `--no-wait` or a zero `--timeout` was given.
-    async fn acquire(&self, client: &Client) -> Result<Option<Guard>, Error> {
+    async fn acquire(&self, client: &Client) -> Result<Option<BoxedLockGuard>, Error> {
         // The builders have the same methods, but no common trait.
         macro_rules! acquire {
             ($builder:expr) => {{
@@ -79,7 +79,7 @@ impl LockCliOptions {
                     Some(limit) => Some(builder.timeout(limit).await?),
                     None => Some(builder.await?),
                 };
-                Ok(guard.map(|guard| Box::new(guard) as Guard))
+                Ok(guard.map(|guard| Box::new(guard) as BoxedLockGuard))
             }};
         }
         match self.limit {

@@ -8,7 +8,7 @@ use crate::common::error::Error;
 use crate::common::retry::{self, until_answered};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient::{self, on_client};
-use crate::session::outage::OutageLimit;
+use crate::session::outage::OutageTimeout;
 
 /// A barrier that blocks waiting processes until it is lifted. See [the module](crate::barrier) for its guarantees.
 ///
@@ -137,7 +137,7 @@ impl BarrierHandle {
     /// If the future is dropped, the barrier may or may not have been lifted.
     pub async fn lift(&self) -> Result<bool, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        OutageLimit::new(&client).apply(&self.path, self.delete_once(client.clone())).await
+        OutageTimeout::new(&client).apply(&self.path, self.delete_once(client.clone())).await
     }
 
     async fn delete_once(&self, client: Client) -> Result<bool, Error> {

@@ -15,7 +15,7 @@ use crate::common::codec::{Codec, Json};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::{NodeConflictPolicy, NodeSpec, PersistentNodeStatus};
+use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 
@@ -106,7 +106,7 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
         let path = path::join(&path::join(&self.base, &instance.name), &instance.id);
         let client = ambient::select(self.client.clone(), &path).await?;
         let data = encode(&path, &instance)?;
-        let spec = NodeSpec {
+        let spec = NodeKeeperConfig {
             client,
             path,
             mode,

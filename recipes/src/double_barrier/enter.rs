@@ -15,7 +15,7 @@ use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::guard::held::{HeldResource, HoldOptions};
-use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node};
+use crate::guard::monitor::{NodeLossFuture, OwnedZnode, watch_node};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
@@ -130,7 +130,7 @@ struct WaitingBarrierMember {
     client: Client,
     directory: String,
     size: usize,
-    node: OwnedNode,
+    node: OwnedZnode,
     node_loss: NodeLossFuture,
 }
 
@@ -182,10 +182,10 @@ async fn join(
     directory: &str,
     member_path: String,
     parents: ParentPolicy,
-) -> Result<OwnedNode, Error> {
+) -> Result<OwnedZnode, Error> {
     loop {
         let error = match client.create(&member_path, "", CreateMode::Ephemeral).await {
-            Ok(created) => return Ok(OwnedNode { path: member_path, czxid: created.stat.czxid }),
+            Ok(created) => return Ok(OwnedZnode { path: member_path, czxid: created.stat.czxid }),
             Err(error) => error,
         };
         if !error.may_have_applied() && !error.is_node_exists() {
@@ -194,7 +194,7 @@ async fn join(
         }
         until_answered(|| client.sync(&member_path)).await?;
         if let Some(stat) = until_answered(|| client.exists(&member_path)).await? {
-            return Ok(OwnedNode { path: member_path, czxid: stat.czxid });
+            return Ok(OwnedZnode { path: member_path, czxid: stat.czxid });
         }
     }
 }

@@ -230,7 +230,7 @@ where
     F: FnMut(LeaderContext) -> W,
     W: Future<Output = ControlFlow<R>>,
 {
-    let _absent_on_drop = AbsentOnDrop(role);
+    let _absent_on_drop = CandidateRoleResetGuard(role);
     let set_role = |new: CandidateRole| {
         role.send_if_modified(|known| std::mem::replace(known, new) != new);
     };
@@ -285,9 +285,9 @@ where
 }
 
 /// A drop guard that resets the role at the end of a term, including a term that is cancelled or whose work panics.
-struct AbsentOnDrop<'a>(&'a watch::Sender<CandidateRole>);
+struct CandidateRoleResetGuard<'a>(&'a watch::Sender<CandidateRole>);
 
-impl Drop for AbsentOnDrop<'_> {
+impl Drop for CandidateRoleResetGuard<'_> {
     fn drop(&mut self) {
         self.0.send_replace(CandidateRole::Absent);
     }

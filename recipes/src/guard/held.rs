@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use tracing::{Span, debug, debug_span};
 
 use super::fence::{FencedMulti, FencingToken};
-use super::monitor::{LossMonitor, LossPolicy, LossSignal, NodeLossFuture, OwnedNode, valid_until, watch_node};
+use super::monitor::{LossMonitor, LossPolicy, LossSignal, NodeLossFuture, OwnedZnode, valid_until, watch_node};
 use super::reentry;
 use super::revocation::{self, AutoReleaseHandle};
 use super::revocation_request::RevocationRequest;
@@ -23,7 +23,7 @@ use crate::common::error::{Error, GuardedWorkError, LossReason};
 use crate::common::metrics::HoldTimer;
 use crate::common::retry::until_answered;
 use crate::reliable_write::cleanup::{BackgroundDeleteResult, CleanupGuard, CleanupOutcome, CleanupTarget};
-use crate::session::outage::OutageLimit;
+use crate::session::outage::OutageTimeout;
 
 /// Options that decide when a hold ends without being released.
 #[derive(Debug, Clone, Copy)]
@@ -105,7 +105,7 @@ pub struct HeldResource {
 impl HeldResource {
     pub(crate) fn new(
         client: Client,
-        node: OwnedNode,
+        node: OwnedZnode,
         node_loss: NodeLossFuture,
         cleanup: CleanupGuard,
         hold_options: HoldOptions,
@@ -117,7 +117,7 @@ impl HeldResource {
     /// `cleanup` covers only `node`.
     pub(crate) fn with_others(
         client: Client,
-        (node, others): (OwnedNode, Vec<String>),
+        (node, others): (OwnedZnode, Vec<String>),
         node_loss: NodeLossFuture,
         cleanup: CleanupGuard,
         hold_options: HoldOptions,
@@ -292,7 +292,7 @@ impl HeldResource {
         }
         // Sync first: a lagging server may still show the znode although another client already holds the resource.
         until_answered(|| self.client.sync(&self.path)).await?;
-        let node = OwnedNode { path: self.path.clone(), czxid: Zxid(self.token.number()) };
+        let node = OwnedZnode { path: self.path.clone(), czxid: Zxid(self.token.number()) };
         match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
             Ok((_, stat, _watch)) if stat.czxid == node.czxid => {
                 // Set the new watch while `_watch` is still registered, so that both share one watch on the server.
@@ -340,7 +340,7 @@ impl HeldResource {
                 CleanupOutcome::Removed => Ok(()),
                 CleanupOutcome::Missing => Err(Error::lost(path, reason_if_missing)),
                 CleanupOutcome::Unconfirmed if is_ephemeral => Err(Error::lost(path, LossReason::DeadlinePassed)),
-                CleanupOutcome::Unconfirmed => Err(OutageLimit::new(&client).timeout_error(&path, began.elapsed())),
+                CleanupOutcome::Unconfirmed => Err(OutageTimeout::new(&client).timeout_error(&path, began.elapsed())),
             }
         }
     }
@@ -362,7 +362,7 @@ impl HeldResource {
 }
 
 /// Creates the `tracing` span that covers the lifetime of a hold.
-fn hold_span(node: &OwnedNode) -> Span {
+fn hold_span(node: &OwnedZnode) -> Span {
     let span = debug_span!(parent: None, "lock.held", path = node.path, token = node.czxid.0);
     // The hold outlives the current span, so link to that span instead of nesting under it.
     span.follows_from(Span::current());

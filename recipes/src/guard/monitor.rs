@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 
 use bytes::Bytes;
-use menagerie_core::client::{Call, Client, EventKind, OneshotWatch, SessionStateWatch, State, WeakClient};
+use menagerie_core::client::{
+    Call, Client, OneshotWatch, SessionState, SessionStateWatch, WatchedEventKind, WeakClient,
+};
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -110,7 +112,7 @@ impl std::fmt::Debug for LossSignal {
 
 /// A znode that this client created. The czxid distinguishes it from a later znode at the same path.
 #[derive(Clone)]
-pub(crate) struct OwnedNode {
+pub(crate) struct OwnedZnode {
     pub(crate) path: String,
     pub(crate) czxid: Zxid,
 }
@@ -119,7 +121,7 @@ pub(crate) struct OwnedNode {
 pub(crate) type PendingOwnedNodeRead = Call<(Bytes, Stat, OneshotWatch)>;
 
 /// Resolves when `node` is deleted, the session ends, or the server refuses to let the client watch the znode.
-pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, read_call: PendingOwnedNodeRead) -> LossReason {
+pub(crate) async fn node_loss(client: WeakClient, node: OwnedZnode, read_call: PendingOwnedNodeRead) -> LossReason {
     let read = read_call.await;
     node_loss_after_read(client, node, read).await
 }
@@ -127,7 +129,7 @@ pub(crate) async fn node_loss(client: WeakClient, node: OwnedNode, read_call: Pe
 /// Resolves when `node` is lost, as [`node_loss`] does. `read` is the result of the `getData` that set the first watch.
 async fn node_loss_after_read(
     client: WeakClient,
-    node: OwnedNode,
+    node: OwnedZnode,
     mut read: <PendingOwnedNodeRead as Future>::Output,
 ) -> LossReason {
     loop {
@@ -135,8 +137,8 @@ async fn node_loss_after_read(
             // A different czxid means that the znode was deleted and recreated while this client was disconnected.
             Ok((_, stat, _)) if stat.czxid != node.czxid => return LossReason::NodeDeleted,
             Ok((_, _, watch)) => match watch.changed().await.kind {
-                EventKind::NodeDeleted => return LossReason::NodeDeleted,
-                EventKind::SessionExpired => return LossReason::SessionExpired,
+                WatchedEventKind::NodeDeleted => return LossReason::NodeDeleted,
+                WatchedEventKind::SessionExpired => return LossReason::SessionExpired,
                 kind if kind.is_final() => return LossReason::SessionClosed,
                 _ => {}
             },
@@ -156,13 +158,13 @@ async fn node_loss_after_read(
 }
 
 /// Returns a future that resolves when `node` is lost. Sends the read that sets the watch immediately.
-pub(crate) fn watch_node(client: &Client, node: &OwnedNode) -> NodeLossFuture {
+pub(crate) fn watch_node(client: &Client, node: &OwnedZnode) -> NodeLossFuture {
     let read_call = client.get_data_and_watch(&node.path);
     Box::pin(node_loss(client.downgrade(), node.clone(), read_call))
 }
 
 /// Like [`watch_node`], but sets the watch only when first polled. A short-lived queue entry then needs no watch.
-pub(crate) fn watch_node_lazily(client: &Client, node: &OwnedNode) -> NodeLossFuture {
+pub(crate) fn watch_node_lazily(client: &Client, node: &OwnedZnode) -> NodeLossFuture {
     let (client, node) = (client.downgrade(), node.clone());
     Box::pin(async move {
         let read_call = client.upgrade().map(|client| client.get_data_and_watch(&node.path));
@@ -178,12 +180,12 @@ pub(crate) fn watch_node_lazily(client: &Client, node: &OwnedNode) -> NodeLossFu
 ///
 /// # Errors
 /// [`Error::Lost`] if the znode has already been deleted.
-pub(crate) async fn read_and_watch_node(client: &Client, path: String) -> Result<(OwnedNode, NodeLossFuture), Error> {
+pub(crate) async fn read_and_watch_node(client: &Client, path: String) -> Result<(OwnedZnode, NodeLossFuture), Error> {
     let read = match until_answered(|| client.get_data_and_watch(&path)).await {
         Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
         read => read?,
     };
-    let node = OwnedNode { path, czxid: read.1.czxid };
+    let node = OwnedZnode { path, czxid: read.1.czxid };
     let node_loss = Box::pin(node_loss_after_read(client.downgrade(), node.clone(), Ok(read)));
     Ok((node, node_loss))
 }
@@ -292,9 +294,9 @@ async fn monitor<T>(
 }
 
 async fn state_loss(states: &mut SessionStateWatch, policy: LossPolicy) -> LossReason {
-    let is_loss = |state: State| policy == LossPolicy::Suspended && !state.is_connected();
+    let is_loss = |state: SessionState| policy == LossPolicy::Suspended && !state.is_connected();
     match states.wait_for(is_loss).await {
-        State::Expired => LossReason::SessionExpired,
+        SessionState::Expired => LossReason::SessionExpired,
         state if state.is_session_over() => LossReason::SessionClosed,
         _ => LossReason::Suspended,
     }

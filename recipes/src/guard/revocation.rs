@@ -5,7 +5,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use futures_util::future::{join_all, select_all};
-use menagerie_core::client::{Client, EventKind, WeakClient};
+use menagerie_core::client::{Client, WatchedEventKind, WeakClient};
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{debug, info};
@@ -55,7 +55,7 @@ async fn next_request_at(client: WeakClient, path: &str) -> Option<RevocationReq
                     return Some(request);
                 }
                 let kind = watch.changed().await.kind;
-                if kind == EventKind::NodeDeleted || kind.is_final() {
+                if kind == WatchedEventKind::NodeDeleted || kind.is_final() {
                     return None;
                 }
             }

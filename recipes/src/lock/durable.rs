@@ -10,7 +10,7 @@ use crate::common::retry::until_answered;
 use crate::common::{number, random};
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::RevocationRequestEncoding;
-use crate::reliable_write::protected::NamingScheme;
+use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
 use crate::wait_queue::builder::AcquireOptions;
 use crate::wait_queue::contenders::list;

@@ -28,12 +28,12 @@ use crate::common::fnv::FnvHasher;
 #[must_use = "return the step from the closure, or its operations are lost"]
 pub struct ZnodeMigrationStep {
     pub(super) name: String,
-    operations: Vec<MigrationOp>,
+    operations: Vec<ZnodeMigrationOp>,
 }
 
 #[derive(Debug, Clone)]
-struct MigrationOp {
-    kind: MigrationOpKind,
+struct ZnodeMigrationOp {
+    kind: ZnodeMigrationOpKind,
     path: String,
     data: Bytes,
     version: Version,
@@ -41,7 +41,7 @@ struct MigrationOp {
 
 /// The type of an operation. The discriminants are part of the stored checksum and must not change.
 #[derive(Debug, Clone, Copy)]
-enum MigrationOpKind {
+enum ZnodeMigrationOpKind {
     Create = 1,
     SetData = 2,
     Delete = 3,
@@ -57,26 +57,26 @@ impl ZnodeMigrationStep {
     ///
     /// The parent must already exist or be created by an earlier operation.
     pub fn create(self, path: impl Into<String>, data: impl Into<Bytes>) -> Self {
-        self.with(MigrationOpKind::Create, path.into(), data.into(), Version::Any)
+        self.with(ZnodeMigrationOpKind::Create, path.into(), data.into(), Version::Any)
     }
 
     /// Adds an operation that sets a znode's data, provided that the znode is at `version`.
     pub fn set_data(self, path: impl Into<String>, data: impl Into<Bytes>, version: impl Into<Version>) -> Self {
-        self.with(MigrationOpKind::SetData, path.into(), data.into(), version.into())
+        self.with(ZnodeMigrationOpKind::SetData, path.into(), data.into(), version.into())
     }
 
     /// Adds an operation that deletes a znode, provided that the znode is at `version` and has no children.
     pub fn delete(self, path: impl Into<String>, version: impl Into<Version>) -> Self {
-        self.with(MigrationOpKind::Delete, path.into(), Bytes::new(), version.into())
+        self.with(ZnodeMigrationOpKind::Delete, path.into(), Bytes::new(), version.into())
     }
 
     /// Adds a check that a znode exists and is at `version`.
     pub fn check(self, path: impl Into<String>, version: impl Into<Version>) -> Self {
-        self.with(MigrationOpKind::Check, path.into(), Bytes::new(), version.into())
+        self.with(ZnodeMigrationOpKind::Check, path.into(), Bytes::new(), version.into())
     }
 
-    fn with(mut self, kind: MigrationOpKind, path: String, data: Bytes, version: Version) -> Self {
-        self.operations.push(MigrationOp { kind, path, data, version });
+    fn with(mut self, kind: ZnodeMigrationOpKind, path: String, data: Bytes, version: Version) -> Self {
+        self.operations.push(ZnodeMigrationOp { kind, path, data, version });
         self
     }
 
@@ -85,18 +85,18 @@ impl ZnodeMigrationStep {
     }
 
     pub(super) fn append_to(&self, multi: MultiBuilder) -> MultiBuilder {
-        self.operations.iter().fold(multi, |multi, MigrationOp { kind, path, data, version }| match kind {
-            MigrationOpKind::Create => multi.create(path, data.clone(), CreateMode::Persistent),
-            MigrationOpKind::SetData => multi.set_data(path, data.clone(), *version),
-            MigrationOpKind::Delete => multi.delete(path, *version),
-            MigrationOpKind::Check => multi.check(path, *version),
+        self.operations.iter().fold(multi, |multi, ZnodeMigrationOp { kind, path, data, version }| match kind {
+            ZnodeMigrationOpKind::Create => multi.create(path, data.clone(), CreateMode::Persistent),
+            ZnodeMigrationOpKind::SetData => multi.set_data(path, data.clone(), *version),
+            ZnodeMigrationOpKind::Delete => multi.delete(path, *version),
+            ZnodeMigrationOpKind::Check => multi.check(path, *version),
         })
     }
 
     /// Returns a hash of the step's operations. The step's name is not included.
     pub(super) fn checksum(&self) -> u64 {
         let mut sum = FnvHasher::new();
-        for MigrationOp { kind, path, data, version } in &self.operations {
+        for ZnodeMigrationOp { kind, path, data, version } in &self.operations {
             sum.add(&[*kind as u8]);
             for field in [path.as_bytes(), data] {
                 // The length prefix keeps field boundaries unambiguous.

@@ -10,10 +10,10 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tracing::debug;
 
 use super::reconcile::NodeReconciler;
-use super::spec::{NodeSpec, PersistentNodeStatus};
+use super::spec::{NodeKeeperConfig, PersistentNodeStatus};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::session::binding::next_session;
-use crate::session::outage::OutageLimit;
+use crate::session::outage::OutageTimeout;
 
 /// The number of recent updates that are kept even if their callers have stopped waiting. If the server rejects an
 /// update, the one before it is written instead.
@@ -25,7 +25,7 @@ type NodeKeeperSetDataRequest = (Bytes, NodeKeeperReplySender);
 type NodeKeeperReplySender = oneshot::Sender<Result<(), Error>>;
 
 /// The data that the task has reverted to because the newest update was rejected. The next update clears it.
-type RevertedData = Arc<Mutex<Option<Bytes>>>;
+type RevertedZnodeDataSlot = Arc<Mutex<Option<Bytes>>>;
 
 /// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.
 /// [`NodeKeeper::remove`] still deletes the znode.
@@ -42,12 +42,12 @@ pub(crate) struct NodeKeeper {
     create_options: CreateOptions,
     /// The task owns the queue, so that its end drops the reply senders.
     updates: Weak<UpdateQueue>,
-    reverted: RevertedData,
+    reverted: RevertedZnodeDataSlot,
     remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
     /// `true` while another owner's znode occupies the path.
     is_displaced: watch::Receiver<bool>,
-    outage_limit: OutageLimit,
+    outage_limit: OutageTimeout,
     /// Whether the end of the session deletes the znode. If not, a drop must delay the closing of the client.
     is_ephemeral: bool,
     /// Set on drop and shared with the task, so that the client stays open until the task has submitted its cleanup.
@@ -66,14 +66,14 @@ impl Drop for NodeKeeper {
 
 impl NodeKeeper {
     /// Spawns the task. After an expiry it continues in a new session, unless the client is bound.
-    pub(crate) fn start(spec: NodeSpec) -> Self {
+    pub(crate) fn start(spec: NodeKeeperConfig) -> Self {
         let queue = Arc::new(UpdateQueue::default());
         let updates = Arc::downgrade(&queue);
         let (remove_tx, remove_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (displaced_tx, is_displaced) = watch::channel(false);
-        let (path, outage_limit) = (spec.path.clone(), OutageLimit::new(&spec.client));
-        let reverted = RevertedData::default();
+        let (path, outage_limit) = (spec.path.clone(), OutageTimeout::new(&spec.client));
+        let reverted = RevertedZnodeDataSlot::default();
         let desired = DesiredData {
             written: spec.data.clone(),
             updates: queue,
@@ -139,7 +139,7 @@ impl NodeKeeper {
     }
 
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
-    /// written. It fails if no server responds for a session timeout ([`OutageLimit`]), because applications call this
+    /// written. It fails if no server responds for a session timeout ([`OutageTimeout`]), because applications call this
     /// during shutdown, for example to disable a service instance. If the server rejects the data, the future fails
     /// and the task continues with the previous data.
     ///
@@ -229,7 +229,7 @@ struct DesiredData {
     /// Set from a rejection until the next success. New updates stay queued meanwhile, so that a stream of rejected
     /// updates cannot keep older data from being written.
     is_reverting: bool,
-    reverted: RevertedData,
+    reverted: RevertedZnodeDataSlot,
 }
 
 impl DesiredData {
@@ -276,14 +276,14 @@ impl DesiredData {
 
 /// Keeps the znode in place until removal is requested, all handles are dropped, or a fatal error occurs.
 async fn run(
-    spec: NodeSpec,
+    spec: NodeKeeperConfig,
     mut desired: DesiredData,
     mut remove_rx: mpsc::UnboundedReceiver<NodeKeeperReplySender>,
     status: watch::Sender<PersistentNodeStatus>,
     is_displaced: watch::Sender<bool>,
 ) {
     let client = spec.client.clone();
-    let mut reconciler = NodeReconciler::new(NodeSpec { client: client.bind_session(), ..spec }, is_displaced);
+    let mut reconciler = NodeReconciler::new(NodeKeeperConfig { client: client.bind_session(), ..spec }, is_displaced);
     tokio::select! {
         biased;
         request = remove_rx.recv() => {

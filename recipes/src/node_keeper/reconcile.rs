@@ -7,23 +7,23 @@ use std::collections::BTreeSet;
 use std::future::poll_fn;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, EventKind, OneshotWatch, Version};
+use menagerie_core::client::{self, Client, OneshotWatch, Version, WatchedEventKind};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::spec::{NodeConflictPolicy, NodeSpec, PersistentNodeStatus};
+use super::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget, NodeIdentity};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::parents;
-use crate::session::outage::OutageLimit;
+use crate::session::outage::OutageTimeout;
 
 /// The known state of a znode that is kept in place. Each step stores its findings here before its next await point,
 /// which makes every step cancel safe.
 pub(crate) struct NodeReconciler {
-    spec: NodeSpec,
+    spec: NodeKeeperConfig,
     /// The czxid of the znode that this reconciler owns, if known.
     czxid: Option<Zxid>,
     /// Whether a create may have been applied although no reply confirmed it.
@@ -49,7 +49,7 @@ pub(crate) struct NodeReconciler {
 }
 
 impl NodeReconciler {
-    pub(crate) fn new(spec: NodeSpec, is_displaced: watch::Sender<bool>) -> Self {
+    pub(crate) fn new(spec: NodeKeeperConfig, is_displaced: watch::Sender<bool>) -> Self {
         let backoff = ResettingBackoff::new();
         let (in_doubt, is_synced, was_established) = (false, false, false);
         NodeReconciler {
@@ -142,12 +142,12 @@ impl NodeReconciler {
     ///
     /// Backs off after a data change, because another reconciler may be overwriting each write with its own data.
     pub(crate) async fn wait_for_change(&mut self) {
-        if self.changed().await == Some(EventKind::NodeDataChanged) {
+        if self.changed().await == Some(WatchedEventKind::NodeDataChanged) {
             self.backoff.pause().await;
         }
     }
 
-    async fn changed(&mut self) -> Option<EventKind> {
+    async fn changed(&mut self) -> Option<WatchedEventKind> {
         let watch = self.watch.as_mut()?;
         let event = poll_fn(|context| watch.poll_changed(context)).await;
         debug!(path = self.spec.path, kind = ?event.kind, "maintained znode changed");
@@ -162,7 +162,7 @@ impl NodeReconciler {
         let began = Instant::now();
         match cleanup.finish_or_expire().await {
             Ok(CleanupOutcome::Unconfirmed) if !is_ephemeral => {
-                Err(OutageLimit::new(&self.spec.client).timeout_error(&self.spec.path, began.elapsed()))
+                Err(OutageTimeout::new(&self.spec.client).timeout_error(&self.spec.path, began.elapsed()))
             }
             Err(error) if !is_ephemeral || !is_session_over(&error) => Err(error.into()),
             // An ephemeral znode is also gone if the delete failed because the session ended.
@@ -218,10 +218,10 @@ impl NodeReconciler {
     fn target(&self) -> CleanupTarget {
         let path = self.spec.path.clone();
         let identity = match self.czxid {
-            Some(czxid) => NodeIdentity::Known(czxid),
+            Some(czxid) => ZnodeIncarnation::Known(czxid),
             // Once established, the reconciler adopts any non-ephemeral znode at this path, so it deletes any.
-            None if self.was_established && !self.is_ephemeral() => NodeIdentity::Any,
-            None => NodeIdentity::Unanswered(self.spec.data.clone()),
+            None if self.was_established && !self.is_ephemeral() => ZnodeIncarnation::Any,
+            None => ZnodeIncarnation::Unanswered(self.spec.data.clone()),
         };
         if self.is_ephemeral() {
             CleanupTarget::Ephemeral { path, identity }
@@ -240,7 +240,7 @@ impl NodeReconciler {
 
     async fn create(&mut self) -> Result<(), Error> {
         let was_in_doubt = self.begin_create().await;
-        let NodeSpec { client, path, data, .. } = &self.spec;
+        let NodeKeeperConfig { client, path, data, .. } = &self.spec;
         match client.create(path, data.clone(), self.spec.options()).await {
             Ok(created) => {
                 self.adopt(created.stat.czxid);
@@ -305,7 +305,7 @@ impl NodeReconciler {
     async fn replace(&mut self, stat: &Stat) -> Result<(), Error> {
         let was_in_doubt = self.begin_create().await;
         self.replaced = Some(stat.czxid);
-        let NodeSpec { client, path, data, .. } = &self.spec;
+        let NodeKeeperConfig { client, path, data, .. } = &self.spec;
         let mut multi =
             client.multi().delete(path, Version::Is(stat.version)).create(path, data.clone(), self.spec.options());
         if stat.version == 0 {
@@ -325,7 +325,7 @@ impl NodeReconciler {
     }
 
     async fn write(&mut self, stat: &Stat) -> Result<(), Error> {
-        let NodeSpec { client, path, data, .. } = &self.spec;
+        let NodeKeeperConfig { client, path, data, .. } = &self.spec;
         // The version check keeps this write off a znode that has replaced this one, unless their versions happen to
         // match.
         match client.set_data(path, data.clone(), Version::Is(stat.version)).await {
@@ -347,7 +347,7 @@ impl NodeReconciler {
 }
 
 /// The paths for which a [`PendingCreatePermit`] exists, stored as a client extension.
-struct PendingCreates(watch::Sender<BTreeSet<String>>);
+struct PendingCreatePaths(watch::Sender<BTreeSet<String>>);
 
 /// The exclusive right, within one session, to have an unconfirmed create at a path.
 ///
@@ -360,7 +360,7 @@ struct PendingCreatePermit {
 
 impl PendingCreatePermit {
     async fn acquire(client: &Client, path: &str) -> Self {
-        let pending = client.extension(|| PendingCreates(watch::Sender::new(BTreeSet::new()))).0.clone();
+        let pending = client.extension(|| PendingCreatePaths(watch::Sender::new(BTreeSet::new()))).0.clone();
         let (path, mut changes) = (client.complete_path(path), pending.subscribe());
         while !pending.send_if_modified(|paths| paths.insert(path.clone())) {
             // This cannot fail, because `pending` keeps the channel open.

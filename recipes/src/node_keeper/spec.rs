@@ -78,7 +78,7 @@ pub enum PersistentNodeStatus {
 
 /// The description of a znode to keep in place.
 #[derive(Debug, Clone)]
-pub(crate) struct NodeSpec {
+pub(crate) struct NodeKeeperConfig {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) mode: CreateMode,
@@ -89,7 +89,7 @@ pub(crate) struct NodeSpec {
     pub(crate) on_conflict: NodeConflictPolicy,
 }
 
-impl NodeSpec {
+impl NodeKeeperConfig {
     /// Returns the options for creating the znode.
     pub(super) fn options(&self) -> CreateOptions {
         let options = CreateOptions::new(self.mode);

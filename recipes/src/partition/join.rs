@@ -19,7 +19,7 @@ use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::guard::monitor::LossPolicy;
 use crate::node_keeper::keeper::NodeKeeper;
-use crate::node_keeper::spec::{NodeConflictPolicy, NodeSpec};
+use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::WaitTimeout;
@@ -135,8 +135,15 @@ impl PartitionJoinBuilder {
         let client = ambient::select(self.client, &root).await?;
         let members = path::join(&root, "members");
         let (path, mode, data) = (path::join(&members, &id), CreateMode::Ephemeral, self.weight.to_string().into());
-        let mut node =
-            NodeKeeper::start(NodeSpec { client: client.clone(), path, mode, ttl: None, data, parents, on_conflict });
+        let mut node = NodeKeeper::start(NodeKeeperConfig {
+            client: client.clone(),
+            path,
+            mode,
+            ttl: None,
+            data,
+            parents,
+            on_conflict,
+        });
         node.wait_until_created().await?;
         let member_path = node.path().to_owned();
 

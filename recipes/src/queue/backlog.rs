@@ -14,7 +14,7 @@ use tokio::sync::futures::Notified;
 use super::config::QueueConfig;
 use super::hidden_locks::UnwatchableItemLocks;
 use super::item_index::QueueItemIndex;
-use super::item_name::ItemSortKey;
+use super::item_name::QueueItemSortKey;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::watch::child_tracker::{ChildChange, ChildTracker};
@@ -68,12 +68,12 @@ type BacklogCacheKey = (String, String, String, usize);
 
 #[derive(Debug, Default)]
 pub(super) struct QueueBacklogCache {
-    state: Mutex<BacklogState>,
+    state: Mutex<QueueBacklogState>,
     notifier: Arc<NotifyWaker>,
 }
 
 #[derive(Debug, Default)]
-struct BacklogState {
+struct QueueBacklogState {
     /// The cached items and locks. `None` before the first listing, after an invalidation, and while a take is
     /// refreshing the view. Other takes then build their own view instead of waiting, because the refreshing future may
     /// not be polled for a long time.
@@ -213,7 +213,7 @@ impl QueueBacklogCache {
             .map_or(ItemPickOutcome::Nothing(due_in), |name| ItemPickOutcome::Item(ReservedItem { name, backlog }))))
     }
 
-    fn state(&self) -> MutexGuard<'_, BacklogState> {
+    fn state(&self) -> MutexGuard<'_, QueueBacklogState> {
         // Poisoning is ignored: the state is consistent after every statement.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -236,7 +236,7 @@ impl Drop for QueueViewRefreshGuard<'_> {
     }
 }
 
-impl BacklogState {
+impl QueueBacklogState {
     fn choose(&mut self, index: &QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
         let excluded = [&self.claimed, &self.oversized, tried];
         let mut free = index.free().filter(|key| excluded.iter().all(|names| !names.contains(key.name())));
@@ -249,7 +249,10 @@ impl BacklogState {
 }
 
 /// Picks at random from the first free items that have the same priority as `first`.
-fn pick_random<'a>(first: &'a ItemSortKey, others: impl Iterator<Item = &'a ItemSortKey>) -> &'a ItemSortKey {
+fn pick_random<'a>(
+    first: &'a QueueItemSortKey,
+    others: impl Iterator<Item = &'a QueueItemSortKey>,
+) -> &'a QueueItemSortKey {
     let others = others.take_while(|key| key.priority() == first.priority());
     let mut all: Vec<_> = std::iter::once(first).chain(others.take(CONTENTION_WINDOW - 1)).collect();
     all.swap_remove(random::below(all.len() as u64) as usize)

@@ -9,8 +9,8 @@ use super::config::QueueConfig;
 use crate::common::error::Error;
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::{HeldResource, HoldOptions};
-use crate::guard::monitor::{OwnedNode, watch_node};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, NodeIdentity};
+use crate::guard::monitor::{OwnedZnode, watch_node};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
 use crate::reliable_write::protected::is_owner;
 
@@ -36,7 +36,7 @@ pub(super) struct ClaimedItem {
 }
 
 /// The outcome of one claiming multi.
-enum ClaimOutcome {
+enum ItemClaimOutcome {
     /// The claim succeeded. Holds the czxid of the lock znode.
     Won(Zxid),
     /// Another consumer has locked the item, or the item was modified or deleted since it was read.
@@ -68,9 +68,10 @@ impl ItemClaimAttempt<'_> {
             cleanup.disarm();
             return Ok(None);
         };
-        let node = OwnedNode { path: lock, czxid };
+        let node = OwnedZnode { path: lock, czxid };
         // Identify the lock by czxid from now on: a revocation request may overwrite the GUID in its data.
-        cleanup.retarget(CleanupTarget::Ephemeral { path: node.path.clone(), identity: NodeIdentity::Known(czxid) });
+        cleanup
+            .retarget(CleanupTarget::Ephemeral { path: node.path.clone(), identity: ZnodeIncarnation::Known(czxid) });
         let node_loss = watch_node(self.client, &node);
         let hold_options = HoldOptions { loss_policy: self.config.loss_policy, ..HoldOptions::new("queue") };
         let held = HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options);
@@ -92,15 +93,15 @@ impl ItemClaimAttempt<'_> {
             let outcome = match multi.commit().await {
                 // Take the czxid from the `set_data` result, because the create returns no `Stat`.
                 Ok(outcomes) => match outcomes.get(1) {
-                    Some(MultiOpOutcome::Set { stat }) => ClaimOutcome::Won(stat.czxid),
-                    _ => ClaimOutcome::Unknown,
+                    Some(MultiOpOutcome::Set { stat }) => ItemClaimOutcome::Won(stat.czxid),
+                    _ => ItemClaimOutcome::Unknown,
                 },
                 Err(error) => self.classify_error(error).await?,
             };
             match outcome {
-                ClaimOutcome::Won(czxid) => return Ok(Some(czxid)),
-                ClaimOutcome::Lost => return Ok(None),
-                ClaimOutcome::Unknown => {}
+                ItemClaimOutcome::Won(czxid) => return Ok(Some(czxid)),
+                ItemClaimOutcome::Lost => return Ok(None),
+                ItemClaimOutcome::Unknown => {}
             }
             if let Some(czxid) = self.find_own_lock(lock, owner).await? {
                 return Ok(Some(czxid));
@@ -109,17 +110,17 @@ impl ItemClaimAttempt<'_> {
         }
     }
 
-    async fn classify_error(&self, error: client::Error) -> Result<ClaimOutcome, Error> {
+    async fn classify_error(&self, error: client::Error) -> Result<ItemClaimOutcome, Error> {
         match error.multi_failure() {
             Some((0, ErrorCode::NoNode)) => {
                 self.config.create_missing_dir(self.client, &self.config.locks(), error).await?;
-                Ok(ClaimOutcome::Unknown)
+                Ok(ItemClaimOutcome::Unknown)
             }
             // Another consumer holds the lock, or the item was claimed, modified or deleted since it was read.
-            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion | ErrorCode::NoNode)) => Ok(ClaimOutcome::Lost),
+            Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion | ErrorCode::NoNode)) => Ok(ItemClaimOutcome::Lost),
             _ if error.may_have_applied() || error.is_retryable() => {
                 debug!(item = self.name, %error, "retrying queue item claim");
-                Ok(ClaimOutcome::Unknown)
+                Ok(ItemClaimOutcome::Unknown)
             }
             _ => Err(error.into()),
         }

@@ -13,7 +13,7 @@ use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::guard::monitor::LossPolicy;
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::reliable_write::sequential::SequentialSeries;
+use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient;
 use crate::wait_queue::queue::reject_foreign_names;
 
@@ -138,14 +138,14 @@ impl QueueConfig {
         reject_foreign_names(&self.root, foreign.cloned().collect())
     }
 
-    /// Returns the `SequentialSeries` that appends items to `directory` in insertion order.
+    /// Returns the `SequentialZnodeSeries` that appends items to `directory` in insertion order.
     pub(super) fn series<'a>(
         &self,
         client: &'a Client,
         directory: &'a str,
-    ) -> SequentialSeries<'a, impl Fn(&str) -> Option<SequenceNumber> + use<'a>> {
+    ) -> SequentialZnodeSeries<'a, impl Fn(&str) -> Option<SequenceNumber> + use<'a>> {
         let layout = self.layout;
-        SequentialSeries {
+        SequentialZnodeSeries {
             client,
             directory,
             number: move |name: &str| layout.parse(name).map(|item| item.sequence),

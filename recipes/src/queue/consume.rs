@@ -51,7 +51,7 @@ type ItemHandler<T> =
 /// # Ok(()) });
 /// ```
 #[must_use = "nothing is consumed until `run` or `run_until` is awaited"]
-pub struct ConsumeBuilder<T> {
+pub struct QueueConsumerBuilder<T> {
     consumer: QueueConsumer<T>,
     handler: ItemHandler<T>,
     concurrency: u16,
@@ -94,7 +94,7 @@ impl QueueDeliveryContext {
     }
 }
 
-impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
+impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     pub(super) fn new<F, Fut>(mut consumer: QueueConsumer<T>, concurrency: usize, handler: F) -> Self
     where
         F: FnOnce(T, QueueDeliveryContext) -> Fut + Clone + Send + Sync + 'static,
@@ -102,7 +102,7 @@ impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
     {
         let mut retry = RetryPolicy::default();
         retry.max_attempts = *Arc::make_mut(&mut consumer.config).max_deliveries.get_or_insert(retry.max_attempts);
-        ConsumeBuilder {
+        QueueConsumerBuilder {
             consumer,
             handler: Arc::new(move |payload, context| handler.clone()(payload, context).boxed()),
             concurrency: u16::try_from(concurrency.max(1)).unwrap_or(u16::MAX),
@@ -156,7 +156,7 @@ impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
     /// period](Self::grace_period) to finish. They are then cancelled, and their deliveries do not count. If no server
     /// responds, this returns at most four seconds after the grace period.
     pub async fn run_until(self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
-        let ConsumeBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
+        let QueueConsumerBuilder { consumer, handler, concurrency, timeout, retry, grace_period } = self;
         let shutdown = ShutdownSignal::from_future(shutdown.map(drop));
         let (cancel, cancelled) = oneshot::channel::<Infallible>();
         let runner = Arc::new(QueueConsumerContext {
@@ -173,9 +173,9 @@ impl<T: Send + Sync + 'static> ConsumeBuilder<T> {
     }
 }
 
-impl<T> fmt::Debug for ConsumeBuilder<T> {
+impl<T> fmt::Debug for QueueConsumerBuilder<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ConsumeBuilder")
+        f.debug_struct("QueueConsumerBuilder")
             .field("path", &self.consumer.config.root)
             .field("concurrency", &self.concurrency)
             .finish_non_exhaustive()

@@ -12,7 +12,9 @@ use super::backlog::QueueBacklogKeepAlive;
 use super::config::{QueueClock, QueueConfig};
 use super::prefetch::QueueItemPrefetcher;
 use super::take::QueueConsumer;
-use super::{ConsumeBuilder, DeadLetter, Delivery, QueueDeliveryContext, QueueLayout, QueuePutBuilder, dead_letter};
+use super::{
+    DeadLetter, Delivery, QueueConsumerBuilder, QueueDeliveryContext, QueueLayout, QueuePutBuilder, dead_letter,
+};
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
@@ -307,12 +309,12 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// mails.consume(8, async |mail: String, _| Ok(send(&mail).await?)).run_until(shutdown).await?;
     /// # Ok(()) });
     /// ```
-    pub fn consume<F, Fut>(&self, concurrency: usize, handler: F) -> ConsumeBuilder<T>
+    pub fn consume<F, Fut>(&self, concurrency: usize, handler: F) -> QueueConsumerBuilder<T>
     where
         F: FnOnce(T, QueueDeliveryContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
-        ConsumeBuilder::new(self.consumer.clone(), concurrency, handler)
+        QueueConsumerBuilder::new(self.consumer.clone(), concurrency, handler)
     }
 
     /// Removes all unclaimed items that have the ID `id`, and returns the number removed.

@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::item_name::ItemSortKey;
+use super::item_name::QueueItemSortKey;
 use super::layout::QueueLayout;
 
 /// The known items of a queue, grouped into free, delayed and locked.
@@ -10,11 +10,11 @@ use super::layout::QueueLayout;
 pub(super) struct QueueItemIndex {
     layout: QueueLayout,
     /// The items that are due and not locked.
-    free: BTreeSet<ItemSortKey>,
+    free: BTreeSet<QueueItemSortKey>,
     /// The items that are not due yet, ordered by due time.
-    delayed: BTreeSet<(u64, ItemSortKey)>,
+    delayed: BTreeSet<(u64, QueueItemSortKey)>,
     /// The items that are due and locked, keyed by name.
-    locked: BTreeMap<String, ItemSortKey>,
+    locked: BTreeMap<String, QueueItemSortKey>,
     /// The names of all locks, including locks whose item is not in the index.
     locks: BTreeSet<String>,
 }
@@ -107,11 +107,11 @@ impl QueueItemIndex {
     }
 
     /// Returns the items that can be claimed now, in delivery order.
-    pub(super) fn free(&self) -> impl Iterator<Item = &ItemSortKey> {
+    pub(super) fn free(&self) -> impl Iterator<Item = &QueueItemSortKey> {
         self.free.iter()
     }
 
-    fn insert_due(&mut self, key: ItemSortKey) {
+    fn insert_due(&mut self, key: QueueItemSortKey) {
         if self.locks.contains(key.name()) {
             self.locked.insert(key.name().to_owned(), key);
         } else {

@@ -25,7 +25,7 @@ pub(super) struct QueueItemName {
 /// An item's position in the delivery order: by priority, then by due time if the layout sorts by it, then by insertion
 /// order.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct ItemSortKey {
+pub(super) struct QueueItemSortKey {
     priority: Option<i32>,
     /// The due time if the layout sorts by it, otherwise 0.
     due_ms: u64,
@@ -35,13 +35,13 @@ pub(super) struct ItemSortKey {
 
 impl QueueItemName {
     /// Returns the item's sort key. With `by_due`, the due time takes precedence over the insertion order.
-    pub(super) fn sort_key(self, by_due: bool) -> ItemSortKey {
+    pub(super) fn sort_key(self, by_due: bool) -> QueueItemSortKey {
         let due_ms = if by_due { self.attributes.due_ms } else { 0 };
-        ItemSortKey { priority: self.attributes.priority, due_ms, sequence: self.sequence, name: self.name }
+        QueueItemSortKey { priority: self.attributes.priority, due_ms, sequence: self.sequence, name: self.name }
     }
 }
 
-impl ItemSortKey {
+impl QueueItemSortKey {
     /// Returns the name of the item's znode.
     pub(super) fn name(&self) -> &str {
         &self.name

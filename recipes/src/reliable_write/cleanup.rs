@@ -21,7 +21,7 @@ use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
 use crate::common::retry::{Backoff, RETRY_DELAY};
-use crate::session::outage::OutageLimit;
+use crate::session::outage::OutageTimeout;
 
 /// The maximum number of deletes that one session keeps retrying after `NOAUTH`. Further ones are given up.
 const MAX_DENIED_CLEANUPS: usize = 1000;
@@ -40,9 +40,9 @@ pub(crate) enum CleanupTarget {
     /// A path that other clients also use. Deleted only if this session owns the znode and its data ends with `mark`.
     Marked { path: String, mark: String },
     /// A path that other clients also use. Deleted only if this session owns the znode and it matches `identity`.
-    Ephemeral { path: String, identity: NodeIdentity },
+    Ephemeral { path: String, identity: ZnodeIncarnation },
     /// A path that other clients also use. Deleted only if the znode is not ephemeral and matches `identity`.
-    NonEphemeral { path: String, identity: NodeIdentity },
+    NonEphemeral { path: String, identity: ZnodeIncarnation },
     /// A unique path and its children. They are deleted in one multi, and only if none of them has been written since
     /// its creation.
     UnmodifiedTree { path: String, children: Vec<String> },
@@ -53,7 +53,7 @@ pub(crate) enum CleanupTarget {
 
 /// Identifies one of the znodes that have existed at the same path over time.
 #[derive(Debug, Clone)]
-pub(crate) enum NodeIdentity {
+pub(crate) enum ZnodeIncarnation {
     /// The znode with this czxid.
     Known(Zxid),
     /// The znode from a create that got no reply and may not have been applied.
@@ -65,17 +65,17 @@ pub(crate) enum NodeIdentity {
     Any,
 }
 
-impl NodeIdentity {
+impl ZnodeIncarnation {
     /// Returns `true` if the znode matches. After a match, only that znode's czxid matches.
     fn matches(&mut self, data: &Bytes, stat: &Stat) -> bool {
         let is_written = stat.ephemeral_owner != 0 && stat.mzxid != stat.czxid;
         let is_this = match self {
-            NodeIdentity::Known(czxid) => *czxid == stat.czxid,
-            NodeIdentity::Unanswered(sent) => sent == data || is_written,
-            NodeIdentity::Any => true,
+            ZnodeIncarnation::Known(czxid) => *czxid == stat.czxid,
+            ZnodeIncarnation::Unanswered(sent) => sent == data || is_written,
+            ZnodeIncarnation::Any => true,
         };
         if is_this {
-            *self = NodeIdentity::Known(stat.czxid);
+            *self = ZnodeIncarnation::Known(stat.czxid);
         }
         is_this
     }
@@ -100,7 +100,7 @@ pub(crate) struct CleanupGuard {
     /// The delete request to submit on drop, or `None` once it has been submitted or disarmed.
     request: Option<ZnodeCleanupRequest>,
     outcome: watch::Receiver<Option<BackgroundDeleteResult>>,
-    outage_limit: OutageLimit,
+    outage_limit: OutageTimeout,
 }
 
 /// The outcome of a background delete, or the error that the server refused it with.
@@ -121,7 +121,7 @@ impl CleanupGuard {
             close_delay: None,
             done,
         };
-        CleanupGuard { worker, request: Some(request), outcome, outage_limit: OutageLimit::new(client) }
+        CleanupGuard { worker, request: Some(request), outcome, outage_limit: OutageTimeout::new(client) }
     }
 
     /// Like [`CleanupGuard::arm`], but for any create mode.
@@ -171,7 +171,7 @@ impl CleanupGuard {
     }
 
     /// Like [`CleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] once no server has responded for a
-    /// session timeout. See [`OutageLimit`].
+    /// session timeout. See [`OutageTimeout`].
     pub(crate) fn finish_or_expire(self) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         let outage_limit = self.outage_limit.clone();
         let removed = self.finish();
@@ -407,7 +407,7 @@ fn is_denied(error: &client::Error) -> bool {
     error.code() == Some(ErrorCode::NoAuth)
 }
 
-/// Makes one attempt to delete `target`. If `target` has a `NodeIdentity`, narrows it to the czxid of the matching
+/// Makes one attempt to delete `target`. If `target` has a `ZnodeIncarnation`, narrows it to the czxid of the matching
 /// znode, so that a retry cannot delete a newer znode at the same path.
 async fn remove(
     client: &WeakClient,
@@ -513,7 +513,7 @@ mod tests {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
         client.create("/names", "", CreateMode::Persistent).await?;
-        let (path, sent) = ("/names/me".to_owned(), || NodeIdentity::Unanswered("left".into()));
+        let (path, sent) = ("/names/me".to_owned(), || ZnodeIncarnation::Unanswered("left".into()));
         let set_perms = async |perms| client.set_acl("/names", vec![Acl::new(perms, "world", "anyone")], -1).await;
         let targets = [
             (CreateMode::Ephemeral, CleanupTarget::Ephemeral { path: path.clone(), identity: sent() }),
@@ -542,7 +542,7 @@ mod tests {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
         client.create("/settings", "theirs", CreateMode::Persistent).await?;
-        let identity = NodeIdentity::Unanswered("ours".into());
+        let identity = ZnodeIncarnation::Unanswered("ours".into());
         let mut target = CleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity };
         assert_eq!(
             remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,

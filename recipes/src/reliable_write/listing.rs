@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use menagerie_core::client::{Client, Error, State, WeakClient};
+use menagerie_core::client::{Client, Error, SessionState, WeakClient};
 
 use super::protected::call_weak;
 
@@ -65,7 +65,7 @@ impl SharedChildListing {
         let Some(mut states) = client.upgrade().map(|client| client.states()) else {
             return Ok(SortedNames::default());
         };
-        states.wait_for(State::is_connected).await;
+        states.wait_for(SessionState::is_connected).await;
         // A lagging server is only known to be current as of the `sync`. Callers that arrive after it is sent may need
         // a newer name, so they must list again.
         let callers = self.callers.load(Ordering::Relaxed);

@@ -59,7 +59,7 @@ pub(crate) enum WaitQueueChildKind {
 }
 
 /// Defines how the contenders in a wait queue are named, and which contenders block which.
-pub(crate) trait NamingScheme: Send + Sync + 'static {
+pub(crate) trait ContenderNamingScheme: Send + Sync + 'static {
     /// Returns the name for a new contender, without the sequence number.
     fn prefix(&self, guid: Uuid) -> String;
 
@@ -90,7 +90,7 @@ pub(crate) fn kind_of(name: &str, sequence: Option<SequenceNumber>) -> WaitQueue
     }
 }
 
-impl NamingScheme for LockNaming {
+impl ContenderNamingScheme for LockNaming {
     fn prefix(&self, guid: Uuid) -> String {
         let (before, marker) = self.parts();
         match self {

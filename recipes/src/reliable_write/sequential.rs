@@ -15,7 +15,7 @@ use crate::common::number::{SequenceNumber, is_overflowed, strip_overflowed_suff
 use crate::common::retry::{children_or_empty, pause_after, until_answered};
 
 /// A series of sequential znodes under one parent.
-pub(crate) struct SequentialSeries<'a, F> {
+pub(crate) struct SequentialZnodeSeries<'a, F> {
     pub(crate) client: &'a Client,
     pub(crate) directory: &'a str,
     /// Parses the sequence number from a name. Returns `None` for a name that is not part of the series.
@@ -34,7 +34,7 @@ pub(crate) struct OverflowedSequenceTail {
     last_zxid: Zxid,
 }
 
-impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialSeries<'_, F> {
+impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     /// Adds one create per item of `data` to `multi`.
     ///
     /// Without `tail`, the server assigns the numbers. With `tail`, the znodes get synthetic numbers, and the multi

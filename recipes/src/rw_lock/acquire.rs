@@ -10,7 +10,7 @@ use tracing::{Instrument, debug_span};
 
 use super::guard::RwLockConversionOptions;
 use super::naming::RwNamingScheme;
-use super::{RwContender, RwLockGuard, RwLockModeMarker, RwNaming};
+use super::{RwLockContender, RwLockGuard, RwLockModeMarker, RwLockNaming};
 use crate::common::error::Error;
 use crate::guard::held::{HeldResource, with};
 use crate::session::ambient;
@@ -38,7 +38,7 @@ use crate::wait_queue::ticket::WaitQueueTicket;
 #[must_use = "the lock is not acquired until this is awaited"]
 pub struct RwLockBuilder<A> {
     options: AcquireOptions,
-    naming: RwNaming,
+    naming: RwLockNaming,
     access: PhantomData<A>,
 }
 
@@ -50,15 +50,15 @@ impl<A: RwLockModeMarker> RwLockBuilder<A> {
     pub(super) fn new(client: Option<Client>, path: String) -> Self {
         RwLockBuilder {
             options: AcquireOptions::new(client, path, "rw_lock"),
-            naming: RwNaming::default(),
+            naming: RwLockNaming::default(),
             access: PhantomData,
         }
     }
 
-    /// Sets the naming scheme for the lock's znodes. Defaults to [`RwNaming::Curator`].
+    /// Sets the naming scheme for the lock's znodes. Defaults to [`RwLockNaming::Curator`].
     ///
     /// All users of a lock must use the same scheme.
-    pub fn naming(mut self, naming: RwNaming) -> Self {
+    pub fn naming(mut self, naming: RwLockNaming) -> Self {
         self.naming = naming;
         self
     }
@@ -84,12 +84,12 @@ impl<A: RwLockModeMarker> RwLockBuilder<A> {
     /// Lists the lock's contenders in queue order. Does not join the queue.
     ///
     /// If the first contender is a writer, it holds the lock. Otherwise all readers before the first writer hold it.
-    pub async fn contenders(self) -> Result<Vec<RwContender>, Error> {
+    pub async fn contenders(self) -> Result<Vec<RwLockContender>, Error> {
         let client = ambient::select(self.options.client.clone(), &self.options.path).await?;
         let queue = list(&client, &self.options.path, &self.naming_scheme()).await?;
         let with_mode = queue.into_iter().filter_map(|contender| {
             let (mode, _) = self.naming.parse(path::name(&contender.path))?;
-            Some(RwContender { mode, contender })
+            Some(RwLockContender { mode, contender })
         });
         Ok(with_mode.collect())
     }

@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 
-use super::{RwLockReadAccess, RwLockWriteAccess, RwNaming};
+use super::{RwLockNaming, RwLockReadAccess, RwLockWriteAccess};
 use crate::common::error::Error;
 use crate::guard::fence::FencedMulti;
 use crate::guard::held::HeldResource;
@@ -66,7 +66,7 @@ pub struct RwLockGuard<A> {
 /// The acquisition options that an upgrade or downgrade needs to create the new znode.
 #[derive(Debug, Clone)]
 pub(super) struct RwLockConversionOptions {
-    pub(super) naming: RwNaming,
+    pub(super) naming: RwLockNaming,
     pub(super) payload: Bytes,
 }
 

@@ -2,7 +2,7 @@
 
 use menagerie_core::client::Client;
 
-use super::{RwContender, RwLockBuilder, RwLockMode, RwLockReadAccess, RwLockWriteAccess, RwNaming};
+use super::{RwLockBuilder, RwLockContender, RwLockMode, RwLockNaming, RwLockReadAccess, RwLockWriteAccess};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::guard::revocation_request::RevocationRequestEncoding;
@@ -43,16 +43,16 @@ impl RwLock {
 
     /// Returns a reusable handle for the lock at `path`.
     pub fn at(path: impl Into<String>) -> RwLockHandle {
-        RwLockHandle { client: None, path: path.into(), naming: RwNaming::default() }
+        RwLockHandle { client: None, path: path.into(), naming: RwLockNaming::default() }
     }
 
     /// Lists the holders and the waiters of the lock at `path`. See [`RwLockBuilder::contenders`].
-    pub async fn contenders(path: impl Into<String>) -> Result<Vec<RwContender>, Error> {
+    pub async fn contenders(path: impl Into<String>) -> Result<Vec<RwLockContender>, Error> {
         RwLock::at(path).contenders().await
     }
 
     /// Asks all current holders to release the lock. See [`RwLockHandle::request_revoke`].
-    pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Vec<RwContender>, Error> {
+    pub async fn request_revoke(path: impl Into<String>, reason: &str) -> Result<Vec<RwLockContender>, Error> {
         RwLock::at(path).request_revoke(reason).await
     }
 }
@@ -76,15 +76,15 @@ impl RwLock {
 pub struct RwLockHandle {
     client: Option<Client>,
     path: String,
-    naming: RwNaming,
+    naming: RwLockNaming,
 }
 
 impl RwLockHandle {
     on_client!(client);
 
-    /// Sets the naming scheme for the lock's znodes. Defaults to [`RwNaming::Curator`].
+    /// Sets the naming scheme for the lock's znodes. Defaults to [`RwLockNaming::Curator`].
     #[must_use]
-    pub fn naming(mut self, naming: RwNaming) -> Self {
+    pub fn naming(mut self, naming: RwLockNaming) -> Self {
         self.naming = naming;
         self
     }
@@ -100,7 +100,7 @@ impl RwLockHandle {
     }
 
     /// Lists the lock's holders and waiters in queue order.
-    pub async fn contenders(&self) -> Result<Vec<RwContender>, Error> {
+    pub async fn contenders(&self) -> Result<Vec<RwLockContender>, Error> {
         self.read().contenders().await
     }
 
@@ -118,7 +118,7 @@ impl RwLockHandle {
     ///
     /// # Cancel safety
     /// If the future is dropped, some holders may have received the request.
-    pub async fn request_revoke(&self, reason: &str) -> Result<Vec<RwContender>, Error> {
+    pub async fn request_revoke(&self, reason: &str) -> Result<Vec<RwLockContender>, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         // Sync first: a lagging server may not have seen the holder acquire through another server.
         until_answered(|| client.sync(&self.path)).await?;

@@ -28,7 +28,7 @@
 //! * **Layout.** As in Apache Curator's `InterProcessReadWriteLock`, readers are `<path>/_c_<uuid>-__READ__<sequence>`
 //!   and writers are `<path>/_c_<uuid>-__WRIT__<sequence>`, both ephemeral sequential. An upgrade or downgrade creates
 //!   an ephemeral znode with the same sequence number. To share a lock with Kazoo's `ReadLock` and `WriteLock`, use
-//!   [`RwNaming::Kazoo`].
+//!   [`RwLockNaming::Kazoo`].
 //! * **Testing.** Tested with lost replies, session expiry, and disconnects and cancellation at every await point. Also
 //!   tested alongside Curator processes that get killed.
 
@@ -41,4 +41,4 @@ mod naming;
 pub use acquire::RwLockBuilder;
 pub use guard::{ReadGuard, RwLockGuard, WriteGuard};
 pub use handle::{RwLock, RwLockHandle};
-pub use naming::{RwContender, RwLockMode, RwLockModeMarker, RwLockReadAccess, RwLockWriteAccess, RwNaming};
+pub use naming::{RwLockContender, RwLockMode, RwLockModeMarker, RwLockNaming, RwLockReadAccess, RwLockWriteAccess};

@@ -4,7 +4,7 @@ use uuid::Uuid;
 
 use crate::common::number::SequenceNumber;
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::protected::{NamingScheme, WaitQueueChildKind, kind_of, sequence};
+use crate::reliable_write::protected::{ContenderNamingScheme, WaitQueueChildKind, kind_of, sequence};
 use crate::wait_queue::contenders::ContenderInfo;
 
 /// The mode in which a contender holds or requests an [`RwLock`](super::RwLock).
@@ -111,14 +111,14 @@ mod sealed {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::rw_lock::{RwLock, RwNaming};
-/// let guard = RwLock::read("/ledger").on(&client).naming(RwNaming::Kazoo).await?;
+/// use menagerie_recipes::rw_lock::{RwLock, RwLockNaming};
+/// let guard = RwLock::read("/ledger").on(&client).naming(RwLockNaming::Kazoo).await?;
 /// assert!(guard.path().ends_with("__rlock__0000000000"));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum RwNaming {
+pub enum RwLockNaming {
     /// Compatible with Apache Curator's `InterProcessReadWriteLock`: `_c_<uuid>-__READ__<sequence>` and
     /// `_c_<uuid>-__WRIT__<sequence>`.
     #[default]
@@ -128,13 +128,13 @@ pub enum RwNaming {
     Kazoo,
 }
 
-impl RwNaming {
+impl RwLockNaming {
     /// Returns a contender's znode name without the sequence number.
     pub(super) fn prefix(self, mode: RwLockMode, guid: Uuid) -> String {
         let (before, marker) = self.parts(mode);
         match self {
-            RwNaming::Curator => format!("{before}{guid}{marker}"),
-            RwNaming::Kazoo => format!("{before}{}{marker}", guid.simple()),
+            RwLockNaming::Curator => format!("{before}{guid}{marker}"),
+            RwLockNaming::Kazoo => format!("{before}{}{marker}", guid.simple()),
         }
     }
 
@@ -153,22 +153,22 @@ impl RwNaming {
 
     fn parts(self, mode: RwLockMode) -> (&'static str, &'static str) {
         match (self, mode) {
-            (RwNaming::Curator, RwLockMode::Read) => ("_c_", "-__READ__"),
-            (RwNaming::Curator, RwLockMode::Write) => ("_c_", "-__WRIT__"),
-            (RwNaming::Kazoo, RwLockMode::Read) => ("", "__rlock__"),
-            (RwNaming::Kazoo, RwLockMode::Write) => ("", "__lock__"),
+            (RwLockNaming::Curator, RwLockMode::Read) => ("_c_", "-__READ__"),
+            (RwLockNaming::Curator, RwLockMode::Write) => ("_c_", "-__WRIT__"),
+            (RwLockNaming::Kazoo, RwLockMode::Read) => ("", "__rlock__"),
+            (RwLockNaming::Kazoo, RwLockMode::Write) => ("", "__lock__"),
         }
     }
 }
 
-/// The `NamingScheme` of one reader or writer.
+/// The `ContenderNamingScheme` of one reader or writer.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct RwNamingScheme {
-    pub(super) naming: RwNaming,
+    pub(super) naming: RwLockNaming,
     pub(super) mode: RwLockMode,
 }
 
-impl NamingScheme for RwNamingScheme {
+impl ContenderNamingScheme for RwNamingScheme {
     fn prefix(&self, guid: Uuid) -> String {
         self.naming.prefix(self.mode, guid)
     }
@@ -183,7 +183,7 @@ impl NamingScheme for RwNamingScheme {
     }
 
     fn parents(&self) -> ParentPolicy {
-        if self.naming == RwNaming::Kazoo { ParentPolicy::Persistent } else { ParentPolicy::default() }
+        if self.naming == RwLockNaming::Kazoo { ParentPolicy::Persistent } else { ParentPolicy::default() }
     }
 }
 
@@ -201,7 +201,7 @@ impl NamingScheme for RwNamingScheme {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct RwContender {
+pub struct RwLockContender {
     /// The mode in which the contender holds or requests the lock.
     pub mode: RwLockMode,
     /// The contender's znode, session and payload.
@@ -217,26 +217,26 @@ mod tests {
     #[test]
     fn names_match_curator_and_kazoo() {
         assert_eq!(
-            RwNaming::Curator.prefix(RwLockMode::Read, GUID),
+            RwLockNaming::Curator.prefix(RwLockMode::Read, GUID),
             "_c_01234567-89ab-cdef-0123-456789abcdef-__READ__"
         );
         assert_eq!(
-            RwNaming::Curator.prefix(RwLockMode::Write, GUID),
+            RwLockNaming::Curator.prefix(RwLockMode::Write, GUID),
             "_c_01234567-89ab-cdef-0123-456789abcdef-__WRIT__"
         );
-        assert_eq!(RwNaming::Kazoo.prefix(RwLockMode::Read, GUID), "0123456789abcdef0123456789abcdef__rlock__");
-        assert_eq!(RwNaming::Kazoo.prefix(RwLockMode::Write, GUID), "0123456789abcdef0123456789abcdef__lock__");
+        assert_eq!(RwLockNaming::Kazoo.prefix(RwLockMode::Read, GUID), "0123456789abcdef0123456789abcdef__rlock__");
+        assert_eq!(RwLockNaming::Kazoo.prefix(RwLockMode::Write, GUID), "0123456789abcdef0123456789abcdef__lock__");
     }
 
     #[test]
     fn each_scheme_parses_its_own_names_and_treats_others_as_foreign() {
-        for writer in [RwNaming::Curator, RwNaming::Kazoo] {
+        for writer in [RwLockNaming::Curator, RwLockNaming::Kazoo] {
             for mode in [RwLockMode::Read, RwLockMode::Write] {
                 for (digits, number) in [("0000000042", 42), ("-2147483648", 1 << 31)] {
                     let name = writer.prefix(mode, GUID) + digits;
                     assert_eq!(writer.parse(&name), Some((mode, number)));
                     assert_eq!(writer.digits(mode, &name), Some(digits));
-                    for reader in [RwNaming::Curator, RwNaming::Kazoo] {
+                    for reader in [RwLockNaming::Curator, RwLockNaming::Kazoo] {
                         let expected = if reader == writer {
                             WaitQueueChildKind::Contender(number)
                         } else {
@@ -253,14 +253,14 @@ mod tests {
         }
         let lock = "_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000001";
         assert_eq!(
-            RwNamingScheme { naming: RwNaming::Curator, mode: RwLockMode::Read }.classify(lock),
+            RwNamingScheme { naming: RwLockNaming::Curator, mode: RwLockMode::Read }.classify(lock),
             WaitQueueChildKind::Foreign
         );
     }
 
     #[test]
     fn readers_wait_for_writers_and_writers_for_all() {
-        let naming = RwNaming::Curator;
+        let naming = RwLockNaming::Curator;
         let name = |mode| naming.prefix(mode, GUID) + "0000000000";
         for (mode, ahead, waits) in [
             (RwLockMode::Read, RwLockMode::Read, false),

@@ -31,19 +31,19 @@ use crate::wait_queue::ticket::WaitQueueTicket;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "no permit is acquired until this is awaited"]
-pub struct PermitBuilder {
+pub struct SemaphoreAcquireBuilder {
     options: AcquireOptions,
     permits: SemaphoreLimit,
     count: u32,
 }
 
-impl PermitBuilder {
+impl SemaphoreAcquireBuilder {
     with!(SemaphorePermit, SemaphorePermit::release);
 
     options!();
 
     pub(super) fn new(client: Option<Client>, path: String, permits: SemaphoreLimit, count: u32) -> Self {
-        PermitBuilder { options: AcquireOptions::new(client, path, "semaphore"), permits, count }
+        SemaphoreAcquireBuilder { options: AcquireOptions::new(client, path, "semaphore"), permits, count }
     }
 
     /// Acquires the permits if enough are free and there are no waiters. Otherwise returns `None` and leaves no znode
@@ -92,9 +92,9 @@ impl PermitBuilder {
     /// Calls `attempt` with a builder that is bound to a session, and again in the next session after an expiry.
     async fn across_sessions<T, F: Future<Output = Result<T, Error>>>(
         &self,
-        attempt: impl Fn(PermitBuilder) -> F,
+        attempt: impl Fn(SemaphoreAcquireBuilder) -> F,
     ) -> Result<T, Error> {
-        self.options.across_sessions(|options| attempt(PermitBuilder { options, ..self.clone() })).await
+        self.options.across_sessions(|options| attempt(SemaphoreAcquireBuilder { options, ..self.clone() })).await
     }
 
     async fn try_now(&self) -> Result<Option<SemaphorePermit>, Error> {
@@ -160,7 +160,7 @@ impl PermitBuilder {
     }
 }
 
-impl IntoFuture for PermitBuilder {
+impl IntoFuture for SemaphoreAcquireBuilder {
     type Output = Result<SemaphorePermit, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 

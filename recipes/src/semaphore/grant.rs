@@ -18,7 +18,7 @@ use crate::guard::held::HoldOptions;
 use crate::guard::monitor::read_and_watch_node;
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::reliable_write::protected::{NamingScheme, WaitQueueChildKind, kind_of};
+use crate::reliable_write::protected::{ContenderNamingScheme, WaitQueueChildKind, kind_of};
 use crate::wait_queue::queue::{WaitQueueEntry, contenders, lease_number};
 
 /// The parameters of one request for permits.
@@ -202,11 +202,11 @@ fn created(outcome: MultiOpOutcome) -> Option<String> {
 /// The name of the child znode that contains the wait queue.
 pub(super) const LOCKS: &str = "locks";
 
-/// The `NamingScheme` of lease znodes. Leases do not form a queue, so `waits_for` is always `false`.
+/// The `ContenderNamingScheme` of lease znodes. Leases do not form a queue, so `waits_for` is always `false`.
 #[derive(Debug, Clone, Copy)]
 pub(super) struct LeaseNaming;
 
-impl NamingScheme for LeaseNaming {
+impl ContenderNamingScheme for LeaseNaming {
     fn prefix(&self, guid: Uuid) -> String {
         format!("_c_{guid}-lease-")
     }

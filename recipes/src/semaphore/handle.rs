@@ -5,7 +5,7 @@ use menagerie_core::wire::path;
 
 use super::grant::{LOCKS, LeaseNaming};
 use super::permits::{self, SemaphoreLimit};
-use super::{PermitBuilder, SemaphorePermit};
+use super::{SemaphoreAcquireBuilder, SemaphorePermit};
 use crate::common::error::Error;
 use crate::common::paths::check_path;
 use crate::guard::revocation_request::RevocationRequestEncoding;
@@ -47,16 +47,16 @@ impl Semaphore {
     on_client!(client);
 
     /// Acquires one permit. Returns a builder: set any options, then await it to get the guard.
-    pub fn acquire(&self) -> PermitBuilder {
+    pub fn acquire(&self) -> SemaphoreAcquireBuilder {
         self.acquire_many(1)
     }
 
     /// Acquires `count` permits atomically. Returns a builder: set any options, then await it to get the guard.
-    pub fn acquire_many(&self, count: u32) -> PermitBuilder {
-        PermitBuilder::new(self.client.clone(), self.path.clone(), self.permits.clone(), count)
+    pub fn acquire_many(&self, count: u32) -> SemaphoreAcquireBuilder {
+        SemaphoreAcquireBuilder::new(self.client.clone(), self.path.clone(), self.permits.clone(), count)
     }
 
-    /// Acquires one permit if one is free and there are no waiters. See [`PermitBuilder::try_acquire`].
+    /// Acquires one permit if one is free and there are no waiters. See [`SemaphoreAcquireBuilder::try_acquire`].
     pub async fn try_acquire(&self) -> Result<Option<SemaphorePermit>, Error> {
         self.acquire().try_acquire().await
     }
@@ -70,7 +70,7 @@ impl Semaphore {
     /// call. Returns `false` if that permit was already released.
     ///
     /// The holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
-    /// ignore it unless it set [`PermitBuilder::revoke_after`]. The request does not overwrite the holder's payload.
+    /// ignore it unless it set [`SemaphoreAcquireBuilder::revoke_after`]. The request does not overwrite the holder's payload.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {

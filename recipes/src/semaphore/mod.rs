@@ -37,7 +37,7 @@ mod handle;
 mod permit;
 mod permits;
 
-pub use acquire::PermitBuilder;
+pub use acquire::SemaphoreAcquireBuilder;
 pub use handle::Semaphore;
 pub use permit::SemaphorePermit;
 pub use permits::SemaphoreLimit;

@@ -8,7 +8,7 @@ use menagerie_core::client::Client;
 use crate::common::error::{Error, LossReason};
 use crate::guard::fence::FencedMulti;
 use crate::guard::held::{HeldResource, HoldOptions};
-use crate::guard::monitor::{NodeLossFuture, OwnedNode};
+use crate::guard::monitor::{NodeLossFuture, OwnedZnode};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome};
 
 /// A guard that holds one or more permits of a [`Semaphore`](super::Semaphore).
@@ -40,7 +40,7 @@ impl SemaphorePermit {
     /// Creates the guard from three parallel vectors with one element per permit. Returns `None` if they are empty.
     pub(super) fn new(
         client: Client,
-        nodes: Vec<OwnedNode>,
+        nodes: Vec<OwnedZnode>,
         node_losses: Vec<NodeLossFuture>,
         cleanups: Vec<CleanupGuard>,
         hold_options: HoldOptions,

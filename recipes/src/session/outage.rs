@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ClientUnavailableReason, State, WeakClient};
+use menagerie_core::client::{Client, ClientUnavailableReason, SessionState, WeakClient};
 use tokio::time::Instant;
 
 use crate::common::error::Error;
@@ -17,14 +17,14 @@ const MIN_WAIT_DIVISOR: u32 = 10;
 /// The time counts from the start of the outage, not of the step. A shutdown that consists of several steps therefore
 /// takes little more than one session timeout in total.
 #[derive(Debug, Clone)]
-pub(crate) struct OutageLimit {
+pub(crate) struct OutageTimeout {
     /// An unbound handle, because a step may continue in a new session.
     client: WeakClient,
 }
 
-impl OutageLimit {
+impl OutageTimeout {
     pub(crate) fn new(client: &Client) -> Self {
-        OutageLimit { client: client.unbound().downgrade() }
+        OutageTimeout { client: client.unbound().downgrade() }
     }
 
     /// Runs `step`. Drops it and returns `None` if the limit is reached first.
@@ -36,7 +36,7 @@ impl OutageLimit {
         }
     }
 
-    /// Like [`OutageLimit::run`], but fails with an [`Error::Timeout`] for `path`.
+    /// Like [`OutageTimeout::run`], but fails with an [`Error::Timeout`] for `path`.
     pub(crate) fn apply<T>(
         &self,
         path: &str,
@@ -75,7 +75,7 @@ fn deadline(client: &Client, began: Instant) -> Instant {
     let timeout = client.negotiated_timeout();
     let silence_ends = match (client.valid_until(), client.unavailable_reason()) {
         // A read-only server responds, but rejects every write.
-        _ if client.state() == State::ConnectedReadOnly => began + timeout,
+        _ if client.state() == SessionState::ConnectedReadOnly => began + timeout,
         (Some(valid_until), _) => valid_until.into(),
         // A new session has not been established yet.
         (None, Some(ClientUnavailableReason::NoServer { since: Some(since), .. })) => Instant::from(since) + timeout,

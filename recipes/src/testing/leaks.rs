@@ -68,7 +68,7 @@ impl TestService {
         let last = Mutex::new(String::new());
         let scan = async || {
             let found = orphans(&client, path).await?;
-            let listed: Vec<String> = found.iter().map(OrphanNode::to_string).collect();
+            let listed: Vec<String> = found.iter().map(LeakedNode::to_string).collect();
             *last.lock().unwrap_or_else(PoisonError::into_inner) = listed.join("\n  ");
             Ok(found)
         };
@@ -111,14 +111,14 @@ fn parse_wchp(text: &str, root: &str) -> Vec<String> {
 
 /// A znode that its owner should have deleted.
 #[derive(Debug)]
-struct OrphanNode {
+struct LeakedNode {
     path: String,
     /// The owning session, or 0 if the znode is not ephemeral.
     session: i64,
     data: String,
 }
 
-impl fmt::Display for OrphanNode {
+impl fmt::Display for LeakedNode {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self.session {
             0 => write!(f, "{}: a contender without a session", self.path)?,
@@ -128,7 +128,7 @@ impl fmt::Display for OrphanNode {
     }
 }
 
-async fn orphans(client: &Client, root: &str) -> Result<Vec<OrphanNode>> {
+async fn orphans(client: &Client, root: &str) -> Result<Vec<LeakedNode>> {
     let mut found = Vec::new();
     let mut walk = client.walk(root);
     while let Some(visited) = walk.next().await {
@@ -151,7 +151,7 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<OrphanNode>> {
             Err(error) if error.is_no_node() => {}
             data => {
                 let data = String::from_utf8_lossy(&data?.0).chars().take(MAX_SHOWN_CHARS).collect();
-                found.push(OrphanNode { path: visited.path, session, data });
+                found.push(LeakedNode { path: visited.path, session, data });
             }
         }
     }

@@ -17,7 +17,7 @@ use crate::common::number::{SequenceNumber, is_from_counter};
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::reliable_write::sequential::SequentialSeries;
+use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
 
@@ -153,8 +153,12 @@ impl<T: Send + Sync + 'static> Topic<T> {
         let publish = |client: Client| async move {
             let (messages, receipts) = (self.messages(), format!("{}/receipts", self.path));
             let name = path::join(&messages, MESSAGE_PREFIX);
-            let series =
-                SequentialSeries { client: &client, directory: &messages, number: sequence_number, ttl: self.ttl() };
+            let series = SequentialZnodeSeries {
+                client: &client,
+                directory: &messages,
+                number: sequence_number,
+                ttl: self.ttl(),
+            };
             let description = format!("publishing to {}", self.path);
             let mut once = ExactlyOnceWrite::new(&client, &receipts);
             let mut tail = None;

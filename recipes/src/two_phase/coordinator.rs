@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
-use super::txn_node::{TwoPhaseAckOnBehalfOf, TwoPhaseNode};
+use super::txn_node::{TwoPhaseAckOnBehalfOf, TwoPhaseTxnZnode};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::random;
@@ -20,7 +20,7 @@ use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
 
-/// A builder for a two-phase transaction. Call [`CoordinatorBuilder::begin`] to start it.
+/// A builder for a two-phase transaction. Call [`TwoPhaseCoordinatorBuilder::begin`] to start it.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -34,7 +34,7 @@ use crate::session::binding::across_sessions;
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "the transaction does not start until `begin` is awaited"]
-pub struct CoordinatorBuilder {
+pub struct TwoPhaseCoordinatorBuilder {
     client: Option<Client>,
     path: String,
     participants: Vec<String>,
@@ -43,7 +43,7 @@ pub struct CoordinatorBuilder {
     parents: ParentPolicy,
 }
 
-impl CoordinatorBuilder {
+impl TwoPhaseCoordinatorBuilder {
     pub(super) fn new(
         client: Option<Client>,
         path: String,
@@ -52,7 +52,7 @@ impl CoordinatorBuilder {
         let mut participants: Vec<String> = participants.into_iter().map(Into::into).collect();
         participants.sort_unstable();
         participants.dedup();
-        CoordinatorBuilder {
+        TwoPhaseCoordinatorBuilder {
             client,
             path,
             participants,
@@ -123,7 +123,7 @@ impl CoordinatorBuilder {
             payload: self.payload.clone(),
         };
         let path = path::join(&self.path, &random::guid().to_string());
-        let node = TwoPhaseNode { client: handle.clone(), path: path.clone() };
+        let node = TwoPhaseTxnZnode { client: handle.clone(), path: path.clone() };
         let children: Vec<String> = record.participants.iter().map(|name| node.participant_path(name)).collect();
         let target = CleanupTarget::UnmodifiedTree { path: path.clone(), children: children.clone() };
         let cleanup = CleanupGuard::arm_for(&client, CreateMode::Persistent, target);
@@ -167,14 +167,14 @@ impl CoordinatorBuilder {
 /// ```
 #[derive(Debug)]
 pub struct TwoPhaseCoordinator {
-    node: TwoPhaseNode,
+    node: TwoPhaseTxnZnode,
     record: TwoPhaseRecord,
     /// The time by which all votes must have arrived, or `None` if the transaction has no timeout.
     deadline: Option<Instant>,
 }
 
 impl TwoPhaseCoordinator {
-    pub(super) fn new(node: TwoPhaseNode, record: TwoPhaseRecord) -> Self {
+    pub(super) fn new(node: TwoPhaseTxnZnode, record: TwoPhaseRecord) -> Self {
         let deadline = record.timeout.and_then(|timeout| Instant::now().checked_add(timeout));
         TwoPhaseCoordinator { node, record, deadline }
     }

@@ -35,7 +35,7 @@
 //! # Failure handling
 //!
 //! - If the coordinator dies, its transaction is unchanged. [`TwoPhaseTxn::unfinished`] lists it, and
-//!   [`TwoPhaseTxn::resume`] takes it over. With a [timeout](CoordinatorBuilder::timeout), the participants decide it
+//!   [`TwoPhaseTxn::resume`] takes it over. With a [timeout](TwoPhaseCoordinatorBuilder::timeout), the participants decide it
 //!   without a coordinator.
 //! - If a participant dies before voting, the transaction aborts when the timeout elapses, if it has one.
 //! - If a participant dies after voting, it can recover its vote, the payload and the decision. They are stored until
@@ -87,7 +87,7 @@ mod record;
 mod transactions;
 mod txn_node;
 
-pub use coordinator::{CoordinatorBuilder, TwoPhaseCoordinator};
+pub use coordinator::{TwoPhaseCoordinator, TwoPhaseCoordinatorBuilder};
 pub use participant::{TwoPhaseParticipant, TwoPhaseVoteOutcome};
 pub use record::{TwoPhaseDecision, TwoPhaseVote};
 pub use transactions::{TwoPhaseRootHandle, TwoPhaseTxn, UnfinishedTwoPhaseTxn};

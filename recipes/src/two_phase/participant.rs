@@ -7,10 +7,10 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
-use super::txn_node::{INITIAL_VERSION, TwoPhaseAckOnBehalfOf, TwoPhaseNode, sleep_until};
+use super::txn_node::{INITIAL_VERSION, TwoPhaseAckOnBehalfOf, TwoPhaseTxnZnode, sleep_until};
 use crate::common::error::Error;
 use crate::common::retry;
-use crate::session::outage::OutageLimit;
+use crate::session::outage::OutageTimeout;
 
 /// One participant in a two-phase transaction.
 ///
@@ -33,7 +33,7 @@ use crate::session::outage::OutageLimit;
 /// ```
 #[derive(Debug)]
 pub struct TwoPhaseParticipant {
-    node: TwoPhaseNode,
+    node: TwoPhaseTxnZnode,
     name: String,
     record: TwoPhaseRecord,
     voted: Option<TwoPhaseVote>,
@@ -68,7 +68,7 @@ pub enum TwoPhaseVoteOutcome {
 const TXN_CHECK_OP: usize = 0;
 
 impl TwoPhaseParticipant {
-    pub(super) async fn open(node: TwoPhaseNode, name: String) -> Result<Self, Error> {
+    pub(super) async fn open(node: TwoPhaseTxnZnode, name: String) -> Result<Self, Error> {
         let record = node.read_latest().await?.record;
         if !record.participants.contains(&name) {
             return Err(Error::Invalid(format!("{name:?} is not a participant of {}", node.path)));
@@ -202,6 +202,6 @@ impl TwoPhaseParticipant {
     pub async fn done(&self) -> Result<(), Error> {
         let span = debug_span!("tx.done", path = self.node.path, participant = self.name);
         let acknowledge = self.node.acknowledge(TwoPhaseAckOnBehalfOf::Participant(&self.name)).instrument(span);
-        OutageLimit::new(&self.node.client).apply(&self.node.path, acknowledge).await.map(drop)
+        OutageTimeout::new(&self.node.client).apply(&self.node.path, acknowledge).await.map(drop)
     }
 }

@@ -6,8 +6,8 @@ use menagerie_core::wire::{Zxid, path};
 use uuid::Uuid;
 
 use super::record::TwoPhaseRecord;
-use super::txn_node::TwoPhaseNode;
-use super::{CoordinatorBuilder, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant};
+use super::txn_node::TwoPhaseTxnZnode;
+use super::{TwoPhaseCoordinator, TwoPhaseCoordinatorBuilder, TwoPhaseDecision, TwoPhaseParticipant};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::retry::{children_or_empty, until_answered};
@@ -33,13 +33,13 @@ use crate::session::ambient::{self, on_client};
 pub struct TwoPhaseTxn(());
 
 impl TwoPhaseTxn {
-    /// Creates a builder for a transaction under `path`. Call [`begin`](CoordinatorBuilder::begin) to start it.
+    /// Creates a builder for a transaction under `path`. Call [`begin`](TwoPhaseCoordinatorBuilder::begin) to start it.
     ///
     /// Duplicate participant names are ignored.
     pub fn coordinate(
         path: impl Into<String>,
         participants: impl IntoIterator<Item = impl Into<String>>,
-    ) -> CoordinatorBuilder {
+    ) -> TwoPhaseCoordinatorBuilder {
         TwoPhaseTxn::at(path).coordinate(participants)
     }
 
@@ -129,11 +129,11 @@ pub struct UnfinishedTwoPhaseTxn {
 impl TwoPhaseRootHandle {
     on_client!(client);
 
-    /// Creates a builder for a transaction. Call [`begin`](CoordinatorBuilder::begin) to start it.
+    /// Creates a builder for a transaction. Call [`begin`](TwoPhaseCoordinatorBuilder::begin) to start it.
     ///
     /// Duplicate participant names are ignored.
-    pub fn coordinate(&self, participants: impl IntoIterator<Item = impl Into<String>>) -> CoordinatorBuilder {
-        CoordinatorBuilder::new(self.client.clone(), self.path.clone(), participants)
+    pub fn coordinate(&self, participants: impl IntoIterator<Item = impl Into<String>>) -> TwoPhaseCoordinatorBuilder {
+        TwoPhaseCoordinatorBuilder::new(self.client.clone(), self.path.clone(), participants)
     }
 
     /// Takes over as coordinator of an open or decided transaction, for example after its coordinator died.
@@ -192,9 +192,9 @@ impl TwoPhaseRootHandle {
         TwoPhaseParticipant::open(self.node(id).await?, name.into()).await
     }
 
-    async fn node(&self, id: &str) -> Result<TwoPhaseNode, Error> {
+    async fn node(&self, id: &str) -> Result<TwoPhaseTxnZnode, Error> {
         check_name(id)?;
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        Ok(TwoPhaseNode { client, path: path::join(&self.path, id) })
+        Ok(TwoPhaseTxnZnode { client, path: path::join(&self.path, id) })
     }
 }

@@ -20,7 +20,7 @@ const MAX_VOTE_REASON_BYTES: usize = 200;
 
 /// A handle to the znode of one two-phase transaction.
 #[derive(Debug, Clone)]
-pub(super) struct TwoPhaseNode {
+pub(super) struct TwoPhaseTxnZnode {
     pub(super) client: Client,
     pub(super) path: String,
 }
@@ -69,7 +69,7 @@ enum TwoPhaseVoteTally {
     Missing(Vec<String>),
 }
 
-impl TwoPhaseNode {
+impl TwoPhaseTxnZnode {
     pub(super) fn participant_path(&self, name: &str) -> String {
         path::join(&self.path, name)
     }

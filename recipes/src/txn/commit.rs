@@ -6,7 +6,7 @@ use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::ErrorCode;
 use tracing::debug;
 
-use super::plan::{self, CommitPlan};
+use super::plan::{self, TxnCommitOps};
 use super::transaction::{BufferedWrite, ReadSetEntry, ReadWriteSet};
 use super::witness::CommitWitness;
 use crate::common::error::Error;
@@ -74,7 +74,7 @@ impl OptimisticTxnCommitter<'_> {
         }
     }
 
-    async fn apply(&self, plan: &CommitPlan) -> Result<OptimisticCommitOutcome, Error> {
+    async fn apply(&self, plan: &TxnCommitOps) -> Result<OptimisticCommitOutcome, Error> {
         loop {
             let witness = CommitWitness::acquire(self.client, self.witnesses).await?;
             if let Some(outcome) = self.apply_with_witness(witness, plan).await? {
@@ -88,7 +88,7 @@ impl OptimisticTxnCommitter<'_> {
     async fn apply_with_witness(
         &self,
         witness: CommitWitness,
-        plan: &CommitPlan,
+        plan: &TxnCommitOps,
     ) -> Result<Option<OptimisticCommitOutcome>, Error> {
         let guid = random::guid().to_string();
         let mut lost_reply: Option<client::Error> = None;
@@ -133,13 +133,17 @@ fn committed(witness: CommitWitness) -> OptimisticCommitOutcome {
     OptimisticCommitOutcome::Committed
 }
 
-fn indeterminate(plan: &CommitPlan, cause: &client::Error) -> Error {
+fn indeterminate(plan: &TxnCommitOps, cause: &client::Error) -> Error {
     let paths: Vec<_> = plan.iter().map(|(path, _)| path.as_str()).collect();
     Error::Indeterminate { detail: format!("committing a transaction on {}", paths.join(", ")), source: cause.clone() }
 }
 
 /// Maps a failed multi to a conflict or an error. `offset` is the number of operations that precede the plan's.
-fn classify_failure(plan: &CommitPlan, offset: usize, error: client::Error) -> Result<OptimisticCommitOutcome, Error> {
+fn classify_failure(
+    plan: &TxnCommitOps,
+    offset: usize,
+    error: client::Error,
+) -> Result<OptimisticCommitOutcome, Error> {
     let failed_op = error.multi_failure().and_then(|(index, code)| Some((plan.get(index.checked_sub(offset)?)?, code)));
     match failed_op {
         Some(((path, step), code)) if plan::is_conflict(step, code) => {

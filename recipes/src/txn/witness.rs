@@ -22,7 +22,7 @@ use crate::reliable_write::parents::{self, ParentPolicy};
 pub(super) struct CommitWitness {
     node: CommitWitnessNode,
     pool: Arc<CommitWitnessPool>,
-    key: ChrootAndCommitWitnessDir,
+    key: CommitWitnessPoolKey,
 }
 
 #[derive(Debug)]
@@ -34,13 +34,13 @@ struct CommitWitnessNode {
 
 /// The client's chroot and the witness directory. Handles with different chroots share a session, and so share its
 /// pool.
-type ChrootAndCommitWitnessDir = (String, String);
+type CommitWitnessPoolKey = (String, String);
 
 /// The unused witnesses of one session.
 #[derive(Debug, Default)]
 struct CommitWitnessPool(Mutex<UnusedCommitWitnessNodes>);
 
-type UnusedCommitWitnessNodes = BTreeMap<ChrootAndCommitWitnessDir, Vec<CommitWitnessNode>>;
+type UnusedCommitWitnessNodes = BTreeMap<CommitWitnessPoolKey, Vec<CommitWitnessNode>>;
 
 impl CommitWitness {
     /// Takes an unused witness from the session's pool, or creates one.

@@ -11,7 +11,7 @@ use super::queue::{WaitQueue, WaitQueueEntry};
 use crate::common::error::{Error, LossReason};
 use crate::guard::held::{HeldResource, HoldOptions};
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::protected::NamingScheme;
+use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
 use crate::session::binding::across_sessions;
 use crate::session::timeout::WaitTimeout;
@@ -56,12 +56,12 @@ impl AcquireOptions {
     }
 
     /// Joins the wait queue.
-    pub(crate) async fn enqueue(&self, naming: impl NamingScheme + Clone) -> Result<WaitQueueEntry, Error> {
+    pub(crate) async fn enqueue(&self, naming: impl ContenderNamingScheme + Clone) -> Result<WaitQueueEntry, Error> {
         let naming = &naming;
         self.across_sessions(|options| async move { options.enqueue_once(naming.clone()).await }).await
     }
 
-    async fn enqueue_once(&self, naming: impl NamingScheme + Clone) -> Result<WaitQueueEntry, Error> {
+    async fn enqueue_once(&self, naming: impl ContenderNamingScheme + Clone) -> Result<WaitQueueEntry, Error> {
         let client = ambient::resolve(self.client.clone(), &self.path).await?;
         let (directory, payload) = (self.path.clone(), self.payload.clone());
         let parents = self.parents.unwrap_or_else(|| naming.parents());
@@ -70,11 +70,11 @@ impl AcquireOptions {
     }
 
     /// Joins the wait queue and waits until no contender blocks this one.
-    pub(crate) async fn wait(&self, naming: impl NamingScheme + Clone) -> Result<HeldResource, Error> {
+    pub(crate) async fn wait(&self, naming: impl ContenderNamingScheme + Clone) -> Result<HeldResource, Error> {
         self.across_sessions(|options| options.wait_in_session(naming.clone())).await
     }
 
-    async fn wait_in_session(self, naming: impl NamingScheme + Clone) -> Result<HeldResource, Error> {
+    async fn wait_in_session(self, naming: impl ContenderNamingScheme + Clone) -> Result<HeldResource, Error> {
         loop {
             let mut entry = self.enqueue_once(naming.clone()).await?;
             match entry.wait_turn().await {
@@ -87,11 +87,14 @@ impl AcquireOptions {
     }
 
     /// Acquires the hold if no contender blocks this one. Otherwise leaves the queue and returns `None`.
-    pub(crate) async fn try_now(&self, naming: impl NamingScheme + Clone) -> Result<Option<HeldResource>, Error> {
+    pub(crate) async fn try_now(
+        &self,
+        naming: impl ContenderNamingScheme + Clone,
+    ) -> Result<Option<HeldResource>, Error> {
         self.across_sessions(|options| options.try_in_session(naming.clone())).await
     }
 
-    async fn try_in_session(self, naming: impl NamingScheme + Clone) -> Result<Option<HeldResource>, Error> {
+    async fn try_in_session(self, naming: impl ContenderNamingScheme + Clone) -> Result<Option<HeldResource>, Error> {
         let entry = self.enqueue_once(naming).await?;
         if entry.position().await? == 0 {
             return Ok(Some(entry.into_held(self.hold_options)));

@@ -19,7 +19,7 @@ use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::{self, RevocationRequest};
-use crate::reliable_write::protected::{NamingScheme, WaitQueueChildKind};
+use crate::reliable_write::protected::{ContenderNamingScheme, WaitQueueChildKind};
 
 /// A holder or waiter in the queue of a lock, semaphore or election.
 ///
@@ -57,7 +57,7 @@ pub struct ContenderInfo {
 pub(crate) async fn list(
     client: &Client,
     directory: &str,
-    naming: &dyn NamingScheme,
+    naming: &dyn ContenderNamingScheme,
 ) -> Result<Vec<ContenderInfo>, Error> {
     let mut names = children_or_empty(client, directory).await?;
     loop {
@@ -75,7 +75,11 @@ pub(crate) async fn list(
 
 /// Returns a stream that yields the contender list now and whenever a contender joins or leaves. It ends after its
 /// first error.
-pub(crate) fn watch_contenders(client: Client, directory: String, naming: impl NamingScheme) -> ContenderStream {
+pub(crate) fn watch_contenders(
+    client: Client,
+    directory: String,
+    naming: impl ContenderNamingScheme,
+) -> ContenderStream {
     let start = ContenderStreamState {
         client,
         directory,
@@ -133,7 +137,7 @@ impl fmt::Debug for ContenderStream {
 struct ContenderStreamState {
     client: Client,
     directory: String,
-    naming: Box<dyn NamingScheme>,
+    naming: Box<dyn ContenderNamingScheme>,
     /// The watch set by the last listing, which fires when that listing becomes stale.
     watch: Option<OneshotWatch>,
     last: Option<Vec<ContenderInfo>>,
@@ -225,14 +229,14 @@ async fn read_contenders(
 ///
 /// A missing contender has either left or replaced its znode, as a downgrade or a reclaim does. Callers start again
 /// only for a replacement, because contenders leave a busy queue all the time.
-fn has_replacement(naming: &dyn NamingScheme, queue: &[String], missing: &[String], names: &[String]) -> bool {
+fn has_replacement(naming: &dyn ContenderNamingScheme, queue: &[String], missing: &[String], names: &[String]) -> bool {
     let listed: BTreeSet<&String> = queue.iter().collect();
     let mut added = names.iter().filter(|name| !listed.contains(name));
     added.any(|new| missing.iter().any(|old| may_replace(naming, new, old)))
 }
 
 /// Returns `true` if the znode named `new` may have taken the queue position of the znode named `old`.
-fn may_replace(naming: &dyn NamingScheme, new: &str, old: &str) -> bool {
+fn may_replace(naming: &dyn ContenderNamingScheme, new: &str, old: &str) -> bool {
     let (WaitQueueChildKind::Contender(new), WaitQueueChildKind::Contender(old)) =
         (naming.classify(new), naming.classify(old))
     else {

@@ -11,8 +11,8 @@ use crate::common::error::Error;
 use crate::common::metrics;
 use crate::common::retry::until_answered;
 use crate::guard::held::{HeldResource, HoldOptions};
-use crate::guard::monitor::{OwnedNode, watch_node};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, NodeIdentity};
+use crate::guard::monitor::{OwnedZnode, watch_node};
+use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::is_owner;
@@ -57,8 +57,9 @@ impl EphemeralNodeClaim {
         let czxid = self.create(&data).await?;
         // Identify the znode by its czxid from now on, because other clients may overwrite the data, as a revocation
         // request does.
-        cleanup.retarget(CleanupTarget::Ephemeral { path: self.path.clone(), identity: NodeIdentity::Known(czxid) });
-        let node = OwnedNode { path: self.path.clone(), czxid };
+        cleanup
+            .retarget(CleanupTarget::Ephemeral { path: self.path.clone(), identity: ZnodeIncarnation::Known(czxid) });
+        let node = OwnedZnode { path: self.path.clone(), czxid };
         let node_loss = watch_node(&self.client, &node);
         metrics::record_wait(hold_options.recipe, since.elapsed());
         Ok(AcquiredEphemeralNode {

@@ -3,7 +3,7 @@
 //! A contender creates its znode, finds the nearest predecessor that blocks it, and watches only that one.
 
 use bytes::Bytes;
-use menagerie_core::client::{AwaitedResourceGuard, Client};
+use menagerie_core::client::{Client, WaitLabelGuard};
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, debug_span};
@@ -13,12 +13,12 @@ use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
 use crate::common::{metrics, random};
 use crate::guard::held::{HeldResource, HoldOptions};
-use crate::guard::monitor::{NodeLossFuture, OwnedNode, watch_node_lazily};
+use crate::guard::monitor::{NodeLossFuture, OwnedZnode, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
-use crate::reliable_write::protected::{self, LockNaming, NamingScheme, WaitQueueChildKind, find, is_owner};
-use crate::session::outage::OutageLimit;
+use crate::reliable_write::protected::{self, ContenderNamingScheme, LockNaming, WaitQueueChildKind, find, is_owner};
+use crate::session::outage::OutageTimeout;
 use crate::session::timeout::wait_label;
 
 /// The name of the child of a semaphore that contains one lease znode per held permit.
@@ -41,8 +41,8 @@ pub(crate) struct WaitQueue<N = LockNaming> {
 pub(crate) struct WaitQueueEntry {
     client: Client,
     directory: String,
-    naming: Box<dyn NamingScheme>,
-    node: OwnedNode,
+    naming: Box<dyn ContenderNamingScheme>,
+    node: OwnedZnode,
     /// Resolves when the znode is lost. Polled while waiting, and then passed on to the hold.
     node_loss: NodeLossFuture,
     /// The guard that deletes the znode on drop. `None` for a reclaimed durable entry, which must stay in the queue if
@@ -50,7 +50,7 @@ pub(crate) struct WaitQueueEntry {
     cleanup: Option<CleanupGuard>,
     recipe: &'static str,
     /// Names this wait in the client's warnings while no server is reachable.
-    wait_label: AwaitedResourceGuard,
+    wait_label: WaitLabelGuard,
     /// When the contender started to join the queue.
     since: Instant,
 }
@@ -63,7 +63,7 @@ struct Predecessors {
     nearest: Option<String>,
 }
 
-impl<N: NamingScheme + Clone> WaitQueue<N> {
+impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
     /// Joins the queue with an ephemeral znode. See [`WaitQueue::enqueue_as`].
     pub(crate) async fn enqueue(&self) -> Result<WaitQueueEntry, Error> {
         self.enqueue_as(CreateMode::EphemeralSequential).await
@@ -107,7 +107,7 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
                 {
                     let cleanup = CleanupGuard::arm(&self.client, CleanupTarget::Unique(path.clone()));
                     debug!(path, czxid = stat.czxid.0, "resumed");
-                    return Ok(Some(self.new_entry(OwnedNode { path, czxid: stat.czxid }, cleanup)));
+                    return Ok(Some(self.new_entry(OwnedZnode { path, czxid: stat.czxid }, cleanup)));
                 }
                 Err(error) if !error.is_no_node() => return Err(error.into()),
                 _ => {}
@@ -116,12 +116,12 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
         Ok(None)
     }
 
-    fn new_entry(&self, node: OwnedNode, cleanup: CleanupGuard) -> WaitQueueEntry {
+    fn new_entry(&self, node: OwnedZnode, cleanup: CleanupGuard) -> WaitQueueEntry {
         let node_loss = watch_node_lazily(&self.client, &node);
         WaitQueueEntry::new(self.client.clone(), self.naming.clone(), (node, node_loss, Some(cleanup)), self.recipe)
     }
 
-    async fn create(&self, prefix: &str, mode: CreateMode, cleanup: &mut CleanupGuard) -> Result<OwnedNode, Error> {
+    async fn create(&self, prefix: &str, mode: CreateMode, cleanup: &mut CleanupGuard) -> Result<OwnedZnode, Error> {
         let path_prefix = path::join(&self.directory, prefix);
         let mut may_exist = false;
         loop {
@@ -129,7 +129,7 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
                 // Do not create again until the outcome of the last create is known, however often the connection
                 // drops.
                 match find(&self.client.downgrade(), &self.directory, prefix).await {
-                    Ok(Some((path, stat))) => return Ok(OwnedNode { path, czxid: stat.czxid }),
+                    Ok(Some((path, stat))) => return Ok(OwnedZnode { path, czxid: stat.czxid }),
                     Ok(None) => may_exist = false,
                     Err(error) if error.is_retryable() => {
                         retry::pause_after(&error).await;
@@ -139,7 +139,7 @@ impl<N: NamingScheme + Clone> WaitQueue<N> {
                 }
             }
             match cleanup.track_create(self.client.create(&path_prefix, self.payload.clone(), mode)).await {
-                Ok(created) => return Ok(OwnedNode { path: created.path, czxid: created.stat.czxid }),
+                Ok(created) => return Ok(OwnedZnode { path: created.path, czxid: created.stat.czxid }),
                 Err(error) if error.may_have_applied() => may_exist = true,
                 Err(error) => parents::prepare_create_retry(&self.client, &self.directory, self.parents, error).await?,
             }
@@ -152,8 +152,8 @@ impl WaitQueueEntry {
     /// it becomes the holder.
     pub(crate) fn new(
         client: Client,
-        naming: impl NamingScheme,
-        (node, node_loss, cleanup): (OwnedNode, NodeLossFuture, Option<CleanupGuard>),
+        naming: impl ContenderNamingScheme,
+        (node, node_loss, cleanup): (OwnedZnode, NodeLossFuture, Option<CleanupGuard>),
         recipe: &'static str,
     ) -> Self {
         let directory = path::parent(&node.path).to_owned();
@@ -250,7 +250,7 @@ impl WaitQueueEntry {
         // Drop the watch only now. The delete has fired it, which saves a `removeWatches` request.
         drop(node_loss);
         if removal? == CleanupOutcome::Unconfirmed && !is_ephemeral {
-            return Err(OutageLimit::new(&client).timeout_error(&node.path, began.elapsed()));
+            return Err(OutageTimeout::new(&client).timeout_error(&node.path, began.elapsed()));
         }
         Ok(())
     }
@@ -314,7 +314,7 @@ async fn reject_semaphore(client: &Client, directory: &str) -> Result<(), Error>
 }
 
 /// Arms the cleanup for a durable znode, once it is held or is leaving the queue.
-fn durable_cleanup(client: &Client, node: &OwnedNode) -> CleanupGuard {
+fn durable_cleanup(client: &Client, node: &OwnedZnode) -> CleanupGuard {
     CleanupGuard::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(node.path.clone()))
 }
 
@@ -324,7 +324,7 @@ fn durable_cleanup(client: &Client, node: &OwnedNode) -> CleanupGuard {
 /// [`Error::ForeignNames`] if `names` includes sequential znodes from another recipe or naming scheme.
 pub(crate) async fn sorted_contenders(
     client: &Client,
-    naming: &dyn NamingScheme,
+    naming: &dyn ContenderNamingScheme,
     directory: &str,
     names: Vec<String>,
 ) -> Result<Vec<String>, Error> {
@@ -361,7 +361,7 @@ pub(crate) async fn sorted_contenders(
 /// # Errors
 /// [`Error::ForeignNames`] if `names` includes sequential znodes from another recipe or naming scheme.
 pub(crate) fn contenders(
-    naming: &dyn NamingScheme,
+    naming: &dyn ContenderNamingScheme,
     directory: &str,
     names: Vec<String>,
 ) -> Result<Vec<(SequenceNumber, String)>, Error> {

@@ -7,7 +7,7 @@ use crate::common::error::Error;
 use crate::common::retry::{self, until_answered};
 use crate::guard::owner::DurableLockOwnerHeader;
 use crate::guard::revocation_request::RevocationRequestEncoding;
-use crate::reliable_write::protected::NamingScheme;
+use crate::reliable_write::protected::ContenderNamingScheme;
 
 /// Writes a revocation request to the znode of `holder`. Returns `false` if the znode was gone before any attempt could
 /// have been applied.
@@ -39,7 +39,7 @@ pub(crate) async fn request(
 pub(crate) async fn request_first(
     client: &Client,
     directory: &str,
-    naming: &dyn NamingScheme,
+    naming: &dyn ContenderNamingScheme,
     format: RevocationRequestEncoding,
     reason: &str,
 ) -> Result<Option<ContenderInfo>, Error> {

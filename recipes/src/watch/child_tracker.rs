@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::pin::pin;
 use std::task::{Context, Poll, Waker, ready};
 
-use menagerie_core::client::{Client, Error, EventKind, OneshotWatch, PersistentWatch, WatchedEvent};
+use menagerie_core::client::{Client, Error, OneshotWatch, PersistentWatch, WatchedEvent, WatchedEventKind};
 use menagerie_core::wire::{AddWatchMode, ErrorCode, Stat, path};
 
 use crate::common::retry::{await_or_retry, pause_after, until_answered};
@@ -72,7 +72,7 @@ impl ChildTracker {
                 ChildTrackerWatch::Missing => None,
             };
             match event {
-                Some(event) if event.kind == EventKind::NodeDataChanged => {}
+                Some(event) if event.kind == WatchedEventKind::NodeDataChanged => {}
                 Some(event) if !event.kind.is_final() => {
                     if event.path == self.directory {
                         break None;
@@ -191,8 +191,8 @@ impl ChildTracker {
 fn read(event: &WatchedEvent) -> Option<ChildChange> {
     let name = path::name(&event.path).to_owned();
     match event.kind {
-        EventKind::NodeCreated => Some(ChildChange::Created(name)),
-        EventKind::NodeDeleted => Some(ChildChange::Deleted(name)),
+        WatchedEventKind::NodeCreated => Some(ChildChange::Created(name)),
+        WatchedEventKind::NodeDeleted => Some(ChildChange::Deleted(name)),
         _ => None,
     }
 }

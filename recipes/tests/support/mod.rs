@@ -13,7 +13,7 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures_util::future::Either;
-use menagerie_core::client::{Client, State};
+use menagerie_core::client::{Client, SessionState};
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::election::LeaderContext;
 
@@ -50,7 +50,7 @@ pub(crate) async fn start_with_proxy() -> TestResult<(TestService, Client, Fault
 /// Expires the client's session and waits until the client has noticed.
 pub(crate) async fn expire_and_wait(service: &TestService, client: &Client) -> TestResult {
     let session = client.bind_session();
-    soon("the session is established", session.states().wait_for(State::is_connected)).await?;
+    soon("the session is established", session.states().wait_for(SessionState::is_connected)).await?;
     service.expire(&session).await?;
     soon("the client sees the session expire", session.states().ended()).await?;
     Ok(())

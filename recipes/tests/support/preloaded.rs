@@ -28,7 +28,7 @@ pub(crate) struct PreloadedZnode {
 }
 
 /// A server started from preloaded znodes. The server stops when this value is dropped.
-pub(crate) struct PreloadedService {
+pub(crate) struct PreloadedTestServer {
     pub(crate) service: TestService,
     _server: Server,
     _directory: TempDir,
@@ -46,7 +46,7 @@ impl PreloadedZnode {
     }
 
     /// Starts a server that contains `znodes`. Parents must precede their children.
-    pub(crate) async fn start(znodes: impl IntoIterator<Item = PreloadedZnode>) -> TestResult<PreloadedService> {
+    pub(crate) async fn start(znodes: impl IntoIterator<Item = PreloadedZnode>) -> TestResult<PreloadedTestServer> {
         let directory = tempfile::tempdir()?;
         let files = directory.path().join("version-2");
         RealDisk.create_dir_all(&files)?;
@@ -54,7 +54,7 @@ impl PreloadedZnode {
         let server = Server::builder().data_dir(directory.path()).max_session_timeout(LONG_SESSION_TIMEOUT);
         let server = server.extended_types_enabled(true).start().await?;
         let service = TestService::external(server.connect_string());
-        Ok(PreloadedService { service, _server: server, _directory: directory })
+        Ok(PreloadedTestServer { service, _server: server, _directory: directory })
     }
 
     /// Returns a short sequence of transactions that produces this znode's state.

@@ -92,7 +92,7 @@ async fn request(
             let config = config.ok_or(BackupCommandError::Usage(
                 "the --client-configuration file must set zookeeper.client.secure=true",
             ))?;
-            let connector = menagerie_core::security::tls::ReloadingConnector::new(&config)?;
+            let connector = menagerie_core::security::tls::ReloadingTlsConnector::new(&config)?;
             Box::pin(async { send(connector.connect(connect(443).await?, host).await?, request).await }).await
         }
         (Some("http" | "https"), _) => {

@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use hdrhistogram::Histogram;
-use menagerie_core::client::{AddWatchMode, Client, EventKind, PersistentWatch};
+use menagerie_core::client::{AddWatchMode, Client, PersistentWatch, WatchedEventKind};
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
@@ -195,7 +195,7 @@ impl BenchWatcherClient {
                 break;
             };
             let changed_at = tracker.record_event(&mut last);
-            if event.kind == EventKind::Resynced {
+            if event.kind == WatchedEventKind::Resynced {
                 // The watcher missed events, because it lost its connection or fell behind.
                 *errors.entry("RESYNCED".to_owned()).or_default() += 1;
             } else if window.is_open() {

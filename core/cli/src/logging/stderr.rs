@@ -8,7 +8,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::Duration;
 
-use menagerie_core::server::LogQueue;
+use menagerie_core::server::LogMessageQueue;
 use tracing::Level;
 
 use super::LogFormat;
@@ -18,7 +18,7 @@ const QUEUE_CAPACITY_BYTES: usize = 4 << 20;
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(3);
 const DROPPED_NOTICE: &str = "log lines dropped: standard error is blocked or too slow";
 
-static QUEUE: LogQueue<Vec<u8>> = LogQueue::new(QUEUE_CAPACITY_BYTES);
+static QUEUE: LogMessageQueue<Vec<u8>> = LogMessageQueue::new(QUEUE_CAPACITY_BYTES);
 static IS_QUEUED: AtomicBool = AtomicBool::new(false);
 
 /// Standard error, behind the queue once [`start_queue`] has succeeded. Each write must consist of whole lines.

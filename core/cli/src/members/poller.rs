@@ -7,7 +7,7 @@ use std::io;
 use std::pin::pin;
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ClientBuilder, Error, State};
+use menagerie_core::client::{Client, ClientBuilder, Error, SessionState};
 use menagerie_core::inspect::activity::{LoadHistoryPoint, MemberClientAddresses, MemberReport};
 use menagerie_core::wire::ErrorCode;
 use tokio::task::JoinSet;
@@ -266,7 +266,7 @@ async fn query(
 
 async fn ask_session(client: &Client, with_history: bool) -> Result<MemberPollResponse, String> {
     // Calls made without a connection would pile up in the client's queue.
-    if client.states().wait_for(State::is_connected).await == State::AuthFailed {
+    if client.states().wait_for(SessionState::is_connected).await == SessionState::AuthFailed {
         return Err("authentication failed; check --login or --jaas".to_owned());
     }
     match client.member_report(with_history).await {

@@ -14,7 +14,7 @@ use tokio::task::spawn_blocking;
 use super::checks;
 use super::collect::{MigrationSurveyTargets, collect_survey};
 use super::finding::{FindingSeverity, MigrationFinding};
-use super::interrupt::{InterruptListener, InterruptibleError};
+use super::interrupt::{InterruptListener, InterruptedOrFailed};
 use super::options::MigrateOptions;
 use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
 use super::plan::{self, MemberReplacementStep, MigrationPlan};
@@ -40,10 +40,10 @@ pub(super) async fn apply(
     let (mut reported_warnings, mut verified) = (Vec::new(), Vec::new());
     let mut interrupts = InterruptListener::listen();
     let to_idle_error = |ended| match ended {
-        InterruptibleError::Signal(signal) => {
+        InterruptedOrFailed::Signal(signal) => {
             EnsembleMigrationError::Interrupted { signal, description: "no step was in progress".to_owned() }
         }
-        InterruptibleError::Failed(never) => match never {},
+        InterruptedOrFailed::Failed(never) => match never {},
     };
     loop {
         let surveyed = async { Ok::<_, Infallible>(collect_survey(targets).await) };
@@ -184,13 +184,13 @@ impl MigrationStepRunner<'_> {
         Ok(())
     }
 
-    fn to_error(&self, ended: InterruptibleError<String>, started: bool) -> EnsembleMigrationError {
+    fn to_error(&self, ended: InterruptedOrFailed<String>, started: bool) -> EnsembleMigrationError {
         let (id, rollback) = (self.step.id, text::rollback_instructions(self.step, self.goal, started));
         match ended {
-            InterruptibleError::Failed(description) => {
+            InterruptedOrFailed::Failed(description) => {
                 EnsembleMigrationError::StepFailed { description: format!("server.{id}: {description}"), rollback }
             }
-            InterruptibleError::Signal(signal) => {
+            InterruptedOrFailed::Signal(signal) => {
                 let done = if started { "was started, but not yet confirmed healthy" } else { "was being stopped" };
                 EnsembleMigrationError::Interrupted { signal, description: format!("server.{id} {done}\n{rollback}") }
             }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ClientUnavailableReason, ConnectFailure, State};
+use menagerie_core::client::{Client, ClientUnavailableReason, ConnectFailure, SessionState};
 use tokio::time::{Instant, sleep, timeout_at};
 
 use super::error::ShellError;
@@ -39,7 +39,7 @@ pub(super) async fn wait_for_session(
     address_option: &str,
 ) -> Result<(), ShellError> {
     let mut states = client.states();
-    let session = states.wait_for(State::is_connected);
+    let session = states.wait_for(SessionState::is_connected);
     let state = if options.waitforconnection {
         tokio::select! {
             state = session => state,
@@ -72,13 +72,13 @@ pub(super) async fn wait_for_outage(client: &Client, options: &ShellOptions, add
         states.wait_for(|state| !state.is_connected()).await;
         let Some(ClientUnavailableReason::NoServer { since: Some(since), .. }) = client.unavailable_reason() else {
             // The session is closed or expired. Commands report that themselves, and `connect` may open a new session.
-            if states.next().await.is_none_or(State::is_session_over) {
+            if states.next().await.is_none_or(SessionState::is_session_over) {
                 return std::future::pending().await;
             }
             continue;
         };
         let due = Instant::from_std(since) + client.negotiated_timeout() * 2_u32.saturating_pow(reminders);
-        if timeout_at(due, states.wait_for(State::is_connected)).await.is_ok() {
+        if timeout_at(due, states.wait_for(SessionState::is_connected)).await.is_ok() {
             reminders = 0;
             continue;
         }

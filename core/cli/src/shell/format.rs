@@ -2,7 +2,7 @@
 
 use std::fmt::Write;
 
-use menagerie_core::client::{EventKind, State, WatchedEvent};
+use menagerie_core::client::{SessionState, WatchedEvent, WatchedEventKind};
 use menagerie_core::inspect::text::duration;
 use menagerie_core::wire::{Acl, Stat};
 
@@ -79,22 +79,22 @@ pub(super) fn acl(acl: &[Acl]) -> String {
 }
 
 /// Returns the name of the session state shown in the prompt.
-pub(super) fn prompt_state(state: State) -> &'static str {
+pub(super) fn prompt_state(state: SessionState) -> &'static str {
     match state {
-        State::Connecting => "CONNECTING",
-        State::Connected => "CONNECTED",
-        State::ConnectedReadOnly => "CONNECTEDREADONLY",
-        State::Suspended => "DISCONNECTED",
-        State::Expired => "EXPIRED",
-        State::Closed => "CLOSED",
-        State::AuthFailed => "AUTH_FAILED",
+        SessionState::Connecting => "CONNECTING",
+        SessionState::Connected => "CONNECTED",
+        SessionState::ConnectedReadOnly => "CONNECTEDREADONLY",
+        SessionState::Suspended => "DISCONNECTED",
+        SessionState::Expired => "EXPIRED",
+        SessionState::Closed => "CLOSED",
+        SessionState::AuthFailed => "AUTH_FAILED",
         _ => "UNKNOWN",
     }
 }
 
 /// A watch event or a session state change, ready for printing.
 pub(super) struct PrintedEvent {
-    pub(super) state: State,
+    pub(super) state: SessionState,
     pub(super) kind: &'static str,
     pub(super) path: String,
 }
@@ -103,18 +103,18 @@ impl PrintedEvent {
     /// Converts a watch event.
     pub(super) fn from_watch(event: &WatchedEvent) -> Self {
         let kind = match event.kind {
-            EventKind::NodeCreated => "NodeCreated",
-            EventKind::NodeDeleted => "NodeDeleted",
-            EventKind::NodeDataChanged => "NodeDataChanged",
-            EventKind::NodeChildrenChanged => "NodeChildrenChanged",
-            EventKind::Resynced => "Resynced",
+            WatchedEventKind::NodeCreated => "NodeCreated",
+            WatchedEventKind::NodeDeleted => "NodeDeleted",
+            WatchedEventKind::NodeDataChanged => "NodeDataChanged",
+            WatchedEventKind::NodeChildrenChanged => "NodeChildrenChanged",
+            WatchedEventKind::Resynced => "Resynced",
             _ => "None",
         };
         Self { state: event.state, kind, path: event.path.clone() }
     }
 
     /// Converts a session state change.
-    pub(super) fn from_state(state: State) -> Self {
+    pub(super) fn from_state(state: SessionState) -> Self {
         Self { state, kind: "None", path: "null".to_owned() }
     }
 
@@ -126,12 +126,12 @@ impl PrintedEvent {
 
     fn state(&self) -> &'static str {
         match self.state {
-            State::Connected => "SyncConnected",
-            State::ConnectedReadOnly => "ConnectedReadOnly",
-            State::Connecting | State::Suspended => "Disconnected",
-            State::Expired => "Expired",
-            State::Closed => "Closed",
-            State::AuthFailed => "AuthFailed",
+            SessionState::Connected => "SyncConnected",
+            SessionState::ConnectedReadOnly => "ConnectedReadOnly",
+            SessionState::Connecting | SessionState::Suspended => "Disconnected",
+            SessionState::Expired => "Expired",
+            SessionState::Closed => "Closed",
+            SessionState::AuthFailed => "AuthFailed",
             _ => "Unknown",
         }
     }
@@ -216,7 +216,8 @@ mod tests {
 
     #[test]
     fn event_format_matches_zkcli() {
-        let event = WatchedEvent { kind: EventKind::NodeDataChanged, path: "/a".into(), state: State::Connected };
+        let event =
+            WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/a".into(), state: SessionState::Connected };
         let event = PrintedEvent::from_watch(&event);
         assert_eq!(event.to_string(), "\nWATCHER::\n\nWatchedEvent state:SyncConnected type:NodeDataChanged path:/a\n");
         assert_eq!(event.json(), "{\"event\":\"NodeDataChanged\",\"path\":\"/a\",\"state\":\"SyncConnected\"}\n");

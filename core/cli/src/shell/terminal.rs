@@ -68,7 +68,7 @@ fn greet(shell: &Shell, style: TerminalStyle, runtime: &Handle) {
     let mut states = shell.client().states();
     println!("Menagerie shell. `help` lists the commands, Tab completes, Ctrl-D exits.");
     let connected = runtime.block_on(async {
-        tokio::time::timeout(connect_timeout, states.wait_for(menagerie_core::client::State::is_connected))
+        tokio::time::timeout(connect_timeout, states.wait_for(menagerie_core::client::SessionState::is_connected))
             .await
             .is_ok()
     });

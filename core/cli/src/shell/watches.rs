@@ -8,7 +8,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use futures_core::Stream;
-use menagerie_core::client::{OneshotWatch, PersistentWatch, SessionStateWatch, State, WatchedEvent};
+use menagerie_core::client::{OneshotWatch, PersistentWatch, SessionState, SessionStateWatch, WatchedEvent};
 use tokio::task::{AbortHandle, JoinSet};
 
 use super::command::WatchKindFilter;
@@ -99,7 +99,7 @@ impl ShellWatches {
     }
 
     /// Removes the matching watches, prints a removal event for each, and returns their number.
-    pub(super) fn remove(&mut self, path: &str, kinds: WatchKindFilter, state: State) -> usize {
+    pub(super) fn remove(&mut self, path: &str, kinds: WatchKindFilter, state: SessionState) -> usize {
         self.remove_finished();
         let matches = |active_watch: &ActiveShellWatch| {
             active_watch.path == path
@@ -183,7 +183,7 @@ fn print_pending(
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use menagerie_core::client::EventKind;
+    use menagerie_core::client::WatchedEventKind;
 
     /// Regression test: `removewatches` right after a change lost that change's event if the watch's task had not run
     /// yet.
@@ -191,8 +191,8 @@ mod tests {
     async fn pending_event_is_printed_before_the_removal_event() {
         let (print_event, printed) = std::sync::mpsc::channel();
         let mut watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
-        let state = State::Connected;
-        let mut waiting = Some(WatchedEvent { kind: EventKind::NodeDataChanged, path: "/w".to_owned(), state });
+        let state = SessionState::Connected;
+        let mut waiting = Some(WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state });
         watches.spawn_watch("/w", WatchedChangeKind::Both, move |_: &mut Context<'_>| {
             waiting.take().map_or(Poll::Pending, |event| Poll::Ready(Some(event)))
         });

@@ -14,10 +14,10 @@ use crate::client::task::chain::ClientSessionChain;
 use crate::client::task::executor::ClientTaskSpawner;
 use crate::client::task::shared::UnstartedSession;
 use crate::client::task::transport::{self, SessionRenewalPolicy};
-use crate::client::{Client, ClientBuilder, Error, SessionCredentials, State};
+use crate::client::{Client, ClientBuilder, Error, SessionCredentials, SessionState};
 
 #[cfg(feature = "tls")]
-use crate::security::tls::ReloadingConnector;
+use crate::security::tls::ReloadingTlsConnector;
 
 impl Client {
     /// Connects to the servers in a connect string, such as `h1:2181,h2:2181/chroot`, and waits for a session. Use
@@ -71,7 +71,7 @@ impl ClientBuilder {
         let session = async {
             tokio::select! {
                 biased;
-                state = states.wait_for(State::is_connected) => match state {
+                state = states.wait_for(SessionState::is_connected) => match state {
                     state if state.is_connected() => Ok(()),
                     ended => Err(ClientErrorCause::from_final_state(ended)),
                 },
@@ -120,7 +120,7 @@ impl ClientBuilder {
     fn build_connector(&self) -> Result<ServerConnector, Error> {
         #[cfg(feature = "tls")]
         if let Some(tls) = &self.tls {
-            let tls = Some(ReloadingConnector::new(tls).map_err(Error::invalid)?);
+            let tls = Some(ReloadingTlsConnector::new(tls).map_err(Error::invalid)?);
             return Ok(ServerConnector { tls, ..self.connector.clone() });
         }
         Ok(self.connector.clone())

@@ -6,7 +6,7 @@ pub(crate) mod unavailable;
 use std::fmt;
 use std::sync::Arc;
 
-use super::{ClientUnavailableReason, State};
+use super::{ClientUnavailableReason, SessionState};
 use crate::wire::jute::DecodeError;
 use crate::wire::{ErrorCode, OpCode};
 
@@ -61,10 +61,10 @@ pub(super) enum ClientErrorCause {
 
 impl ClientErrorCause {
     /// Returns the cause that calls fail with after the session has ended in `state`.
-    pub(super) fn from_final_state(state: State) -> Self {
+    pub(super) fn from_final_state(state: SessionState) -> Self {
         match state {
-            State::Expired => ClientErrorCause::SessionExpired,
-            State::AuthFailed => ClientErrorCause::AuthFailed,
+            SessionState::Expired => ClientErrorCause::SessionExpired,
+            SessionState::AuthFailed => ClientErrorCause::AuthFailed,
             _ => ClientErrorCause::Closed,
         }
     }

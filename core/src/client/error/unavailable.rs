@@ -90,19 +90,19 @@ impl AwaitedResourceLabels {
 /// [`Client::label_wait`](crate::client::Client::label_wait). It does not keep the session open.
 #[derive(Debug)]
 #[must_use = "the label is removed when this guard is dropped"]
-pub struct AwaitedResourceGuard {
+pub struct WaitLabelGuard {
     labels: Arc<AwaitedResourceLabels>,
     label: String,
 }
 
-impl AwaitedResourceGuard {
+impl WaitLabelGuard {
     pub(crate) fn register(labels: &Arc<AwaitedResourceLabels>, label: String) -> Self {
         *labels.all().entry(label.clone()).or_default() += 1;
-        AwaitedResourceGuard { labels: Arc::clone(labels), label }
+        WaitLabelGuard { labels: Arc::clone(labels), label }
     }
 }
 
-impl Drop for AwaitedResourceGuard {
+impl Drop for WaitLabelGuard {
     fn drop(&mut self) {
         let mut all = self.labels.all();
         if let Some(count) = all.get_mut(&self.label) {
@@ -121,8 +121,8 @@ mod tests {
     #[test]
     fn labels_are_listed_until_their_last_guard_is_dropped() {
         let labels = Arc::new(AwaitedResourceLabels::default());
-        let held: Vec<_> = (0..7).map(|n| AwaitedResourceGuard::register(&labels, format!("lock /{n}"))).collect();
-        let twice = AwaitedResourceGuard::register(&labels, "lock /0".into());
+        let held: Vec<_> = (0..7).map(|n| WaitLabelGuard::register(&labels, format!("lock /{n}"))).collect();
+        let twice = WaitLabelGuard::register(&labels, "lock /0".into());
         assert_eq!(labels.summary(), "lock /0, lock /1, lock /2, lock /3, lock /4 and 2 more");
         drop(held);
         assert_eq!(labels.summary(), "lock /0");

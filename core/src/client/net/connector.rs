@@ -16,7 +16,7 @@ use super::login::{SaslExchange, SaslMechanism};
 use crate::wire::HostPort;
 
 #[cfg(feature = "tls")]
-use crate::security::tls::{ReloadingConnector, TlsClientStream};
+use crate::security::tls::{ReloadingTlsConnector, TlsClientStream};
 
 /// Delay before the next address of a host name is tried in parallel.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
@@ -49,7 +49,7 @@ pub(crate) struct ServerConnector {
     pub(crate) transport: Option<Arc<dyn Connect>>,
     /// TLS layer on top of the transport.
     #[cfg(feature = "tls")]
-    pub(crate) tls: Option<ReloadingConnector>,
+    pub(crate) tls: Option<ReloadingTlsConnector>,
     /// SASL mechanism to authenticate with on each connection.
     pub(crate) login: Option<Arc<dyn SaslMechanism>>,
 }

@@ -102,7 +102,7 @@ impl Client {
     /// Adds credentials to the client, such as `user:password` for the `digest` scheme.
     ///
     /// The credentials are resent after every reconnect, so this call waits through a connection loss instead of
-    /// failing. If the server rejects them, the client ends in [`State::AuthFailed`](crate::client::State::AuthFailed).
+    /// failing. If the server rejects them, the client ends in [`SessionState::AuthFailed`](crate::client::SessionState::AuthFailed).
     /// Later sessions use them too, even if the current session expires before this call completes.
     pub fn add_auth(&self, scheme: &str, credentials: impl Into<Secret>) -> Call<()> {
         let credentials = credentials.into();

@@ -13,10 +13,10 @@ use super::request::{
     CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind, UnsentRequest, WatchSink,
 };
 use super::{ClientSession, ConnectionState, SessionOrigin};
-use crate::client::State;
+use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
-use crate::client::event::EventKind;
+use crate::client::event::WatchedEventKind;
 use crate::wire::OpCode;
 
 /// State of a session that is being closed.
@@ -46,7 +46,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         if responder.is_none() && self.is_resume_pending() && !self.pending.has_queued_application_call() {
             // The client was dropped before it resumed the session. Leave the session open so that the application can
             // retry.
-            return self.finish(State::Closed, false);
+            return self.finish(SessionState::Closed, false);
         }
         self.closing =
             Some(SessionClosingState { deadline: now + self.timeout, responders: responder.into_iter().collect() });
@@ -56,7 +56,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         if !self.needs_close_request() && !self.is_handshaking() && !self.is_up() {
             // No server holds a session. With a handshake in progress one might, so that case waits for the response
             // and then closes.
-            return self.finish(State::Closed, true);
+            return self.finish(SessionState::Closed, true);
         }
         self.pending.enqueue(close_request());
         if matches!(self.connection_state, ConnectionState::Waiting { .. }) {
@@ -78,11 +78,11 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Shuts down the client and leaves the session open for another client to resume. Fails if the session is closing
     /// or has ended.
     pub(super) fn detach(&mut self, responder: Option<T>) {
-        let end = if self.closing.is_some() { State::Closed } else { self.state };
+        let end = if self.closing.is_some() { SessionState::Closed } else { self.state };
         if end.is_session_over() {
             return self.complete(responder, Err(ClientErrorCause::from_final_state(end)));
         }
-        self.finish(State::Closed, true);
+        self.finish(SessionState::Closed, true);
         self.complete(responder, Ok(Bytes::new()));
     }
 
@@ -94,7 +94,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             return;
         }
         let Some(SessionClosingState { deadline, .. }) = self.closing else { return };
-        self.complete_all(State::Closed, false);
+        self.complete_all(SessionState::Closed, false);
         self.closing = Some(SessionClosingState { deadline, responders: Vec::new() });
         self.pending.enqueue(close_request());
     }
@@ -112,7 +112,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 
     /// Enters a final state and disconnects. Pending `close` calls succeed if `confirmed`, which means that the
     /// ensemble is not left with a session to expire. Otherwise they fail with connection loss.
-    pub(super) fn finish(&mut self, state: State, confirmed: bool) {
+    pub(super) fn finish(&mut self, state: SessionState, confirmed: bool) {
         self.set_state(state);
         self.connection_state = ConnectionState::Ended;
         self.outage = None;
@@ -121,7 +121,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     }
 
     /// Publishes a final state, completes every call and ends every watch.
-    fn complete_all(&mut self, state: State, confirmed: bool) {
+    fn complete_all(&mut self, state: SessionState, confirmed: bool) {
         self.set_state(state);
         self.control.clear();
         let no_server = format_failures(&self.hosts.failures());
@@ -137,7 +137,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         for responder in auth_calls {
             self.complete(Some(responder), Err(cause.clone()));
         }
-        let kind = EventKind::from_final_state(state);
+        let kind = WatchedEventKind::from_final_state(state);
         for (path, watcher) in self.watches.drain() {
             self.notify(watcher, kind, &path);
         }

@@ -15,9 +15,9 @@ use super::{
     backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
-use crate::client::event::EventKind;
+use crate::client::event::WatchedEventKind;
 use crate::client::net::login::SaslExchange;
-use crate::client::{ConnectFailure, State};
+use crate::client::{ConnectFailure, SessionState};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
 use crate::wire::{HostPort, frame};
 
@@ -125,7 +125,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.read_write_search = None;
         self.switch_deadline = None;
         if self.state.is_connected() {
-            self.set_state(State::Suspended);
+            self.set_state(SessionState::Suspended);
         }
         if self.is_up() && self.closing.is_some() {
             // A closing session gets one more full round to send its close request, even if this server never answered
@@ -143,7 +143,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         });
         self.watches.disarm();
         if self.closing.is_some() && !self.needs_close_request() {
-            return self.finish(State::Closed, false);
+            return self.finish(SessionState::Closed, false);
         }
         if self.attempts < self.hosts.len() {
             self.connect_next(now);
@@ -202,7 +202,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         if response.timeout_ms <= 0 || is_different_session {
             if self.closing.is_some() {
                 // The session has already expired, so the close is complete.
-                return self.finish(State::Closed, true);
+                return self.finish(SessionState::Closed, true);
             }
             return self.expire(now);
         }
@@ -232,7 +232,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.connections += 1;
         self.end_outage(now);
         self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteServerSearch::begin(now));
-        self.set_state(if read_only { State::ConnectedReadOnly } else { State::Connected });
+        self.set_state(if read_only { SessionState::ConnectedReadOnly } else { SessionState::Connected });
         // A server that requires authentication renews the session only once it has the credentials. So after a
         // reconnect or a resume with credentials, the auth reply extends `valid_until`, and the handshake does not.
         let is_new = !is_reconnect && self.origin == SessionOrigin::New;
@@ -242,7 +242,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.restore_auth_and_watches(now);
         if is_reconnect {
             for (path, watcher) in self.watches.persistent() {
-                self.notify(watcher, EventKind::Resynced, &path);
+                self.notify(watcher, WatchedEventKind::Resynced, &path);
             }
         }
     }
@@ -250,7 +250,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Returns whether replies from the current server prove that the session is alive. Replies from a read-only server
     /// do not, unless it created the session, because it does not learn that the quorum has expired a session.
     pub(super) fn can_extend_validity(&self) -> bool {
-        !self.is_global || self.state != State::ConnectedReadOnly
+        !self.is_global || self.state != SessionState::ConnectedReadOnly
     }
 
     /// Resends credentials and then watches on a new connection. Credentials go first, because watches may need them.

@@ -2,7 +2,7 @@
 
 use super::request::{CallResponder, ClientSessionElapsedTime, WatchSink, encode_frame};
 use super::{ClientSession, ConnectionState};
-use crate::client::State;
+use crate::client::SessionState;
 use crate::client::net::login::SaslExchange;
 use crate::wire::jute::{Decode, DecodeError, JuteReader};
 use crate::wire::proto::{ReplyHeader, SaslToken};
@@ -86,6 +86,6 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             reason,
             "SASL authentication failed; closing the client"
         );
-        self.finish(State::AuthFailed, false);
+        self.finish(SessionState::AuthFailed, false);
     }
 }

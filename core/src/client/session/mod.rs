@@ -44,10 +44,10 @@ use outage::OutageState;
 use server_switch::ReadWriteServerSearch;
 
 use super::error::ClientErrorCause;
-use super::event::{EventKind, WatchedEvent};
+use super::event::{WatchedEvent, WatchedEventKind};
 use super::net::hosts::HostList;
 use super::net::login::SaslExchange;
-use super::{ConnectFailure, HostConnectFailure, SessionCredentials, State};
+use super::{ConnectFailure, HostConnectFailure, SessionCredentials, SessionState};
 use crate::wire::proto::{AuthPacket, CheckOrRemoveWatchesRequest, PASSWORD_LENGTH, xid};
 use crate::wire::{HostPort, OpCode, Secret, Zxid};
 use closing::SessionClosingState;
@@ -106,7 +106,7 @@ pub(super) enum SessionOutput<T, W> {
     /// Log that the session has reconnected after this long. Emitted only after an outage warning.
     OutageEnded(Duration),
     /// Publish this state before executing any later output.
-    State(State),
+    State(SessionState),
     /// Complete a call.
     Complete(T, RawCallResult),
     /// Deliver an event to a watch.
@@ -165,7 +165,7 @@ pub(super) struct ClientSession<T, W> {
     preferred: Option<HostPort>,
     read_only: bool,
     seed: u64,
-    state: State,
+    state: SessionState,
     connection_state: ConnectionState,
     /// The session ID, or 0 until a server assigns one.
     id: i64,
@@ -266,7 +266,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             preferred: None,
             read_only,
             seed,
-            state: State::Connecting,
+            state: SessionState::Connecting,
             connection_state: ConnectionState::Waiting { until: now + delay },
             id: resume.map_or(0, |resume| resume.id),
             password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
@@ -377,7 +377,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// disconnecting from an unresponsive server.
     pub(super) fn handle_timeout(&mut self, now: ClientSessionElapsedTime) {
         if self.closing.as_ref().is_some_and(|closing| now >= closing.deadline()) {
-            return self.finish(State::Closed, false);
+            return self.finish(SessionState::Closed, false);
         }
         self.switch_if_drained(now);
         self.advance_search(now);
@@ -403,7 +403,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         }
     }
 
-    pub(super) fn state(&self) -> State {
+    pub(super) fn state(&self) -> SessionState {
         self.state
     }
 
@@ -442,7 +442,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// Ends the session without notifying the server. Used when the driver is dropped.
     pub(super) fn abort(&mut self) {
         if !self.is_ended() {
-            self.finish(State::Closed, false);
+            self.finish(SessionState::Closed, false);
         }
     }
 }
@@ -450,7 +450,8 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
 impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     fn submit(&mut self, request: UnsentRequest<T, W>) {
         if self.is_ended() || self.closing.is_some() {
-            let cause = ClientErrorCause::from_final_state(if self.is_ended() { self.state } else { State::Closed });
+            let cause =
+                ClientErrorCause::from_final_state(if self.is_ended() { self.state } else { SessionState::Closed });
             return self.complete(request.responder, Err(cause));
         }
         if let Some(watch) = &request.watch {
@@ -486,12 +487,12 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         self.outputs.extend(responder.map(|responder| SessionOutput::Complete(responder, result)));
     }
 
-    fn notify(&mut self, watcher: W, kind: EventKind, path: &str) {
+    fn notify(&mut self, watcher: W, kind: WatchedEventKind, path: &str) {
         self.outputs
             .push_back(SessionOutput::Notify(watcher, WatchedEvent { kind, path: path.to_owned(), state: self.state }));
     }
 
-    fn set_state(&mut self, state: State) {
+    fn set_state(&mut self, state: SessionState) {
         if self.state != state && !self.state.is_session_over() {
             tracing::info!(
                 session = format_args!("0x{:x}", self.id),

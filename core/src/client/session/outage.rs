@@ -3,10 +3,10 @@
 use std::time::Duration;
 
 use super::request::{CallResponder, ClientSessionElapsedTime, WatchSink};
-use super::warning_schedule::WarningSchedule;
+use super::warning_schedule::WarningBackoff;
 use super::{ClientSession, SessionOutput};
 use crate::client::net::four_letter::ServingState;
-use crate::client::{ConnectFailure, State};
+use crate::client::{ConnectFailure, SessionState};
 use crate::wire::HostPort;
 
 /// Time into an outage after which hosts that close the connection are probed with `srvr`. Most leader elections finish
@@ -17,7 +17,7 @@ const PROBE_AFTER: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct OutageState {
     began: ClientSessionElapsedTime,
-    warnings: WarningSchedule,
+    warnings: WarningBackoff,
     /// When the next round of `srvr` probes starts.
     probe_at: ClientSessionElapsedTime,
     /// Hosts left to probe. The probe of the last one is in progress.
@@ -28,7 +28,7 @@ impl OutageState {
     /// Creates the state for an outage that started at `began`.
     pub(super) fn since(began: ClientSessionElapsedTime, timeout: Duration) -> Self {
         let probe_at = began + PROBE_AFTER.min(timeout / 2);
-        OutageState { began, warnings: WarningSchedule::new(timeout), probe_at, to_probe: Vec::new() }
+        OutageState { began, warnings: WarningBackoff::new(timeout), probe_at, to_probe: Vec::new() }
     }
 
     pub(super) fn began(&self) -> ClientSessionElapsedTime {
@@ -99,6 +99,6 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         } else {
             tracing::warn!(session, "the session has expired, and its ephemeral znodes and watches are gone");
         }
-        self.finish(State::Expired, true);
+        self.finish(SessionState::Expired, true);
     }
 }

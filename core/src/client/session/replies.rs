@@ -9,8 +9,8 @@ use super::request::{
 use super::watch_table::WatchRegistrationOutcome;
 use super::{ClientSession, ConnectionState};
 use crate::client::error::ClientErrorCause;
-use crate::client::event::EventKind;
-use crate::client::{ConnectFailure, State};
+use crate::client::event::WatchedEventKind;
+use crate::client::{ConnectFailure, SessionState};
 use crate::wire::jute::{Decode, DecodeError, JuteReader};
 use crate::wire::proto::{ConnectResponse, MultiResponse, MultiResult, ReplyHeader, WatcherEvent, xid};
 use crate::wire::{ErrorCode, Zxid, frame};
@@ -98,7 +98,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
             self.remove_from_server(removal);
         }
         match request.special {
-            Some(SessionControlRequestKind::Close) => return self.finish(State::Closed, true),
+            Some(SessionControlRequestKind::Close) => return self.finish(SessionState::Closed, true),
             // An error is harmless here: the server does not have the watch, or does not support `removeWatches`.
             Some(SessionControlRequestKind::RemoveWatch) if err != 0 => {
                 tracing::debug!(%code, "watch not removed from the server");
@@ -121,7 +121,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
         // Do not advance `last_zxid` for a notification. Other events of the same transaction may still be in flight,
         // and a reconnect must be able to request them.
         self.last_event_zxid = self.last_event_zxid.max(zxid);
-        let Some(kind) = EventKind::from_wire(event.kind) else {
+        let Some(kind) = WatchedEventKind::from_wire(event.kind) else {
             tracing::debug!(kind = event.kind, path = event.path, "ignoring notification of unknown type");
             return;
         };
@@ -146,7 +146,7 @@ impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
     /// requests.
     fn on_auth(&mut self, err: i32) {
         if err != 0 {
-            return self.finish(State::AuthFailed, false);
+            return self.finish(SessionState::AuthFailed, false);
         }
         if let Some((sent_at, index)) = self.pending_control.auths.pop_front() {
             self.acknowledge(Some(sent_at));

@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::request::{WatchId, WatchKind, WatchRequest, WatchSink};
-use crate::client::event::EventKind;
+use crate::client::event::WatchedEventKind;
 use crate::wire::{WatcherKind, path};
 
 /// All watches of a client, sorted by path.
@@ -124,12 +124,12 @@ impl<W: WatchSink> ClientWatchTable<W> {
     }
 
     /// Returns the watchers that an event triggers, and removes the one-shot ones.
-    pub(crate) fn fire(&mut self, kind: EventKind, at: &str) -> Vec<W> {
+    pub(crate) fn fire(&mut self, kind: WatchedEventKind, at: &str) -> Vec<W> {
         let mut triggered = Vec::new();
         let one_shot: &[usize] = match kind {
-            EventKind::NodeCreated | EventKind::NodeDataChanged => &[DATA],
-            EventKind::NodeDeleted => &[DATA, CHILD],
-            EventKind::NodeChildrenChanged => &[CHILD],
+            WatchedEventKind::NodeCreated | WatchedEventKind::NodeDataChanged => &[DATA],
+            WatchedEventKind::NodeDeleted => &[DATA, CHILD],
+            WatchedEventKind::NodeChildrenChanged => &[CHILD],
             _ => &[],
         };
         if let Some((path, node)) =
@@ -143,7 +143,7 @@ impl<W: WatchSink> ClientWatchTable<W> {
             triggered.extend(node.slots[PERSISTENT].watchers());
             self.remove_if_unused(&path);
         }
-        if self.recursive > 0 && kind != EventKind::NodeChildrenChanged {
+        if self.recursive > 0 && kind != WatchedEventKind::NodeChildrenChanged {
             for node in path::ancestors(at).filter_map(|ancestor| self.nodes.get(ancestor)) {
                 triggered.extend(node.slots[RECURSIVE].watchers());
             }
@@ -311,7 +311,7 @@ mod tests {
         table.resolve_pending(WatchRequest { id, watcher: NumberedWatchSink(serial) }, WatchRegistrationOutcome::Set)
     }
 
-    fn triggered(table: &mut ClientWatchTable<NumberedWatchSink>, kind: EventKind, path: &str) -> Vec<u64> {
+    fn triggered(table: &mut ClientWatchTable<NumberedWatchSink>, kind: WatchedEventKind, path: &str) -> Vec<u64> {
         table.fire(kind, path).into_iter().map(|watcher| watcher.0).collect()
     }
 
@@ -321,13 +321,13 @@ mod tests {
         set(&mut table, "/a", WatchKind::Data, 2);
         set(&mut table, "/a", WatchKind::Exist, 4);
         set(&mut table, "/a", WatchKind::Child, 6);
-        assert_eq!(triggered(&mut table, EventKind::NodeDataChanged, "/a"), [2, 4]);
-        assert_eq!(triggered(&mut table, EventKind::NodeDataChanged, "/a"), [0_u64; 0]);
-        assert_eq!(triggered(&mut table, EventKind::NodeChildrenChanged, "/a"), [6]);
+        assert_eq!(triggered(&mut table, WatchedEventKind::NodeDataChanged, "/a"), [2, 4]);
+        assert_eq!(triggered(&mut table, WatchedEventKind::NodeDataChanged, "/a"), [0_u64; 0]);
+        assert_eq!(triggered(&mut table, WatchedEventKind::NodeChildrenChanged, "/a"), [6]);
         assert!(table.nodes.is_empty());
         set(&mut table, "/a", WatchKind::Data, 8);
         set(&mut table, "/a", WatchKind::Child, 10);
-        assert_eq!(triggered(&mut table, EventKind::NodeDeleted, "/a"), [8, 10]);
+        assert_eq!(triggered(&mut table, WatchedEventKind::NodeDeleted, "/a"), [8, 10]);
     }
 
     #[test]
@@ -337,10 +337,10 @@ mod tests {
         set(&mut table, "/a", WatchKind::PersistentRecursive, 4);
         set(&mut table, "/", WatchKind::PersistentRecursive, 6);
         for _ in 0..2 {
-            assert_eq!(triggered(&mut table, EventKind::NodeCreated, "/a"), [2, 4, 6]);
-            assert_eq!(triggered(&mut table, EventKind::NodeChildrenChanged, "/a"), [2]);
-            assert_eq!(triggered(&mut table, EventKind::NodeDataChanged, "/a/b"), [4, 6]);
-            assert_eq!(triggered(&mut table, EventKind::NodeDeleted, "/ab"), [6]);
+            assert_eq!(triggered(&mut table, WatchedEventKind::NodeCreated, "/a"), [2, 4, 6]);
+            assert_eq!(triggered(&mut table, WatchedEventKind::NodeChildrenChanged, "/a"), [2]);
+            assert_eq!(triggered(&mut table, WatchedEventKind::NodeDataChanged, "/a/b"), [4, 6]);
+            assert_eq!(triggered(&mut table, WatchedEventKind::NodeDeleted, "/ab"), [6]);
         }
     }
 

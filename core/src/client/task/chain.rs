@@ -11,7 +11,7 @@ use tokio::sync::Semaphore;
 use super::clock::SystemSleepClock;
 use super::completion::CallResultSender;
 use super::shared::{SharedSessionState, UnstartedSession};
-use crate::client::State;
+use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::AwaitedResourceLabels;
 use crate::client::session::SessionConfig;
@@ -72,7 +72,7 @@ impl ClientSessionChain {
     }
 
     /// Returns the state of the newest session.
-    pub(crate) fn current_state(&self) -> State {
+    pub(crate) fn current_state(&self) -> SessionState {
         self.read().session.state.get()
     }
 
@@ -86,7 +86,7 @@ impl ClientSessionChain {
     }
 
     /// Publishes a state of the current session to unbound handles.
-    pub(crate) fn publish(&self, state: State) {
+    pub(crate) fn publish(&self, state: SessionState) {
         self.state.set(state);
         if state.is_session_over() {
             self.ended.close();

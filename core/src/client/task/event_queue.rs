@@ -4,11 +4,11 @@ use std::collections::VecDeque;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
-use crate::client::event::{EventKind, WatchedEvent};
+use crate::client::event::{WatchedEvent, WatchedEventKind};
 use crate::client::session::request::WatchSink;
 
 /// Maximum number of buffered events per persistent watch. On overflow, the buffer is replaced by one
-/// [`EventKind::Resynced`], so a slow consumer uses bounded memory and learns that it missed events.
+/// [`WatchedEventKind::Resynced`], so a slow consumer uses bounded memory and learns that it missed events.
 pub(crate) const MAX_QUEUED_EVENTS: usize = 4096;
 
 /// The unconsumed events of one watch.
@@ -76,7 +76,7 @@ impl WatchSink for std::sync::Arc<WatchEventQueue> {
             inner.events.push_back(event);
         } else {
             inner.events.clear();
-            inner.events.push_back(WatchedEvent { kind: EventKind::Resynced, ..event });
+            inner.events.push_back(WatchedEvent { kind: WatchedEventKind::Resynced, ..event });
         }
         if let Some(waker) = inner.waker.take() {
             drop(inner);
@@ -88,11 +88,11 @@ impl WatchSink for std::sync::Arc<WatchEventQueue> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::client::State;
+    use crate::client::SessionState;
     use std::sync::Arc;
 
-    fn event(kind: EventKind) -> WatchedEvent {
-        WatchedEvent { kind, path: "/a".into(), state: State::Connected }
+    fn event(kind: WatchedEventKind) -> WatchedEvent {
+        WatchedEvent { kind, path: "/a".into(), state: SessionState::Connected }
     }
 
     fn take(queue: &WatchEventQueue) -> Poll<Option<WatchedEvent>> {
@@ -103,9 +103,9 @@ mod tests {
     fn a_one_shot_queue_ends_with_its_first_event() {
         let queue = Arc::new(WatchEventQueue::new(true));
         assert!(take(&queue).is_pending());
-        queue.notify(event(EventKind::NodeCreated));
-        queue.notify(event(EventKind::NodeDeleted));
-        assert_eq!(take(&queue), Poll::Ready(Some(event(EventKind::NodeCreated))));
+        queue.notify(event(WatchedEventKind::NodeCreated));
+        queue.notify(event(WatchedEventKind::NodeDeleted));
+        assert_eq!(take(&queue), Poll::Ready(Some(event(WatchedEventKind::NodeCreated))));
         assert_eq!(take(&queue), Poll::Ready(None));
         assert!(!queue.abandon());
     }
@@ -114,20 +114,20 @@ mod tests {
     fn overflow_is_replaced_by_a_resynced_event() {
         let queue = Arc::new(WatchEventQueue::new(false));
         for _ in 0..=MAX_QUEUED_EVENTS {
-            queue.notify(event(EventKind::NodeDataChanged));
+            queue.notify(event(WatchedEventKind::NodeDataChanged));
         }
-        queue.notify(event(EventKind::SessionExpired));
-        assert_eq!(take(&queue), Poll::Ready(Some(event(EventKind::Resynced))));
-        assert_eq!(take(&queue), Poll::Ready(Some(event(EventKind::SessionExpired))));
+        queue.notify(event(WatchedEventKind::SessionExpired));
+        assert_eq!(take(&queue), Poll::Ready(Some(event(WatchedEventKind::Resynced))));
+        assert_eq!(take(&queue), Poll::Ready(Some(event(WatchedEventKind::SessionExpired))));
         assert_eq!(take(&queue), Poll::Ready(None));
     }
 
     #[test]
     fn abandoned_queue_discards_events() {
         let queue = Arc::new(WatchEventQueue::new(false));
-        queue.notify(event(EventKind::NodeCreated));
+        queue.notify(event(WatchedEventKind::NodeCreated));
         assert!(queue.abandon());
-        queue.notify(event(EventKind::NodeDeleted));
+        queue.notify(event(WatchedEventKind::NodeDeleted));
         assert!(queue.is_abandoned() && take(&queue).is_pending());
     }
 }

@@ -16,20 +16,20 @@ use crate::client::session::{SessionConfig, SessionStateSnapshot};
 use crate::client::state::SessionStateSender;
 
 /// The concrete command type that the session task receives.
-pub(crate) type DriverCommand = SessionCommand<CallResultSender, Arc<WatchEventQueue>>;
+pub(crate) type SessionDriverCommand = SessionCommand<CallResultSender, Arc<WatchEventQueue>>;
 
 /// Sends commands to the session task. The channel is unbounded: callers apply backpressure by awaiting calls or
 /// limiting their number.
-pub(crate) type DriverCommandSender = mpsc::UnboundedSender<DriverCommand>;
+pub(crate) type SessionDriverCommandSender = mpsc::UnboundedSender<SessionDriverCommand>;
 
-/// The session task's end of a [`DriverCommandSender`].
-pub(crate) type DriverCommandReceiver = mpsc::UnboundedReceiver<DriverCommand>;
+/// The session task's end of a [`SessionDriverCommandSender`].
+pub(crate) type SessionDriverCommandReceiver = mpsc::UnboundedReceiver<SessionDriverCommand>;
 
 /// One session, as client handles see it.
 #[derive(Debug)]
 pub(crate) struct SharedSessionState {
     /// Each session has its own channel, so a command can never reach another session.
-    pub(crate) commands: DriverCommandSender,
+    pub(crate) commands: SessionDriverCommandSender,
     pub(crate) state: SessionStateSender,
     pub(crate) published: Mutex<SessionTaskStatus>,
     /// The last connection failure of each host.
@@ -43,7 +43,7 @@ pub(crate) struct SharedSessionState {
 pub(crate) struct UnstartedSession {
     pub(crate) config: SessionConfig,
     pub(crate) shared: Arc<SharedSessionState>,
-    pub(crate) commands: DriverCommandReceiver,
+    pub(crate) commands: SessionDriverCommandReceiver,
 }
 
 impl UnstartedSession {

@@ -17,8 +17,8 @@ use super::clock::SleepAwareInstant;
 use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
 use super::published::SessionTaskStatus;
-use super::shared::{DriverCommandReceiver, SharedSessionState, UnstartedSession};
-use crate::client::State;
+use super::shared::{SessionDriverCommandReceiver, SharedSessionState, UnstartedSession};
+use crate::client::SessionState;
 use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
@@ -72,7 +72,7 @@ pub(crate) fn run(
 struct SessionDriver {
     session: ClientSession<CallResultSender, Arc<WatchEventQueue>>,
     shared: Arc<SharedSessionState>,
-    commands: DriverCommandReceiver,
+    commands: SessionDriverCommandReceiver,
     chain: Arc<ClientSessionChain>,
     renewal: SessionRenewalPolicy,
     /// The driver of the next session, once this one has expired.
@@ -180,7 +180,7 @@ impl SessionDriver {
 
     /// Installs the client's next session if this one has just expired.
     fn renew_if_expired(&mut self) {
-        if self.session.state() != State::Expired {
+        if self.session.state() != SessionState::Expired {
             return;
         }
         let snapshot = self.session.snapshot();

@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
-use super::schedule::StoredSchedule;
-use super::tasks::{self, MasterWorkerRecord};
+use super::schedule::StoredScheduleStatus;
+use super::tasks::{self, MasterWorkerZnodeFields};
 use super::{
     InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, RecipeZnodeRole, assign_roles,
     detect_by_contents, detect_by_names, is_item, is_kazoo_lease, kazoo_semaphore_path, lacks_position,
@@ -63,7 +63,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
     pub async fn scan(&self, root: &str) -> Result<Option<DetectedRecipe>, Z::Error> {
         let Some((data, stat)) = self.znodes.read(&[root.to_owned()]).await?.pop().flatten() else { return Ok(None) };
         let names = self.names(root).await?;
-        if let Some(status) = StoredSchedule::parse(&data) {
+        if let Some(status) = StoredScheduleStatus::parse(&data) {
             return self.schedule(root, status, &stat).await.map(Some);
         }
         if let Some(semaphore) = self.kazoo_semaphore(root, &names).await? {
@@ -157,7 +157,12 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
     }
 
     /// Reads a schedule: its runners, its next tick and its history. Ticks have no znodes, so they refer to `root`.
-    async fn schedule(&self, root: &str, status: StoredSchedule, stat: &Stat) -> Result<DetectedRecipe, Z::Error> {
+    async fn schedule(
+        &self,
+        root: &str,
+        status: StoredScheduleStatus,
+        stat: &Stat,
+    ) -> Result<DetectedRecipe, Z::Error> {
         let (directory, election) = (path::join(root, "runners"), RecipeKind::Latch(RecipeLibrary::Curator));
         let mut runners = self.contenders(election, &directory, &self.names(&directory).await?).await?;
         let ticks = status.into_ticks(self.now_ms);
@@ -257,7 +262,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         for entry in entries {
             let related = related_path(entry).map(|_| read.next().flatten().unwrap_or_default().0);
             let (record, related) =
-                (MasterWorkerRecord::parse(&entry.data), related.as_ref().map(MasterWorkerRecord::parse));
+                (MasterWorkerZnodeFields::parse(&entry.data), related.as_ref().map(MasterWorkerZnodeFields::parse));
             let age_ms = self.now_ms.saturating_sub(entry.stat.mtime);
             ((entry.role, entry.details), entry.data) = match (entry.role, related) {
                 (RecipeZnodeRole::Taken, Some(task)) => ((entry.role, tasks::assigned(&task, &record)), task.rest),

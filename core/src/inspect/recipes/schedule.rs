@@ -11,7 +11,7 @@ use crate::inspect::text::duration;
 const MAX_DELAY_MS: i64 = 60_000;
 
 #[derive(Deserialize)]
-pub(super) struct StoredSchedule {
+pub(super) struct StoredScheduleStatus {
     schedule: String,
     time_zone: Option<String>,
     next: String,
@@ -48,7 +48,7 @@ pub fn is_schedule_status(data: &[u8]) -> bool {
     data.starts_with(br#"{"schedule":"#)
 }
 
-impl StoredSchedule {
+impl StoredScheduleStatus {
     pub(super) fn parse(data: &[u8]) -> Option<Self> {
         is_schedule_status(data).then(|| serde_json::from_slice(data).ok()).flatten()
     }

@@ -6,19 +6,19 @@ use super::RecipeZnodeRole;
 use crate::inspect::text::duration;
 
 /// The leading `name=value` words of a record, and the data that follows them.
-pub(super) struct MasterWorkerRecord {
+pub(super) struct MasterWorkerZnodeFields {
     fields: Vec<(String, String)>,
     pub(super) rest: Bytes,
 }
 
-impl MasterWorkerRecord {
+impl MasterWorkerZnodeFields {
     pub(super) fn parse(data: &Bytes) -> Self {
         let (mut fields, mut rest) = (Vec::new(), data.clone());
         loop {
             let end = rest.iter().position(u8::is_ascii_whitespace).unwrap_or(rest.len());
             let word = &rest[..end];
             let Some(equals) = word.iter().position(|byte| *byte == b'=') else {
-                return MasterWorkerRecord { fields, rest };
+                return MasterWorkerZnodeFields { fields, rest };
             };
             // Values use URL encoding, except that they may contain `&` and `=`.
             let value = String::from_utf8_lossy(&word[equals + 1..]).replace('&', "%26").replace('=', "%3D");
@@ -55,17 +55,17 @@ impl MasterWorkerRecord {
 }
 
 /// Returns the role of a worker.
-pub(super) fn worker(record: &MasterWorkerRecord) -> RecipeZnodeRole {
+pub(super) fn worker(record: &MasterWorkerZnodeFields) -> RecipeZnodeRole {
     if record.text("draining") == Some("true") { RecipeZnodeRole::Draining } else { RecipeZnodeRole::Member }
 }
 
 /// Returns `true` if a task has a `status` child. A task with an `id` field has one more child.
 pub(super) fn has_status(task: &Bytes, num_children: i32) -> bool {
-    num_children > i32::from(MasterWorkerRecord::parse(task).text("id").is_some())
+    num_children > i32::from(MasterWorkerZnodeFields::parse(task).text("id").is_some())
 }
 
 /// Returns the role and the details of an unassigned task whose znode was last written `age_ms` ago.
-pub(super) fn waiting(task: &MasterWorkerRecord, age_ms: i64) -> (RecipeZnodeRole, String) {
+pub(super) fn waiting(task: &MasterWorkerZnodeFields, age_ms: i64) -> (RecipeZnodeRole, String) {
     let remaining_ms = task.number("delay_ms").saturating_sub(age_ms.max(0));
     let role = match (task.attempts(), remaining_ms) {
         (1.., _) => RecipeZnodeRole::Retrying,
@@ -77,13 +77,13 @@ pub(super) fn waiting(task: &MasterWorkerRecord, age_ms: i64) -> (RecipeZnodeRol
 }
 
 /// Returns the details of an assigned task.
-pub(super) fn assigned(task: &MasterWorkerRecord, assignment: &MasterWorkerRecord) -> String {
+pub(super) fn assigned(task: &MasterWorkerZnodeFields, assignment: &MasterWorkerZnodeFields) -> String {
     let fraction = assignment.text("progress").and_then(|value| value.parse::<f64>().ok());
     join(fraction.map(|fraction| format!("{:.0} % done", fraction * 100.0)).into_iter().chain(task.history()))
 }
 
 /// Returns the role and the details of a finished task, given the data of its `status` znode.
-pub(super) fn finished(status: &MasterWorkerRecord) -> (RecipeZnodeRole, String) {
+pub(super) fn finished(status: &MasterWorkerZnodeFields) -> (RecipeZnodeRole, String) {
     let text = String::from_utf8_lossy(&status.rest);
     let mut words = text.splitn(3, ' ');
     let role = match words.next() {
@@ -97,7 +97,7 @@ pub(super) fn finished(status: &MasterWorkerRecord) -> (RecipeZnodeRole, String)
 }
 
 /// Returns the details of a dead letter.
-pub(super) fn dead_letter(task: &MasterWorkerRecord) -> String {
+pub(super) fn dead_letter(task: &MasterWorkerZnodeFields) -> String {
     let attempts = match task.attempts() {
         1 => "1 attempt".to_owned(),
         attempts => format!("{attempts} attempts"),

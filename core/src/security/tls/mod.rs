@@ -60,12 +60,12 @@ pub(crate) use own_certificate::OwnCertificateChecker;
 pub(crate) use socket::TlsSocket;
 #[cfg(feature = "tls")]
 #[doc(hidden)]
-pub use stream::ReloadingConnector;
+pub use stream::ReloadingTlsConnector;
 #[cfg(feature = "client")]
 #[cfg(feature = "tls")]
 pub(crate) use stream::TlsClientStream;
 #[cfg(feature = "tls")]
 pub(crate) use stream::{
-    ReloadingAcceptor, TlsStream, certificate_belongs_to_host, certificate_identity, certificate_matches_peer,
+    ReloadingTlsAcceptor, TlsStream, certificate_belongs_to_host, certificate_identity, certificate_matches_peer,
     peer_certificate,
 };

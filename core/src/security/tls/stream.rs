@@ -29,12 +29,12 @@ const MAX_DNS_LOOKUPS: usize = 16;
 
 /// Performs the server handshake on accepted connections, and reloads its certificates when they change.
 #[derive(Clone)]
-pub(crate) struct ReloadingAcceptor(Arc<ReloadingTlsConfig<rustls::ServerConfig>>);
+pub(crate) struct ReloadingTlsAcceptor(Arc<ReloadingTlsConfig<rustls::ServerConfig>>);
 
-impl ReloadingAcceptor {
+impl ReloadingTlsAcceptor {
     /// Creates an acceptor. Blocks while it reads the certificates.
     pub(crate) fn new(config: &TlsConfig) -> Result<Self, TlsError> {
-        ReloadingTlsConfig::new(&config.for_accepting(), build::server).map(ReloadingAcceptor)
+        ReloadingTlsConfig::new(&config.for_accepting(), build::server).map(ReloadingTlsAcceptor)
     }
 
     /// Reloads the certificates on the blocking pool if their files have changed.
@@ -56,12 +56,12 @@ impl ReloadingAcceptor {
 
 /// Performs the client handshake on outgoing connections, and reloads its certificates when they change.
 #[derive(Clone)]
-pub struct ReloadingConnector(Arc<ReloadingTlsConfig<rustls::ClientConfig>>);
+pub struct ReloadingTlsConnector(Arc<ReloadingTlsConfig<rustls::ClientConfig>>);
 
-impl ReloadingConnector {
+impl ReloadingTlsConnector {
     /// Creates a connector. Blocks while it reads the certificates.
     pub fn new(config: &TlsConfig) -> Result<Self, TlsError> {
-        ReloadingTlsConfig::new(&config.for_connecting(), build::client).map(ReloadingConnector)
+        ReloadingTlsConfig::new(&config.for_connecting(), build::client).map(ReloadingTlsConnector)
     }
 
     /// Reloads the certificates on the blocking pool if their files have changed.
@@ -86,9 +86,9 @@ impl ReloadingConnector {
     }
 }
 
-impl std::fmt::Debug for ReloadingConnector {
+impl std::fmt::Debug for ReloadingTlsConnector {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.write_str("ReloadingConnector")
+        f.write_str("ReloadingTlsConnector")
     }
 }
 

@@ -6,14 +6,14 @@ use std::net::SocketAddr;
 use tokio::net::TcpStream;
 
 use crate::security::tls::{
-    ClientAuth, ReloadingAcceptor, TlsConfig, TlsError, TlsHandshakeFailureReason, TlsStream, peer_certificate,
+    ClientAuth, ReloadingTlsAcceptor, TlsConfig, TlsError, TlsHandshakeFailureReason, TlsStream, peer_certificate,
 };
 use crate::server::context::client_tls;
 use crate::server::{ServerConfig, ServerContext};
 use crate::wire::Id;
 
 pub(super) struct HttpsAcceptor {
-    pub(super) acceptor: ReloadingAcceptor,
+    pub(super) acceptor: ReloadingTlsAcceptor,
     is_forced: bool,
 }
 
@@ -21,7 +21,7 @@ impl HttpsAcceptor {
     /// Creates the acceptor and loads the certificates. Blocks on file I/O.
     pub(super) fn new(config: &ServerConfig) -> Result<Self, TlsError> {
         let client_auth = if config.admin.need_client_auth { ClientAuth::Need } else { ClientAuth::None };
-        let acceptor = ReloadingAcceptor::new(&TlsConfig { client_auth, ..config.tls.members.clone() })?;
+        let acceptor = ReloadingTlsAcceptor::new(&TlsConfig { client_auth, ..config.tls.members.clone() })?;
         Ok(HttpsAcceptor { acceptor, is_forced: config.admin.force_https })
     }
 

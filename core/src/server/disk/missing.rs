@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::storage::{self, DirLock, DurableStore, Error, MemberMarker};
+use crate::storage::{self, DirLock, DurableStore, Error, MemberMarkerFile};
 use crate::wire::Zxid;
 
 /// The interval between two periodic checks.
@@ -36,7 +36,7 @@ pub(crate) struct MissingFileStatus {
     /// Set by a graceful stop, to have the disk thread check the files once more before it exits.
     pub(crate) wants_final_check: AtomicBool,
     /// The marker files that should exist. The lock is held while one of them is written or removed.
-    markers: Mutex<Vec<MemberMarker>>,
+    markers: Mutex<Vec<MemberMarkerFile>>,
 }
 
 impl MissingFileStatus {
@@ -45,15 +45,15 @@ impl MissingFileStatus {
         self.found.load(Ordering::Acquire) > self.scrubbed.load(Ordering::Acquire)
     }
 
-    /// Calls [`MemberMarker::set`], and has the disk thread recreate the file for as long as it is set.
-    pub(crate) fn set_marker(&self, marker: MemberMarker, snapshot_dir: &Path, is_set: bool) -> Result<(), Error> {
+    /// Calls [`MemberMarkerFile::set`], and has the disk thread recreate the file for as long as it is set.
+    pub(crate) fn set_marker(&self, marker: MemberMarkerFile, snapshot_dir: &Path, is_set: bool) -> Result<(), Error> {
         let mut markers = self.markers();
         markers.retain(|other| *other != marker);
         markers.extend(is_set.then_some(marker));
         marker.set(disk().as_ref(), snapshot_dir, is_set)
     }
 
-    fn markers(&self) -> MutexGuard<'_, Vec<MemberMarker>> {
+    fn markers(&self) -> MutexGuard<'_, Vec<MemberMarkerFile>> {
         self.markers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -89,7 +89,7 @@ impl MissingFileCheck {
         let parents = [config.data_dir.clone(), config.data_log_dir.clone()];
         let original = with_version_dirs(&parents).map(|dir| id_of(&dir).ok());
         let (snapshot_dir, id_file) = (version_dir(&config.data_dir), config.data_dir.join("myid"));
-        status.markers().extend(MemberMarker::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists()));
+        status.markers().extend(MemberMarkerFile::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists()));
         let my_id = config.server_id.filter(|_| config.is_distributed() && id_file.exists()).map(|id| (id_file, id));
         let next_check = Instant::now() + CHECK_INTERVAL;
         MissingFileCheck {

@@ -45,7 +45,7 @@ pub(crate) struct ScrubberContext {
 }
 
 /// The state of the scrub thread.
-pub(crate) struct Scrubber {
+pub(crate) struct DiskScrubber {
     server: ScrubberContext,
     files: ScrubTarget,
     space: FreeDiskSpaceProbe,
@@ -68,14 +68,14 @@ enum ScrubRepairError {
     Storage(#[from] storage::Error),
 }
 
-impl Scrubber {
+impl DiskScrubber {
     /// Creates the scrubber. Returns `None` if scrubbing is off.
     pub(crate) fn new(config: &ServerConfig, server: ScrubberContext) -> Option<Self> {
         let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
         let files = ScrubTarget { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
         let bytes_per_second = f64::from(config.scrub_rate_kb.max(1)) * 1024.0;
         let (space, compression) = (FreeDiskSpaceProbe::new(config), config.snapshot_compression);
-        Some(Scrubber { server, files, space, compression, interval: config.scrub_interval?, bytes_per_second })
+        Some(DiskScrubber { server, files, space, compression, interval: config.scrub_interval?, bytes_per_second })
     }
 
     /// Scrubs until the server stops. The first pass waits too, because recovery has just read the files. A pass starts
@@ -213,7 +213,7 @@ impl Scrubber {
 
 /// Limits a pass to `scrub.rateInKb`.
 struct ScrubRateLimiter<'a> {
-    scrubber: &'a Scrubber,
+    scrubber: &'a DiskScrubber,
     /// The bytes read since the last sleep.
     unpaid_bytes: u64,
 }

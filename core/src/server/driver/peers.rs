@@ -13,7 +13,7 @@ use crate::server::config::directories::disk;
 use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
 use crate::server::context::throttle::WriteThrottle;
-use crate::server::disk::history::{LogHistoryReaders, LogRangeRequest};
+use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
 use crate::server::disk::missing::MissingFileStatus;
 use crate::server::disk::queue::DiskOperation;
 use crate::server::mailbox::{EventLoopStoppedError, LoopEvent, LoopEventSender};
@@ -40,7 +40,7 @@ pub(crate) struct LocalReconfigResources {
 pub(crate) struct ZabNetworkDriver {
     quorum: Arc<QuorumTransport>,
     received: Arc<ReceivedSnapshots>,
-    history: LogHistoryReaders,
+    history: LearnerLogReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
     own: LocalReconfigResources,
@@ -52,7 +52,7 @@ impl ZabNetworkDriver {
     pub(crate) fn new(
         quorum: Arc<QuorumTransport>,
         received: Arc<ReceivedSnapshots>,
-        (history, snapshot_size_factor): (LogHistoryReaders, f64),
+        (history, snapshot_size_factor): (LearnerLogReaders, f64),
         own: LocalReconfigResources,
     ) -> Self {
         ZabNetworkDriver { quorum, received, history, snapshot_size_factor, own, closed_links: Vec::new() }
@@ -128,7 +128,7 @@ impl ZabNetworkDriver {
                 self.quorum.disconnect(link);
             }
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
-                let marker = storage::MemberMarker::UnconfirmedCopy;
+                let marker = storage::MemberMarkerFile::UnconfirmedCopy;
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, is_copy) {
                     tracing::error!(%error, "cannot update the unconfirmedCopy file; stopping the server");
                     return Err(EventLoopStoppedError);
@@ -146,7 +146,7 @@ impl ZabNetworkDriver {
                 tracing::info!(version, members = list.join(" "), "ensemble configuration activated");
                 self.update_config_files(|files| files.activate(&members))?;
                 let has_other_voters = self.own.id.is_some_and(|id| members.has_other_participant(id));
-                let marker = storage::MemberMarker::EnsembleMember;
+                let marker = storage::MemberMarkerFile::EnsembleMember;
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, has_other_voters) {
                     tracing::warn!(%error, "cannot update the ensembleMember file");
                 }
@@ -403,7 +403,7 @@ mod tests {
         let write_throttle = WriteThrottle::new(&ServerConfig::default().throttle);
         let own =
             LocalReconfigResources { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };
-        ZabNetworkDriver::new(Arc::new(quorum), received, (LogHistoryReaders::new(location, events), 0.0), own)
+        ZabNetworkDriver::new(Arc::new(quorum), received, (LearnerLogReaders::new(location, events), 0.0), own)
     }
 
     /// Regression test: the replica delays `InstallSnapshot` until it has applied its backlog. If the link closed in

@@ -7,8 +7,8 @@ use std::time::Duration;
 use jiff::Timestamp;
 
 use crate::security::tls::{
-    CertificateExpiry, CertificateExpiryTracker, ClientAuth, OwnCertificateChecker, ReloadingAcceptor,
-    ReloadingConnector, TlsConfig,
+    CertificateExpiry, CertificateExpiryTracker, ClientAuth, OwnCertificateChecker, ReloadingTlsAcceptor,
+    ReloadingTlsConnector, TlsConfig,
 };
 use crate::server::quorum::QuorumTransport;
 use crate::server::{ServerConfig, ServerContext, ServerError};
@@ -69,10 +69,10 @@ impl ServerConfig {
     #[doc(hidden)]
     pub fn check_tls_stores(&self) -> Result<(), ServerError> {
         for (prefix, config) in configs_in_use(self) {
-            ReloadingAcceptor::new(&config).map_err(|error| ServerError::Tls { prefix, error })?;
+            ReloadingTlsAcceptor::new(&config).map_err(|error| ServerError::Tls { prefix, error })?;
         }
         if has_quorum_tls(self) {
-            ReloadingConnector::new(&self.tls.members)
+            ReloadingTlsConnector::new(&self.tls.members)
                 .map_err(|error| ServerError::Tls { prefix: "ssl.quorum", error })?;
         }
         Ok(())

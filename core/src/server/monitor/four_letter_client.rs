@@ -11,7 +11,7 @@ use crate::security::tls::{TlsConfig, TlsError};
 use crate::wire::{HostPort, frame};
 
 #[cfg(feature = "tls")]
-use crate::security::tls::{ReloadingConnector, TlsHandshakeFailureReason};
+use crate::security::tls::{ReloadingTlsConnector, TlsHandshakeFailureReason};
 
 /// Maximum response size in bytes. Enough for the `cons` output of about 40,000 connections.
 const MAX_RESPONSE_BYTES: u64 = 8 << 20;
@@ -23,7 +23,7 @@ pub enum FourLetterClient {
     Plain,
     /// Connects with TLS.
     #[cfg(feature = "tls")]
-    Tls(ReloadingConnector),
+    Tls(ReloadingTlsConnector),
 }
 
 impl FourLetterClient {
@@ -32,7 +32,7 @@ impl FourLetterClient {
         match properties.map(TlsConfig::from_properties).transpose()?.flatten() {
             None => Ok(FourLetterClient::Plain),
             #[cfg(feature = "tls")]
-            Some(config) => ReloadingConnector::new(&config).map(FourLetterClient::Tls),
+            Some(config) => ReloadingTlsConnector::new(&config).map(FourLetterClient::Tls),
             #[cfg(not(feature = "tls"))]
             Some(_) => Err(TlsError::NotBuilt),
         }

@@ -14,8 +14,8 @@ use crate::wire::frame;
 
 #[cfg(feature = "tls")]
 use crate::security::tls::{
-    ReloadingAcceptor, ReloadingConnector, TlsConfig, TlsHandshakeFailureReason, TlsStream, certificate_matches_peer,
-    peer_certificate,
+    ReloadingTlsAcceptor, ReloadingTlsConnector, TlsConfig, TlsHandshakeFailureReason, TlsStream,
+    certificate_matches_peer, peer_certificate,
 };
 
 /// A plaintext or TLS connection between members.
@@ -37,14 +37,14 @@ const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 pub(super) enum PeerSecurity {
     Plain,
     #[cfg(feature = "tls")]
-    Tls(Box<PeerTls>),
+    Tls(Box<QuorumTlsContext>),
 }
 
 #[cfg(feature = "tls")]
 #[allow(clippy::struct_excessive_bools, reason = "each is a switch of zoo.cfg, independent of the others")]
-pub(super) struct PeerTls {
-    acceptor: ReloadingAcceptor,
-    connector: ReloadingConnector,
+pub(super) struct QuorumTlsContext {
+    acceptor: ReloadingTlsAcceptor,
+    connector: ReloadingTlsConnector,
     /// Whether outgoing connections use TLS (`sslQuorum`).
     tls_outgoing: bool,
     /// Whether incoming plaintext connections are accepted (`portUnification`).
@@ -66,9 +66,9 @@ impl PeerSecurity {
         let failed = |error| ServerError::Tls { prefix: "ssl.quorum", error };
         // Hostnames are verified after the handshake, when the peer's IP address is known.
         let dialling = TlsConfig { verify_server_names: false, ..config.members.clone() };
-        Ok(PeerSecurity::Tls(Box::new(PeerTls {
-            acceptor: ReloadingAcceptor::new(&config.members).map_err(failed)?,
-            connector: ReloadingConnector::new(&dialling).map_err(failed)?,
+        Ok(PeerSecurity::Tls(Box::new(QuorumTlsContext {
+            acceptor: ReloadingTlsAcceptor::new(&config.members).map_err(failed)?,
+            connector: ReloadingTlsConnector::new(&dialling).map_err(failed)?,
             tls_outgoing: config.quorum,
             accepts_plaintext: config.quorum_port_unification,
             verify_server_names: config.members.verify_server_names,
@@ -133,7 +133,7 @@ impl PeerSecurity {
 }
 
 #[cfg(feature = "tls")]
-impl PeerTls {
+impl QuorumTlsContext {
     async fn accept(&self, stream: TcpStream, remote: SocketAddr, hosts: &[String]) -> io::Result<PeerStream> {
         let mut first = [0];
         if self.accepts_plaintext && (stream.peek(&mut first).await? == 0 || first != [TLS_HANDSHAKE_BYTE]) {

@@ -333,15 +333,15 @@ mod tests {
     use crate::wire::proto::PathRecord;
     use crate::wire::{Id, Zxid};
 
-    struct Fixture {
+    struct HeavyHittersFixture {
         tracker: ActivityTracker,
         batch: ConnectionActivityCounts,
         windows: ActivitySketchWindows,
     }
 
-    impl Fixture {
+    impl HeavyHittersFixture {
         fn new() -> Self {
-            Fixture {
+            HeavyHittersFixture {
                 tracker: ActivityTracker::new(true, 0),
                 batch: ConnectionActivityCounts::default(),
                 windows: ActivitySketchWindows::default(),
@@ -393,8 +393,8 @@ mod tests {
 
     #[test]
     fn memory_stays_flat_with_a_million_distinct_paths_and_clients() {
-        let (mut fixture, mut distinct) = (Fixture::new(), 0);
-        let mut run = |fixture: &mut Fixture, seconds: usize, per_second: usize| {
+        let (mut fixture, mut distinct) = (HeavyHittersFixture::new(), 0);
+        let mut run = |fixture: &mut HeavyHittersFixture, seconds: usize, per_second: usize| {
             for _ in 0..seconds {
                 for request in 0..per_second {
                     distinct += 1;
@@ -425,7 +425,7 @@ mod tests {
 
     #[test]
     fn each_measure_keeps_its_own_heaviest_entries_and_paths_add_up() {
-        let mut fixture = Fixture::new();
+        let mut fixture = HeavyHittersFixture::new();
         for session in 10..210 {
             fixture.send(session, OpCodeMetricGroup::GetData, format!("/a/{session}"), 100);
             fixture.send(session, OpCodeMetricGroup::GetData, format!("/a/{session}"), 100);
@@ -447,7 +447,7 @@ mod tests {
 
     #[test]
     fn writer_that_causes_the_watch_events_outweighs_a_more_frequent_one() {
-        let mut fixture = Fixture::new();
+        let mut fixture = HeavyHittersFixture::new();
         (0..20).for_each(|_| fixture.send(1, OpCodeMetricGroup::SetAcl, "/config".to_owned(), 100));
         fixture.tracker.record_trigger(99, "/config", 300);
         fixture.end_second();
@@ -457,7 +457,7 @@ mod tests {
 
     #[test]
     fn traffic_leaves_the_short_window_and_then_the_long_one() {
-        let mut fixture = Fixture::new();
+        let mut fixture = HeavyHittersFixture::new();
         fixture.send(1, OpCodeMetricGroup::GetData, "/once".to_owned(), 100);
         let mut listed_after = |seconds: usize| {
             (0..seconds).for_each(|_| fixture.end_second());

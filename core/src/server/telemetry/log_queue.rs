@@ -8,15 +8,15 @@ use std::time::Duration;
 ///
 /// A full queue drops its oldest entries and counts them, so the error with which a server exits is never dropped.
 #[derive(Debug)]
-pub struct LogQueue<T> {
+pub struct LogMessageQueue<T> {
     capacity: usize,
-    state: Mutex<LogQueueState<T>>,
+    state: Mutex<LogMessageQueueState<T>>,
     /// Notified when the queue stops being empty, when it has been written completely, and when it is closed.
     changed: Condvar,
 }
 
 #[derive(Debug)]
-struct LogQueueState<T> {
+struct LogMessageQueueState<T> {
     /// The entries, each with its size.
     entries: VecDeque<(T, usize)>,
     total_size: usize,
@@ -26,12 +26,17 @@ struct LogQueueState<T> {
     is_closed: bool,
 }
 
-impl<T> LogQueue<T> {
+impl<T> LogMessageQueue<T> {
     /// Creates a queue that holds entries with a total size of `capacity`, or a single larger entry.
     pub const fn new(capacity: usize) -> Self {
-        let state =
-            LogQueueState { entries: VecDeque::new(), total_size: 0, dropped: 0, is_writing: false, is_closed: false };
-        LogQueue { capacity, state: Mutex::new(state), changed: Condvar::new() }
+        let state = LogMessageQueueState {
+            entries: VecDeque::new(),
+            total_size: 0,
+            dropped: 0,
+            is_writing: false,
+            is_closed: false,
+        };
+        LogMessageQueue { capacity, state: Mutex::new(state), changed: Condvar::new() }
     }
 
     /// Appends an entry. `size` has the same unit as the capacity.
@@ -74,17 +79,17 @@ impl<T> LogQueue<T> {
 
     /// Blocks until all entries are written. Returns `false` if that takes longer than `timeout`.
     pub fn flush(&self, timeout: Duration) -> bool {
-        let is_busy = |state: &mut LogQueueState<T>| state.is_writing || !state.entries.is_empty();
+        let is_busy = |state: &mut LogMessageQueueState<T>| state.is_writing || !state.entries.is_empty();
         self.changed.wait_timeout_while(self.state(), timeout, is_busy).is_ok_and(|(_state, wait)| !wait.timed_out())
     }
 
-    /// Makes [`LogQueue::run`] return once the queue is empty.
+    /// Makes [`LogMessageQueue::run`] return once the queue is empty.
     pub(super) fn close(&self) {
         self.state().is_closed = true;
         self.changed.notify_all();
     }
 
-    fn state(&self) -> MutexGuard<'_, LogQueueState<T>> {
+    fn state(&self) -> MutexGuard<'_, LogMessageQueueState<T>> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -95,7 +100,7 @@ mod tests {
 
     #[test]
     fn full_queue_drops_and_counts_its_oldest_entries() {
-        let (queue, mut written) = (LogQueue::new(10), Vec::new());
+        let (queue, mut written) = (LogMessageQueue::new(10), Vec::new());
         for line in ["one", "two", "three", "four", "fatal"] {
             queue.push(line, line.len());
         }

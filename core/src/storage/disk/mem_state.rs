@@ -16,11 +16,11 @@ pub(super) struct SparseFileContent {
 pub(super) struct MemFile {
     pub(super) live: SparseFileContent,
     durable: SparseFileContent,
-    unsynced: Vec<FileChange>,
+    unsynced: Vec<MemFileChange>,
 }
 
 #[derive(Debug, Clone)]
-enum FileChange {
+enum MemFileChange {
     Write { offset: u64, bytes: Vec<u8> },
     SetLen(u64),
 }
@@ -71,9 +71,9 @@ impl SparseFileContent {
         if offset < self.bytes.len() as u64 { offset } else { self.len.max(offset) }
     }
 
-    fn apply(&mut self, change: &FileChange) {
+    fn apply(&mut self, change: &MemFileChange) {
         match change {
-            FileChange::Write { offset, bytes } => {
+            MemFileChange::Write { offset, bytes } => {
                 let (start, end) = (*offset as usize, *offset as usize + bytes.len());
                 if self.bytes.len() < end {
                     self.bytes.resize(end, 0);
@@ -81,7 +81,7 @@ impl SparseFileContent {
                 self.bytes[start..end].copy_from_slice(bytes);
                 self.len = self.len.max(end as u64);
             }
-            FileChange::SetLen(len) => {
+            MemFileChange::SetLen(len) => {
                 self.bytes.truncate(*len as usize);
                 self.len = *len;
             }
@@ -90,7 +90,7 @@ impl SparseFileContent {
 }
 
 impl MemFile {
-    fn change(&mut self, change: FileChange) {
+    fn change(&mut self, change: MemFileChange) {
         self.live.apply(&change);
         self.unsynced.push(change);
     }
@@ -119,7 +119,7 @@ impl MemDiskState {
             return Err(io::ErrorKind::NotFound.into());
         }
         if let Ok(inode) = self.inode(path) {
-            self.file_mut(inode)?.change(FileChange::SetLen(0));
+            self.file_mut(inode)?.change(MemFileChange::SetLen(0));
             return Ok(inode);
         }
         let inode = self.new_file(MemFile::default());
@@ -132,20 +132,20 @@ impl MemDiskState {
         // A failed write may still have written part of the data.
         let written = if result.is_ok() { bytes.len() } else { bytes.len() / 2 };
         let bytes = bytes[..written].to_vec();
-        self.file_mut(inode)?.change(FileChange::Write { offset, bytes });
+        self.file_mut(inode)?.change(MemFileChange::Write { offset, bytes });
         result
     }
 
     /// Writes a few bytes within one page. Unlike with `write`, an injected fault leaves the file unchanged.
     pub(super) fn overwrite(&mut self, inode: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_fault()?;
-        self.file_mut(inode)?.change(FileChange::Write { offset, bytes: bytes.to_vec() });
+        self.file_mut(inode)?.change(MemFileChange::Write { offset, bytes: bytes.to_vec() });
         Ok(())
     }
 
     pub(super) fn set_len(&mut self, inode: u64, len: u64) -> io::Result<()> {
         self.check_fault()?;
-        self.file_mut(inode)?.change(FileChange::SetLen(len));
+        self.file_mut(inode)?.change(MemFileChange::SetLen(len));
         Ok(())
     }
 
@@ -260,10 +260,10 @@ impl MemFile {
             for change in changes.iter().take(kept) {
                 self.durable.apply(change);
             }
-            if let Some(FileChange::Write { offset, bytes }) = changes.get(kept) {
+            if let Some(MemFileChange::Write { offset, bytes }) = changes.get(kept) {
                 let torn = choose(bytes.len() as u64) as usize;
                 self.durable
-                    .apply(&FileChange::Write { offset: *offset, bytes: bytes[..torn.min(bytes.len())].to_vec() });
+                    .apply(&MemFileChange::Write { offset: *offset, bytes: bytes[..torn.min(bytes.len())].to_vec() });
             }
         }
         self.live = self.durable.clone();

@@ -101,14 +101,14 @@ enum RecordReadError {
 }
 
 /// A record with a valid length and end marker. Its checksum may still be wrong.
-struct RawRecord {
+struct RawLogRecord {
     zxid: Zxid,
     bytes: Bytes,
     /// Whether the stored checksum matches the bytes.
     checksum_ok: bool,
 }
 
-impl RawRecord {
+impl RawLogRecord {
     /// Returns the size of the record in the file, including its framing.
     fn length(&self) -> u64 {
         (RECORD_HEADER_BYTES + self.bytes.len() + 1) as u64
@@ -218,7 +218,7 @@ impl LogReader {
     /// invalid.
     fn next_checked(
         &mut self,
-        reject: impl Fn(&RawRecord) -> Option<&'static str>,
+        reject: impl Fn(&RawLogRecord) -> Option<&'static str>,
     ) -> Result<Option<(LogFileTxn, bool)>, Error> {
         match self.try_next(&reject) {
             // If the file is still being written, the read buffer may hold stale zeros where there are now records.
@@ -233,7 +233,7 @@ impl LogReader {
 
     fn try_next(
         &mut self,
-        reject: impl Fn(&RawRecord) -> Option<&'static str>,
+        reject: impl Fn(&RawLogRecord) -> Option<&'static str>,
     ) -> Result<Option<(LogFileTxn, bool)>, Error> {
         if self.end.is_some() {
             return Ok(None);
@@ -265,7 +265,7 @@ impl LogReader {
 
     /// Returns whether an identical record occurs earlier in the file. A ZooKeeper 3.8.0 follower may log the
     /// transactions of a sync twice.
-    fn is_duplicate(&mut self, record: &RawRecord) -> Result<bool, Error> {
+    fn is_duplicate(&mut self, record: &RawLogRecord) -> Result<bool, Error> {
         let mut originals = match self.originals.take() {
             Some(originals) if originals.last < record.zxid => originals,
             _ => Box::new(LogReader::open(&self.disk, &self.path, self.max_entry)?),
@@ -292,10 +292,10 @@ impl LogReader {
         Ok(())
     }
 
-    fn accept(&mut self, record: RawRecord) -> (LogFileTxn, bool) {
+    fn accept(&mut self, record: RawLogRecord) -> (LogFileTxn, bool) {
         let offset = self.offset;
         self.offset += record.length();
-        let RawRecord { zxid, bytes, checksum_ok } = record;
+        let RawLogRecord { zxid, bytes, checksum_ok } = record;
         self.last = zxid;
         (LogFileTxn { zxid, bytes, offset, path: self.path.clone() }, checksum_ok)
     }
@@ -323,7 +323,7 @@ impl LogReader {
         Err(Error::corrupt(&self.path, 0, "it is not a transaction log"))
     }
 
-    fn read_record(&mut self) -> Result<RawRecord, RecordReadError> {
+    fn read_record(&mut self) -> Result<RawLogRecord, RecordReadError> {
         let left = self.file_len - self.offset;
         if left < RECORD_HEADER_BYTES as u64 {
             return Err(InvalidRecordReason::MaybeTorn("the record header is incomplete").into());
@@ -354,7 +354,9 @@ impl LogReader {
         entry.truncate(length);
         let checksum_ok = checksum::compute(&entry) == expected;
         match zxid_of(&entry) {
-            Some(zxid) if checksum_ok || zxid > self.last => Ok(RawRecord { zxid, bytes: entry.freeze(), checksum_ok }),
+            Some(zxid) if checksum_ok || zxid > self.last => {
+                Ok(RawLogRecord { zxid, bytes: entry.freeze(), checksum_ok })
+            }
             _ if !checksum_ok => Err(InvalidRecordReason::MaybeTorn("the checksum is wrong").into()),
             _ => {
                 Err(InvalidRecordReason::Corrupt(format!("a transaction of {length} bytes is too short").into()).into())

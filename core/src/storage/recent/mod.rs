@@ -19,7 +19,7 @@ use crate::wire::Zxid;
 
 /// The last entries of a transaction log.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct RecentLogEntries {
+pub struct RecentTxnLogEntries {
     /// The zxid that precedes the first entry. If `entries` is empty, the zxid at which they were requested to end.
     pub before: Zxid,
     /// The encoded entries, in zxid order and without gaps.
@@ -42,7 +42,7 @@ pub fn recent_entries(
     max_entries: usize,
     max_bytes: usize,
     max_entry_bytes: usize,
-) -> Result<RecentLogEntries, Error> {
+) -> Result<RecentTxnLogEntries, Error> {
     let known_zxids = LogGapDetector::read(disk.as_ref(), snap_dir)?;
     let mut collector =
         LogTailCollector { known_zxids, before: through, entries: VecDeque::new(), max_entries, max_bytes };
@@ -169,7 +169,7 @@ impl LogTailCollector {
         file.covers_whole_file
     }
 
-    fn finish(mut self, through: Zxid) -> RecentLogEntries {
+    fn finish(mut self, through: Zxid) -> RecentTxnLogEntries {
         match self.entries.front() {
             None => self.before = through,
             // The first entry's predecessor was not read. Derive it from the zxid, or else use the first entry as
@@ -182,7 +182,7 @@ impl LogTailCollector {
             },
             Some(_) => {}
         }
-        RecentLogEntries { before: self.before, entries: self.entries.into() }
+        RecentTxnLogEntries { before: self.before, entries: self.entries.into() }
     }
 }
 

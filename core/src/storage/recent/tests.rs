@@ -38,7 +38,7 @@ fn zxids_in_epoch(epoch: u32, counters: std::ops::RangeInclusive<u32>) -> Vec<Zx
     counters.map(|counter| Zxid::new(epoch, counter)).collect()
 }
 
-/// Returns `RecentLogEntries::before` and the zxids of the entries.
+/// Returns `RecentTxnLogEntries::before` and the zxids of the entries.
 fn recent(disk: &Arc<dyn Disk>, through: Zxid, max_entries: usize, max_bytes: usize) -> (Zxid, Vec<Zxid>) {
     let (snap, log) = (Path::new(SNAP), Path::new(LOG));
     let found = recent_entries(disk, snap, log, through, max_entries, max_bytes, LIMIT).unwrap();

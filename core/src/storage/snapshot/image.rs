@@ -10,7 +10,7 @@ use super::reader::{SnapshotDigest, SnapshotReader};
 use crate::state::tree::{DataTree, TreeLoadError, TreeLoader};
 use crate::storage::compression::Compression;
 use crate::storage::read_ahead::{BATCH_BYTES, read_ahead};
-use crate::storage::stream_decoder::{StreamDecoder, UnbufferedChecksumReader};
+use crate::storage::stream_decoder::{JuteStreamDecoder, UnbufferedChecksumReader};
 use crate::storage::{Disk, Error, SnapshotFile};
 use crate::wire::Zxid;
 
@@ -85,7 +85,7 @@ pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) 
 /// Returns [`Error::Corrupt`] with an offset into the stream, or [`Error::Io`].
 pub fn read_stream(reader: impl Read, zxid: Zxid, max_length: usize, seed: u64) -> Result<SnapshotImage, Error> {
     let stream = Path::new("the leader's snapshot");
-    let mut input = StreamDecoder::new(UnbufferedChecksumReader::new(reader), max_length);
+    let mut input = JuteStreamDecoder::new(UnbufferedChecksumReader::new(reader), max_length);
     let (mut body, mut builder) = (SnapshotBodyDecoder::new(), SnapshotImageBuilder::new(seed));
     while let Some(item) = body.next(&mut input).map_err(|failure| to_storage_error(failure, stream))? {
         let added = builder.add(&item, body.data());

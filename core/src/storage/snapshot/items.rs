@@ -5,7 +5,7 @@ use std::path::Path;
 
 use super::body::END_MARKER;
 use crate::storage::Error;
-use crate::storage::stream_decoder::{ChecksumRead, StreamDecodeError, StreamDecoder};
+use crate::storage::stream_decoder::{ChecksumRead, JuteStreamDecoder, StreamDecodeError};
 use crate::wire::{Acl, StatPersisted};
 
 /// One element of a snapshot. Sessions come first, then ACLs, then znodes.
@@ -70,7 +70,7 @@ impl SnapshotBodyDecoder {
     /// Returns the next item, or `None` after the last znode.
     pub(super) fn next<S: ChecksumRead>(
         &mut self,
-        input: &mut StreamDecoder<S>,
+        input: &mut JuteStreamDecoder<S>,
     ) -> Result<Option<SnapshotItem>, StreamDecodeError> {
         loop {
             match &mut self.section {
@@ -98,7 +98,7 @@ impl SnapshotBodyDecoder {
 
     fn node<S: ChecksumRead>(
         &mut self,
-        input: &mut StreamDecoder<S>,
+        input: &mut JuteStreamDecoder<S>,
     ) -> Result<Option<SnapshotItem>, StreamDecodeError> {
         let path = input.string(&mut self.path)?;
         if path == END_MARKER {

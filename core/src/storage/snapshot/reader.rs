@@ -8,7 +8,7 @@ use bytes::Bytes;
 
 use super::body::END_MARKER;
 use super::items::{SnapshotBodyDecoder, SnapshotItem, to_storage_error};
-use crate::storage::stream_decoder::{BufferedChecksumReader, ChecksumRead, StreamDecodeError, StreamDecoder};
+use crate::storage::stream_decoder::{BufferedChecksumReader, ChecksumRead, JuteStreamDecoder, StreamDecodeError};
 use crate::storage::{Disk, Error, SnapshotFile, checksum};
 use crate::wire::Zxid;
 use crate::wire::jute::JuteReader;
@@ -32,7 +32,7 @@ pub struct SnapshotDigest {
 /// A streaming reader for a snapshot file. The checksums are at the end of the file, so items are unverified until
 /// then.
 pub struct SnapshotReader {
-    input: StreamDecoder<BufferedChecksumReader<BufReader<Box<dyn Read + Send>>>>,
+    input: JuteStreamDecoder<BufferedChecksumReader<BufReader<Box<dyn Read + Send>>>>,
     body: SnapshotBodyDecoder,
     path: PathBuf,
     digest: Option<SnapshotDigest>,
@@ -51,7 +51,7 @@ impl SnapshotReader {
         if let Some(format) = file.compression {
             reader = BufReader::with_capacity(READ_BUFFER_BYTES, format.decoder(reader));
         }
-        let mut input = StreamDecoder::new(BufferedChecksumReader::new(reader), max_length);
+        let mut input = JuteStreamDecoder::new(BufferedChecksumReader::new(reader), max_length);
         read_header(&mut input).map_err(|failure| to_storage_error(failure, &path))?;
         Ok(SnapshotReader { input, body: SnapshotBodyDecoder::new(), path, digest: None, at_end: false })
     }
@@ -97,7 +97,7 @@ impl fmt::Debug for SnapshotReader {
     }
 }
 
-fn read_header<S: ChecksumRead>(input: &mut StreamDecoder<S>) -> Result<(), StreamDecodeError> {
+fn read_header<S: ChecksumRead>(input: &mut JuteStreamDecoder<S>) -> Result<(), StreamDecodeError> {
     if input.int()? != SNAPSHOT_MAGIC {
         return Err(StreamDecodeError::at(0, "it is not a snapshot"));
     }
@@ -108,7 +108,7 @@ fn read_header<S: ChecksumRead>(input: &mut StreamDecoder<S>) -> Result<(), Stre
     Ok(())
 }
 
-fn read_end<S: ChecksumRead>(input: &mut StreamDecoder<S>) -> Result<Option<SnapshotDigest>, StreamDecodeError> {
+fn read_end<S: ChecksumRead>(input: &mut JuteStreamDecoder<S>) -> Result<Option<SnapshotDigest>, StreamDecodeError> {
     let expected = input.checksum();
     if input.long()? != expected {
         return Err(input.format_error("the checksum is wrong"));
@@ -121,7 +121,9 @@ fn read_end<S: ChecksumRead>(input: &mut StreamDecoder<S>) -> Result<Option<Snap
 
 /// Reads the optional trailer after the first checksum: a digest, the last zxid, or both, each followed by its own
 /// seal. Only the trailer's length indicates which parts are present.
-fn read_trailer<S: ChecksumRead>(input: &mut StreamDecoder<S>) -> Result<Option<SnapshotDigest>, StreamDecodeError> {
+fn read_trailer<S: ChecksumRead>(
+    input: &mut JuteStreamDecoder<S>,
+) -> Result<Option<SnapshotDigest>, StreamDecodeError> {
     const ZXID: usize = 8 + SEAL_BYTES;
     const DIGEST: usize = 20 + SEAL_BYTES;
     /// Maximum trailer size. It is generous because a version 1 digest is a variable-length string.

@@ -37,7 +37,7 @@ pub enum OperatorAction {
 
 records! {
     /// The request rate limit of one identity.
-    pub struct RateLimit {
+    pub struct IdentityRateLimit {
         /// The identity, such as `digest:app`.
         pub identity: String,
         /// Requests per second on each member.
@@ -52,7 +52,7 @@ records! {
         /// Text for the operator: the result, or the cause of the failure and the next step.
         pub message: String,
         /// The limits, in the response to [`OperatorAction::ListRateLimits`].
-        pub limits: Vec<RateLimit>,
+        pub limits: Vec<IdentityRateLimit>,
     }
 }
 

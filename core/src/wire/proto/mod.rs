@@ -10,7 +10,7 @@ mod watch;
 mod znode;
 
 pub use acl::{AuthPacket, ClientInfo, GetAclResponse, SaslToken, SetAclRequest, WhoAmIResponse};
-pub use action::{OperatorAction, OperatorActionResponse, RateLimit};
+pub use action::{IdentityRateLimit, OperatorAction, OperatorActionResponse};
 pub use connect::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
 pub use extension::{
     ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, KEEPER_FEATURE_FLAGS_PATH, MEMBER_EXTENSIONS_PATH,

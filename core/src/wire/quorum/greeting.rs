@@ -31,7 +31,7 @@ pub struct ElectionGreeting {
 /// An invalid election greeting. The connection must be closed.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum GreetingError {
+pub enum ElectionGreetingError {
     /// The first field is neither a server id nor a known protocol version.
     #[error("unknown election protocol version {0}")]
     UnknownVersion(
@@ -57,15 +57,15 @@ impl ElectionGreeting {
     /// incomplete.
     ///
     /// # Errors
-    /// Returns [`GreetingError`] if the bytes are not a valid greeting.
-    pub fn take(input: &mut BytesMut) -> Result<Option<Self>, GreetingError> {
+    /// Returns [`ElectionGreetingError`] if the bytes are not a valid greeting.
+    pub fn take(input: &mut BytesMut) -> Result<Option<Self>, ElectionGreetingError> {
         let Some(version) = long_at(input, 0) else { return Ok(None) };
         if version >= 0 {
             input.advance(8);
             return Ok(Some(ElectionGreeting { server_id: version, addresses: Vec::new(), multi_address: false }));
         }
         if version != SINGLE_ADDRESS_VERSION && version != MULTI_ADDRESS_VERSION {
-            return Err(GreetingError::UnknownVersion(version));
+            return Err(ElectionGreetingError::UnknownVersion(version));
         }
         let (Some(server_id), Some(length)) = (long_at(input, 8), input.get(16..).and_then(<[u8]>::first_chunk::<4>))
         else {
@@ -74,7 +74,7 @@ impl ElectionGreeting {
         let length = i32::from_be_bytes(*length);
         let bytes = usize::try_from(length).unwrap_or_default();
         if bytes == 0 || bytes > MAX_GREETING_ADDRESS_BYTES {
-            return Err(GreetingError::BadLength(length));
+            return Err(ElectionGreetingError::BadLength(length));
         }
         let Some(text) = input.get(HEADER_BYTES..HEADER_BYTES + bytes) else { return Ok(None) };
         let text = String::from_utf8_lossy(text);
@@ -101,8 +101,8 @@ fn long_at(input: &[u8], at: usize) -> Option<i64> {
 }
 
 /// Parses `host:port`, where an IPv6 host must be in brackets.
-fn parse_address(text: &str) -> Result<HostPort, GreetingError> {
-    let bad = || GreetingError::BadAddress(text.to_owned());
+fn parse_address(text: &str) -> Result<HostPort, ElectionGreetingError> {
+    let bad = || ElectionGreetingError::BadAddress(text.to_owned());
     let (host, port) = text.rsplit_once(':').ok_or_else(bad)?;
     let inner = host.strip_prefix('[').and_then(|host| host.strip_suffix(']'));
     let host = inner.unwrap_or(host);
@@ -138,13 +138,13 @@ mod tests {
             ElectionGreeting::take(&mut input)
         };
         for length in [0, -1, 2049] {
-            assert_eq!(with(length, ""), Err(GreetingError::BadLength(length)));
+            assert_eq!(with(length, ""), Err(ElectionGreetingError::BadLength(length)));
         }
         for text in ["a", ":1", "a:70000", "a:1|b:2", "fe80::1:2", "[::1:2"] {
-            assert_eq!(with(text.len() as i32, text), Err(GreetingError::BadAddress(text.to_owned())));
+            assert_eq!(with(text.len() as i32, text), Err(ElectionGreetingError::BadAddress(text.to_owned())));
         }
         let mut unknown = BytesMut::from(&[0xff; 20][..]);
-        assert_eq!(ElectionGreeting::take(&mut unknown), Err(GreetingError::UnknownVersion(-1)));
+        assert_eq!(ElectionGreeting::take(&mut unknown), Err(ElectionGreetingError::UnknownVersion(-1)));
     }
 
     proptest! {

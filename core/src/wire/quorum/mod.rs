@@ -13,7 +13,7 @@ mod tests;
 
 pub use auth::{InvalidQuorumAuthPacket, QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
 pub use digest::{DigestVerdict, DigestVote, TreeDigestMessage, version_flags};
-pub use greeting::{ElectionGreeting, GreetingError, MAX_GREETING_ADDRESS_BYTES};
+pub use greeting::{ElectionGreeting, ElectionGreetingError, MAX_GREETING_ADDRESS_BYTES};
 pub use notification::{MAX_NOTIFICATION_BYTES, ServerState, VoteNotification};
 pub use packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};
 pub use stream::{QuorumPacketError, missing_packet_bytes, take_packet};

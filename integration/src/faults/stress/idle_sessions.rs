@@ -47,10 +47,10 @@ pub struct HoldSessionsArgs {
 
 /// Child processes that hold idle sessions. They are killed on drop.
 #[derive(Debug)]
-pub struct IdleSessionProcesses(Vec<SessionHolderProcess>);
+pub struct IdleSessionProcesses(Vec<IdleSessionProcess>);
 
 #[derive(Debug)]
-struct SessionHolderProcess {
+struct IdleSessionProcess {
     child: KillOnDrop,
     stdin: ChildStdin,
     stdout: BufReader<ChildStdout>,
@@ -76,7 +76,7 @@ impl IdleSessionProcesses {
             let piped = child.stdin.take().zip(child.stdout.take());
             let (stdin, stdout) =
                 piped.ok_or_else(|| io::Error::other("the child process has no stdin or stdout pipe"))?;
-            processes.push(SessionHolderProcess { child: KillOnDrop(child), stdin, stdout: BufReader::new(stdout) });
+            processes.push(IdleSessionProcess { child: KillOnDrop(child), stdin, stdout: BufReader::new(stdout) });
         }
         let mut processes = IdleSessionProcesses(processes);
         processes.expect_from_all("open")?;
@@ -114,7 +114,7 @@ impl IdleSessionProcesses {
     }
 }
 
-impl SessionHolderProcess {
+impl IdleSessionProcess {
     fn read_line(&mut self) -> io::Result<String> {
         let mut line = String::new();
         self.stdout.read_line(&mut line)?;

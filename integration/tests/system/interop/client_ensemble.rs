@@ -3,7 +3,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Client, EventKind, ReconfigBuilder, State};
+use menagerie_core::client::{Client, ReconfigBuilder, SessionState, WatchedEventKind};
 use menagerie_core::wire::{CreateMode, ErrorCode, digest_id};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
@@ -37,7 +37,7 @@ async fn scenario(ensemble: &mut ProcessEnsemble) -> TestResult {
     })?;
     let builder = Client::builder().hosts(ensemble.connect_string()).session_timeout(Duration::from_mins(1));
     let client = builder.clone().allow_read_only(true).connect_timeout(TEST_TIMEOUT).connect().await?;
-    assert_eq!(client.state(), State::ConnectedReadOnly);
+    assert_eq!(client.state(), SessionState::ConnectedReadOnly);
     assert!(client.exists("/zookeeper").await?.is_some());
     let refused = client.create("/a", "", CreateMode::Ephemeral).await;
     assert!(refused.is_err_and(|error| error.is_read_only() && !error.may_have_applied()));
@@ -50,11 +50,11 @@ async fn scenario(ensemble: &mut ProcessEnsemble) -> TestResult {
     );
 
     ensemble.member_mut(2).start()?;
-    client.states().wait_for(|state| state == State::Connected).await;
+    client.states().wait_for(|state| state == SessionState::Connected).await;
     assert_ne!(client.session_id(), read_only_session, "the read-only session must be replaced by a global one");
     let made = client.create("/a", "", CreateMode::Ephemeral).await?;
     assert_eq!(made.stat.ephemeral_owner, client.session_id());
-    assert_eq!(created.changed().await.kind, EventKind::NodeCreated);
+    assert_eq!(created.changed().await.kind, WatchedEventKind::NodeCreated);
 
     let app = client.chroot("/app")?;
     let (members, stat, watch) = app.config_and_watch().await?;
@@ -71,7 +71,7 @@ async fn scenario(ensemble: &mut ProcessEnsemble) -> TestResult {
     assert_eq!(fewer.members.keys().copied().collect::<Vec<_>>(), [1, 2]);
     assert!(fewer.version > members.version && changed.mzxid > stat.mzxid);
     let event = watch.changed().await;
-    assert_eq!((event.kind, event.path.as_str()), (EventKind::NodeDataChanged, "/zookeeper/config"));
+    assert_eq!((event.kind, event.path.as_str()), (WatchedEventKind::NodeDataChanged, "/zookeeper/config"));
     let (again, _) = app.reconfigure(&ReconfigBuilder::whole(members)).await?;
     assert_eq!(again.members.len(), 3);
     client.close().await?;

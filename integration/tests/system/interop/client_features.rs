@@ -4,8 +4,8 @@
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{
-    AddWatchMode, Client, CreateOptions, EnsembleConfig, EventKind, MultiOpOutcome, MultiReadOutcome, ReconfigBuilder,
-    SessionCredentials, State, Version,
+    AddWatchMode, Client, CreateOptions, EnsembleConfig, MultiOpOutcome, MultiReadOutcome, ReconfigBuilder,
+    SessionCredentials, SessionState, Version, WatchedEventKind,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, Perms, Zxid};
 use menagerie_integration::TestResult;
@@ -96,20 +96,20 @@ async fn chroot(mut server: ServerProcess) -> TestResult {
     let mut recursive = app.watch("/", AddWatchMode::PersistentRecursive).await?;
     restart(&mut server)?;
     let resynced = recursive.next().await.ok_or("the stream has ended")?;
-    assert_eq!((resynced.kind, resynced.path.as_str()), (EventKind::Resynced, "/"));
+    assert_eq!((resynced.kind, resynced.path.as_str()), (WatchedEventKind::Resynced, "/"));
     root_client.set_data("/app/dir", "x", Version::Any).await?;
     root_client.create("/app/missing", "", CreateMode::Persistent).await?;
     root_client.create("/app/dir/new", "", CreateMode::Persistent).await?;
     let events = [data.changed().await, missing.changed().await, children.changed().await];
     let events = events.map(|event| (event.kind, event.path));
     let expected = [
-        (EventKind::NodeDataChanged, "/dir"),
-        (EventKind::NodeCreated, "/missing"),
-        (EventKind::NodeChildrenChanged, "/dir"),
+        (WatchedEventKind::NodeDataChanged, "/dir"),
+        (WatchedEventKind::NodeCreated, "/missing"),
+        (WatchedEventKind::NodeChildrenChanged, "/dir"),
     ];
     assert_eq!(events, expected.map(|(kind, path)| (kind, path.to_owned())));
     let event = recursive.next().await.ok_or("the stream has ended")?;
-    assert_eq!((event.kind, event.path.as_str()), (EventKind::NodeDataChanged, "/dir"));
+    assert_eq!((event.kind, event.path.as_str()), (WatchedEventKind::NodeDataChanged, "/dir"));
     Ok(())
 }
 
@@ -138,9 +138,9 @@ async fn credentials(mut server: ServerProcess) -> TestResult {
     let unauthenticated = connect(&server, "").await?;
     let (_, watch) = unauthenticated.exists_and_watch("/a").await?;
     assert!(unauthenticated.add_auth("nonsense", "x").await.is_err_and(|error| error.is_auth_failed()));
-    assert_eq!(unauthenticated.state(), State::AuthFailed);
+    assert_eq!(unauthenticated.state(), SessionState::AuthFailed);
     assert!(unauthenticated.get_data("/shared").await.is_err_and(|error| error.is_auth_failed()));
-    assert_eq!(watch.changed().await.kind, EventKind::AuthFailed);
+    assert_eq!(watch.changed().await.kind, WatchedEventKind::AuthFailed);
     Ok(())
 }
 
@@ -152,7 +152,7 @@ async fn watches(mut server: ServerProcess) -> TestResult {
     // Both streams receive the event, although ZooKeeper 3.8 keeps only one watch mode per path and session.
     client.set_data("/a", "1", Version::Any).await?;
     for watch in [&mut node, &mut recursive] {
-        assert_eq!(watch.next().await.map(|event| event.kind), Some(EventKind::NodeDataChanged));
+        assert_eq!(watch.next().await.map(|event| event.kind), Some(WatchedEventKind::NodeDataChanged));
     }
     drop(node);
     client.create("/a/b", "", CreateMode::Persistent).await?;
@@ -160,10 +160,10 @@ async fn watches(mut server: ServerProcess) -> TestResult {
     restart(&mut server)?;
     client.set_data("/a/b", "2", Version::Any).await?;
     let mut events = Vec::new();
-    while events.last() != Some(&EventKind::NodeDataChanged) {
+    while events.last() != Some(&WatchedEventKind::NodeDataChanged) {
         events.push(recursive.next().await.ok_or("the stream has ended")?.kind);
     }
-    assert_eq!(events.iter().filter(|kind| **kind == EventKind::Resynced).count(), 1, "{events:?}");
+    assert_eq!(events.iter().filter(|kind| **kind == WatchedEventKind::Resynced).count(), 1, "{events:?}");
     drop(recursive);
     client.sync("/").await?;
     let watched = tokio::task::block_in_place(|| four_letter::send(server.port(), "wchs"))?;
@@ -216,7 +216,7 @@ async fn close_during_outage(mut server: ServerProcess) -> TestResult {
     client.create("/here", "", CreateMode::Ephemeral).await?;
     let began = Instant::now();
     server.kill()?;
-    client.states().wait_for(|state| state == State::Suspended).await;
+    client.states().wait_for(|state| state == SessionState::Suspended).await;
     let closed = client.close().await;
     assert!(closed.is_err_and(|error| error.is_connection_loss()), "`close` must fail while the server is down");
     drop(client);
@@ -256,7 +256,7 @@ async fn multi_and_reconfig_results(server: ServerProcess) -> TestResult {
     let invalid = client.set_acl("/a", acl, Version::Any).await;
     assert_eq!(invalid.err().and_then(|error| error.code()), Some(ErrorCode::InvalidAcl));
     let status = client.status();
-    assert_eq!((status.state, status.outstanding, status.connections), (State::Connected, 0, 1));
+    assert_eq!((status.state, status.outstanding, status.connections), (SessionState::Connected, 0, 1));
     assert_eq!(status.server.map(|server| server.port()), Some(server.port()));
     Ok(())
 }

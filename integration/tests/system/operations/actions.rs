@@ -2,7 +2,7 @@
 
 use std::time::{Duration, Instant};
 
-use menagerie_core::client::{Client, State};
+use menagerie_core::client::{Client, SessionState};
 use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, PathWatchRequest, xid};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_integration::harness::binary::{self, CargoProfile};
@@ -43,7 +43,7 @@ async fn end_session(ensemble: &ProcessEnsemble, on: i64, via: i64) -> TestResul
         (OperatorAction::EndSession { session: holder.session_id() }, ensemble.connect_to(&[via]).await?);
     let ended = message(ensemble, via, action.clone()).await?;
     assert!(ended.contains("has ended") && operator.exists("/lock").await?.is_none(), "on {on} via {via}: {ended}");
-    timeout(WAIT_TIMEOUT, holder.states().wait_for(State::is_session_over)).await?;
+    timeout(WAIT_TIMEOUT, holder.states().wait_for(SessionState::is_session_over)).await?;
     assert!(message(ensemble, via, action).await?.contains("is not open"));
     Ok(())
 }
@@ -96,7 +96,7 @@ async fn local_session_ends_on_its_own_member() -> TestResult {
     let action = OperatorAction::EndSession { session: local.session_id() };
     assert!(message(&ensemble, leader, action.clone()).await?.ends_with(&format!("on member {follower}.")));
     assert!(message(&ensemble, follower, action).await?.contains("has ended"));
-    timeout(WAIT_TIMEOUT, local.states().wait_for(State::is_session_over)).await?;
+    timeout(WAIT_TIMEOUT, local.states().wait_for(SessionState::is_session_over)).await?;
     Ok(())
 }
 

@@ -1,7 +1,7 @@
 //! Basic ensemble tests, run on both implementations so that they also validate the `ProcessEnsemble` harness: electing
 //! a leader, surviving a killed or paused leader, resyncing a wiped member, and moving a client port with `reconfig`.
 
-use menagerie_core::client::{Client, ReconfigBuilder, State};
+use menagerie_core::client::{Client, ReconfigBuilder, SessionState};
 use menagerie_core::wire::ensemble::ConfiguredMember;
 use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
@@ -97,7 +97,7 @@ async fn move_a_client_port(software: &ServerSoftware) -> TestResult {
     ensemble.wait("the member does not listen on the new port", |_| four_letter::send(new, "srvr").ok())?;
     ensemble.wait("the member still listens on the old port", |_| std::net::TcpStream::connect(old).err())?;
     existing_client.create("/written", "", CreateMode::Persistent).await?;
-    assert!(existing_client.session_id() == session && existing_client.state() == State::Connected);
+    assert!(existing_client.session_id() == session && existing_client.state() == SessionState::Connected);
 
     ensemble.member_mut(moving).restart()?;
     ensemble

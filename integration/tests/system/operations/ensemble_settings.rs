@@ -5,7 +5,7 @@ use std::fs;
 use std::io::ErrorKind;
 use std::time::Duration;
 
-use menagerie_core::client::{Client, ReconfigBuilder, State};
+use menagerie_core::client::{Client, ReconfigBuilder, SessionState};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
@@ -29,12 +29,12 @@ async fn member_serves_read_only_clients_until_there_is_a_leader() -> TestResult
     block_in_place(|| ensemble.wait("member 1 did not enter read-only mode", is_read_only))?;
     let reader = Client::builder().hosts(ensemble.connect_string()).session_timeout(LONG_SESSION);
     let reader = reader.allow_read_only(true).connect().await?;
-    assert_eq!(reader.state(), State::ConnectedReadOnly);
+    assert_eq!(reader.state(), SessionState::ConnectedReadOnly);
     assert!(reader.exists("/there").await?.is_some());
     let refused = reader.create("/refused", "", CreateMode::Persistent).await;
     assert!(refused.is_err_and(|error| error.is_read_only()));
     ensemble.member_mut(2).start()?;
-    reader.states().wait_for(|state| state == State::Connected).await;
+    reader.states().wait_for(|state| state == SessionState::Connected).await;
     create_with_retry(&reader, "/written").await
 }
 

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use menagerie_core::client::ReconfigBuilder;
-use menagerie_core::security::tls::{ReloadingConnector, TlsConfig};
+use menagerie_core::security::tls::{ReloadingTlsConnector, TlsConfig};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
@@ -51,7 +51,7 @@ async fn leader_answers_only_a_listed_id_with_the_certificate_of_its_host() -> T
         [(&client, 9, false), (&client, 4, false), (&observer, 9, false), (&observer, 4, true)]
     {
         let key_store = authority.write("peer.pem", &certificate.pem())?;
-        let connector = ReloadingConnector::new(&TlsConfig::trusting(authority.trust_store()?).identity(key_store))?;
+        let connector = ReloadingTlsConnector::new(&TlsConfig::trusting(authority.trust_store()?).identity(key_store))?;
         let tcp = TcpStream::connect(("127.0.0.1", ensemble.member(leader).spec().quorum)).await?;
         let mut stream = connector.connect(tcp, "localhost").await?;
         let info = LearnerInfo { server_id, protocol_version: PROTOCOL_VERSION, config_version: 0 };

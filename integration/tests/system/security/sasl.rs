@@ -5,7 +5,7 @@ use std::fs;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use menagerie_core::client::{Client, CreateOptions, State, Version};
+use menagerie_core::client::{Client, CreateOptions, SessionState, Version};
 use menagerie_core::wire::proto::{CreateRequest, PathWatchRequest};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
@@ -227,7 +227,7 @@ async fn mixed_members_authenticate_each_other() -> TestResult {
         let anonymous = Client::builder().hosts(&follower_hosts).connect().await?;
         let refused = anonymous.set_data("/mine", "3", Version::Any).await.err().and_then(|error| error.code());
         assert_eq!(refused, Some(ErrorCode::NoAuth), "{}", layout.name());
-        assert_eq!(bob.state(), State::Connected);
+        assert_eq!(bob.state(), SessionState::Connected);
     }
     Ok(())
 }

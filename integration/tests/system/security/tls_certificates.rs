@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use CertVerdict::{Accepted, Refused, RefusedByMenagerie};
-use menagerie_core::client::{Client, ConnectFailure, State};
+use menagerie_core::client::{Client, ConnectFailure, SessionState};
 use menagerie_core::security::tls::{TlsConfig, TlsHandshakeFailureReason};
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_integration::harness::certificates::{CertificateAndKey, CertificateAuthority, subject_params};
@@ -180,7 +180,8 @@ async fn outcome(hosts: &str, tls: TlsConfig) -> TestResult<Option<TlsHandshakeF
     let client = Client::builder().hosts(hosts).tls(tls).connect_lazily()?;
     let mut states = client.states();
     loop {
-        let connected = tokio::time::timeout(Duration::from_millis(50), states.wait_for(State::is_connected)).await;
+        let connected =
+            tokio::time::timeout(Duration::from_millis(50), states.wait_for(SessionState::is_connected)).await;
         match client.status().connect_failure {
             _ if connected.is_ok() => return Ok(None),
             Some(ConnectFailure::Tls(failure)) => return Ok(Some(failure)),

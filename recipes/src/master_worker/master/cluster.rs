@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::EventKind;
+use menagerie_core::client::WatchedEventKind;
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::Instant;
 
@@ -27,7 +27,7 @@ pub(super) struct MasterSchedulingState {
     paths: Arc<MasterWorkerPaths>,
     default_result_ttl: Duration,
     pub(super) tasks: BTreeMap<SharedTaskName, MasterTaskState>,
-    pub(super) workers: BTreeMap<SharedWorkerName, WorkerEntry>,
+    pub(super) workers: BTreeMap<SharedWorkerName, WorkerSchedulingState>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
     holders: BTreeMap<SharedTaskName, Vec<SharedWorkerName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
@@ -61,7 +61,7 @@ pub(super) struct MasterTaskState {
 }
 
 #[derive(Debug, Default)]
-pub(super) struct WorkerEntry {
+pub(super) struct WorkerSchedulingState {
     pub(super) registration: Option<(WorkerRecord, Stat)>,
     pub(super) has_inbox: bool,
     pub(super) assigned: BTreeMap<SharedTaskName, TaskAssignmentState>,
@@ -132,12 +132,14 @@ impl MasterSchedulingState {
 
     /// Applies the event for a znode below one of the watched directories. Call [`MasterSchedulingState::settle`]
     /// afterwards.
-    pub(super) fn on_event(&mut self, kind: EventKind, path: &str) {
+    pub(super) fn on_event(&mut self, kind: WatchedEventKind, path: &str) {
         if let Some(rest) = relative(path, &self.paths.tasks) {
             self.on_task_event(kind, rest);
         } else if let Some(worker) = relative(path, &self.paths.workers) {
             self.stale_workers.insert(worker.split('/').next().unwrap_or(worker).into());
-        } else if let Some(rest) = relative(path, &self.paths.assign).filter(|_| kind != EventKind::NodeDataChanged) {
+        } else if let Some(rest) =
+            relative(path, &self.paths.assign).filter(|_| kind != WatchedEventKind::NodeDataChanged)
+        {
             match rest.split_once('/') {
                 None => self.stale_workers.extend([rest.into()]),
                 Some((_, task)) if task.contains('/') => {}
@@ -146,11 +148,11 @@ impl MasterSchedulingState {
         }
     }
 
-    fn on_task_event(&mut self, kind: EventKind, path: &str) {
+    fn on_task_event(&mut self, kind: WatchedEventKind, path: &str) {
         match (kind, path.split_once('/')) {
-            (EventKind::NodeDeleted, None) => self.remove_task(&path.into()),
+            (WatchedEventKind::NodeDeleted, None) => self.remove_task(&path.into()),
             (_, None) => self.mark_stale(path.into()),
-            (EventKind::NodeCreated, Some((task, STATUS))) => {
+            (WatchedEventKind::NodeCreated, Some((task, STATUS))) => {
                 if let Some(entry) = self.tasks.get_mut(task) {
                     entry.is_finished = true;
                 }
@@ -162,8 +164,8 @@ impl MasterSchedulingState {
         }
     }
 
-    fn on_assignment_event(&mut self, kind: EventKind, worker: &SharedWorkerName, task: SharedTaskName) {
-        if kind == EventKind::NodeDeleted {
+    fn on_assignment_event(&mut self, kind: WatchedEventKind, worker: &SharedWorkerName, task: SharedTaskName) {
+        if kind == WatchedEventKind::NodeDeleted {
             self.remove_assignment(worker, &task);
         } else if !self.add_assignment(worker, &task) {
             // The assignment is already known, usually because this master made it.

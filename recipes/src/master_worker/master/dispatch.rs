@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::cluster::{MasterSchedulingState, WorkerEntry};
+use super::cluster::{MasterSchedulingState, WorkerSchedulingState};
 use super::ready::{SharedTaskName, SharedWorkerName, TaskCrashRisk};
 use crate::master_worker::record::WorkerRecord;
 
@@ -113,7 +113,7 @@ impl<'a> AssignmentPlan<'a> {
     /// Returns `true` if a suspect (a task whose earlier worker died) is ready and this worker has room for it.
     /// Suspects fill at most half of the slots, rounded up, so that a second death leaves fewer tasks to isolate.
     fn takes_suspects(&self, name: &SharedWorkerName) -> bool {
-        let has_room = |worker: &WorkerEntry| {
+        let has_room = |worker: &WorkerSchedulingState| {
             self.available(name, worker)
                 .is_some_and(|record| self.count(worker, TaskCrashRisk::Suspect) < record.slots.div_ceil(2))
         };
@@ -126,13 +126,13 @@ impl<'a> AssignmentPlan<'a> {
     }
 
     /// Returns the worker's record if it can be given tasks.
-    fn available<'w>(&self, name: &SharedWorkerName, worker: &'w WorkerEntry) -> Option<&'w WorkerRecord> {
+    fn available<'w>(&self, name: &SharedWorkerName, worker: &'w WorkerSchedulingState) -> Option<&'w WorkerRecord> {
         let (record, _) = worker.registration.as_ref()?;
         let is_writable = worker.has_inbox && worker.backoff_until.is_none_or(|until| until <= self.now);
         (is_writable && record.slots > 0 && !self.cluster.stale_workers.contains(name)).then_some(record)
     }
 
-    fn count(&self, worker: &WorkerEntry, risk: TaskCrashRisk) -> usize {
+    fn count(&self, worker: &WorkerSchedulingState, risk: TaskCrashRisk) -> usize {
         if self.cluster.risks.is_empty() {
             return 0;
         }
@@ -149,12 +149,12 @@ impl<'a> AssignmentPlan<'a> {
     }
 }
 
-fn has_reservation_timed_out(worker: &WorkerEntry, now: Instant) -> bool {
+fn has_reservation_timed_out(worker: &WorkerSchedulingState, now: Instant) -> bool {
     worker.reserved_since.is_some_and(|since| now.duration_since(since) >= RESERVATION_TIMEOUT)
 }
 
 /// Returns `true` if the worker would start another task at once. Room for a prefetched task does not count.
-fn has_free_slot(worker: &WorkerEntry) -> bool {
+fn has_free_slot(worker: &WorkerSchedulingState) -> bool {
     let concurrency =
         worker.registration.as_ref().map_or(0, |(record, _)| record.slots.saturating_sub(record.prefetch));
     worker.assigned.len() < concurrency
@@ -170,13 +170,13 @@ mod tests {
     use super::*;
     use crate::master_worker::paths::MasterWorkerPaths;
 
-    struct Fixture {
+    struct DispatchFixture {
         cluster: MasterSchedulingState,
         turn: u64,
         now: Instant,
     }
 
-    impl Fixture {
+    impl DispatchFixture {
         /// Creates the workers `a`, `b` and so on with the given records.
         fn new(workers: &[&'static str]) -> Self {
             let mut cluster = MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO);
@@ -184,7 +184,7 @@ mod tests {
                 let registration = (WorkerRecord::decode(&(*record).into()), Stat::default());
                 cluster.on_worker_read(&name.to_string().into(), Some(registration), Some(BTreeMap::new()));
             }
-            Fixture { cluster, turn: 0, now: Instant::now() }
+            DispatchFixture { cluster, turn: 0, now: Instant::now() }
         }
 
         /// Adds tasks that are numbered from 0, and returns the assignments in the form `a0 b1`.
@@ -207,20 +207,20 @@ mod tests {
 
     #[test]
     fn tasks_go_by_priority_to_the_least_loaded_worker_of_their_kind() {
-        let mut fixture = Fixture::new(&["slots=1 kinds=k", "slots=3 kinds=k"]);
+        let mut fixture = DispatchFixture::new(&["slots=1 kinds=k", "slots=3 kinds=k"]);
         assert_eq!(fixture.submit(&["other", "k", "priority=-1 k", "priority=5 k", "k", "k"]), "a3 b1 b4 b5");
         assert_eq!(fixture.finish("a", "3"), "a2");
     }
 
     #[test]
     fn suspects_fill_only_half_of_a_worker() {
-        let mut fixture = Fixture::new(&["slots=4"]);
+        let mut fixture = DispatchFixture::new(&["slots=4"]);
         assert_eq!(fixture.submit(&["deaths=1 k", "deaths=1 k", "deaths=1 k", "k"]), "a0 a1 a3");
     }
 
     #[test]
     fn isolated_tasks_drain_one_worker_while_the_others_continue() {
-        let mut fixture = Fixture::new(&["slots=2", "slots=2"]);
+        let mut fixture = DispatchFixture::new(&["slots=2", "slots=2"]);
         assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
         assert_eq!(fixture.submit(&["isolate=true k", "isolate=true k", "k", "k"]), "b4");
         assert_eq!(fixture.finish("a", "0"), "a2");
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn hung_task_does_not_block_an_isolated_one_forever() {
-        let mut fixture = Fixture::new(&["slots=2"]);
+        let mut fixture = DispatchFixture::new(&["slots=2"]);
         assert_eq!(fixture.submit(&["k"]), "a0");
         assert_eq!(fixture.submit(&["isolate=true k", "k"]), "");
         fixture.now += RESERVATION_TIMEOUT;
@@ -242,7 +242,7 @@ mod tests {
     /// It waited there behind a hung task, even when another worker became idle.
     #[test]
     fn isolated_task_is_not_assigned_to_a_full_worker() {
-        let mut fixture = Fixture::new(&["slots=1", "slots=1"]);
+        let mut fixture = DispatchFixture::new(&["slots=1", "slots=1"]);
         assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
         fixture.now += RESERVATION_TIMEOUT;
@@ -254,7 +254,7 @@ mod tests {
     /// task was prefetched behind a hung handler, and waited there even when another worker became idle.
     #[test]
     fn isolated_task_is_not_prefetched_behind_a_hung_handler() {
-        let mut fixture = Fixture::new(&["slots=2 prefetch=1", "slots=2 prefetch=1"]);
+        let mut fixture = DispatchFixture::new(&["slots=2 prefetch=1", "slots=2 prefetch=1"]);
         assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
         fixture.now += RESERVATION_TIMEOUT;
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn reservation_moves_away_from_a_worker_that_stays_full() {
-        let mut fixture = Fixture::new(&["slots=1", "slots=2"]);
+        let mut fixture = DispatchFixture::new(&["slots=1", "slots=2"]);
         assert_eq!(fixture.submit(&["k", "k", "k"]), "a0 b1 b2");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
         fixture.now += RESERVATION_TIMEOUT;

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use futures_util::StreamExt;
-use menagerie_core::client::{AddWatchMode, Client, Error, EventKind, PersistentWatch, WatchedEvent};
+use menagerie_core::client::{AddWatchMode, Client, Error, PersistentWatch, WatchedEvent, WatchedEventKind};
 use tokio::sync::Notify;
 
 use crate::common::retry::until_answered;
@@ -93,7 +93,7 @@ impl MasterWatchFeedState {
                 let Some(mut event) = next else { return false };
                 if events.len() >= MAX_BUFFERED_EVENTS {
                     events.clear();
-                    event.kind = EventKind::Resynced;
+                    event.kind = WatchedEventKind::Resynced;
                 }
                 events.push(event);
             }

@@ -9,12 +9,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::future::join_all;
-use menagerie_core::client::{Error, EventKind, Version};
+use menagerie_core::client::{Error, Version, WatchedEventKind};
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
-use super::cluster::{FetchedTask, MasterSchedulingState, TaskAssignmentState, TaskCleanupWrite, WorkerEntry};
+use super::cluster::{
+    FetchedTask, MasterSchedulingState, TaskAssignmentState, TaskCleanupWrite, WorkerSchedulingState,
+};
 use super::dispatch::AssignmentPlan;
 use super::feed::MasterWatchFeed;
 use super::ready::{SharedTaskName, SharedWorkerName};
@@ -129,10 +131,12 @@ impl<'a> MasterTaskScheduler<'a> {
         let paths = &self.term.paths;
         for event in self.feed.take() {
             match event.kind {
-                EventKind::NodeDeleted if [&paths.tasks, &paths.workers, &paths.assign].contains(&&event.path) => {
+                WatchedEventKind::NodeDeleted
+                    if [&paths.tasks, &paths.workers, &paths.assign].contains(&&event.path) =>
+                {
                     self.needs_listing = true;
                 }
-                EventKind::NodeCreated | EventKind::NodeDeleted | EventKind::NodeDataChanged => {
+                WatchedEventKind::NodeCreated | WatchedEventKind::NodeDeleted | WatchedEventKind::NodeDataChanged => {
                     self.cluster.on_event(event.kind, &event.path);
                 }
                 // Events were missed, or the session has ended, which the listing then reports.
@@ -414,7 +418,7 @@ impl<'a> MasterTaskScheduler<'a> {
     }
 }
 
-fn is_departed(worker: &WorkerEntry) -> bool {
+fn is_departed(worker: &WorkerSchedulingState) -> bool {
     worker.registration.is_none() && worker.has_inbox && worker.assigned.is_empty()
 }
 

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, PoisonError, Weak};
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, EventKind, OneshotWatch};
+use menagerie_core::client::{Client, OneshotWatch, WatchedEventKind};
 use menagerie_core::wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
@@ -19,7 +19,7 @@ use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 
 /// A client's drivers, by the server path of the cluster's root.
 #[derive(Default)]
-struct SubmitterHandleRegistry(Mutex<BTreeMap<String, Weak<TaskBatcherHandle>>>);
+struct TaskBatcherRegistry(Mutex<BTreeMap<String, Weak<TaskBatcherHandle>>>);
 
 /// A handle to the background task that creates, reads and deletes tasks in batches. The background task ends when this
 /// handle is dropped or the client ends.
@@ -38,9 +38,9 @@ impl TaskBatcherHandle {
     /// Returns the driver for the cluster at `root`, and starts it if necessary.
     pub(super) fn get(client: &Client, root: &str) -> Arc<Self> {
         let drivers = if client.is_bound() {
-            client.extension(SubmitterHandleRegistry::default)
+            client.extension(TaskBatcherRegistry::default)
         } else {
-            client.client_extension(SubmitterHandleRegistry::default)
+            client.client_extension(TaskBatcherRegistry::default)
         };
         // No code panics while holding this lock.
         let mut drivers = drivers.0.lock().unwrap_or_else(PoisonError::into_inner);
@@ -105,7 +105,7 @@ impl TaskBatcherHandle {
             match until_answered(|| self.client.get_children_and_watch(&path)).await {
                 Ok((children, _, watch)) if has_status(&children) => return Ok(Some(watch)),
                 Ok((_, _, watch)) => {
-                    if watch.changed().await.kind == EventKind::NodeChildrenChanged {
+                    if watch.changed().await.kind == WatchedEventKind::NodeChildrenChanged {
                         return Ok(None);
                     }
                 }

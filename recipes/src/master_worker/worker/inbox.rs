@@ -12,7 +12,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures_util::FutureExt;
-use menagerie_core::client::{self, AddWatchMode, EventKind, PersistentWatch, Version, WatchedEvent};
+use menagerie_core::client::{self, AddWatchMode, PersistentWatch, Version, WatchedEvent, WatchedEventKind};
 use menagerie_core::wire::Zxid;
 use tokio::sync::watch;
 use tokio::task::{self, AbortHandle, JoinError, JoinSet};
@@ -192,10 +192,12 @@ impl<'a> AssignmentInbox<'a> {
 
     fn on_event(&mut self, event: &WatchedEvent) {
         match (event.kind, relative(&event.path, &self.path)) {
-            (EventKind::NodeDataChanged, _) | (EventKind::NodeCreated, None) => {}
-            (EventKind::NodeDeleted, Some(task)) if !self.entries.contains_key(task) => {}
+            (WatchedEventKind::NodeDataChanged, _) | (WatchedEventKind::NodeCreated, None) => {}
+            (WatchedEventKind::NodeDeleted, Some(task)) if !self.entries.contains_key(task) => {}
             // The event may be older than the last read, so read again to get the current state.
-            (EventKind::NodeCreated | EventKind::NodeDeleted, Some(task)) => self.stale.extend([task.to_owned()]),
+            (WatchedEventKind::NodeCreated | WatchedEventKind::NodeDeleted, Some(task)) => {
+                self.stale.extend([task.to_owned()])
+            }
             // The inbox was deleted, events were missed, or the session has ended, which the listing then reports.
             _ => self.needs_listing = true,
         }

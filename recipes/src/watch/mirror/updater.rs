@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures_util::FutureExt;
 use futures_util::future::join_all;
-use menagerie_core::client::{self, Client, EventKind, PersistentWatch, SessionStateWatch, WatchedEvent};
+use menagerie_core::client::{self, Client, PersistentWatch, SessionStateWatch, WatchedEvent, WatchedEventKind};
 use menagerie_core::wire::{AddWatchMode, Stat, path};
 use tokio::sync::watch;
 use tracing::{debug, debug_span};
@@ -92,7 +92,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
             if !states.wait_for(|state| !state.is_connected()).await.is_connected() {
                 self.suspend();
             }
-            if states.wait_for(client::State::is_connected).await.is_session_over() {
+            if states.wait_for(client::SessionState::is_connected).await.is_session_over() {
                 std::future::pending::<()>().await;
             }
         }
@@ -140,9 +140,9 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
 
     fn record_event(&self, event: Option<WatchedEvent>, pending: &mut PendingMirrorEvents) {
         match event {
-            Some(event) if event.kind == EventKind::Resynced => pending.resync = true,
+            Some(event) if event.kind == WatchedEventKind::Resynced => pending.resync = true,
             Some(event) if !event.kind.is_final() => {
-                let is_in_scope = event.kind != EventKind::NodeChildrenChanged && self.scope.covers(&event.path);
+                let is_in_scope = event.kind != WatchedEventKind::NodeChildrenChanged && self.scope.covers(&event.path);
                 pending.paths.extend(is_in_scope.then_some(event.path));
             }
             _ => pending.ended = true,

@@ -1,7 +1,7 @@
 //! Runs an operator action and prints the server's answer.
 
 use menagerie_core::wire::ErrorCode;
-use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, RateLimit};
+use menagerie_core::wire::proto::{IdentityRateLimit, OperatorAction, OperatorActionResponse};
 use serde_json::json;
 
 use super::{ShellCommandRunner, ShellExecutionError};
@@ -28,7 +28,7 @@ impl ShellCommandRunner<'_> {
             (true, false) if limits.is_empty() => writeln!(out, "There are no rate limits.")?,
             (true, _) => {}
         }
-        for RateLimit { identity, per_second } in limits {
+        for IdentityRateLimit { identity, per_second } in limits {
             if self.format.json {
                 ShellOutputSettings::json(out, &json!({ "identity": identity, "perSecond": per_second }))?;
             } else {

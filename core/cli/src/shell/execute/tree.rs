@@ -18,7 +18,7 @@ impl ShellCommandRunner<'_> {
         out: OutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         let mut walk = self.client.walk(root).max_depth(depth.unwrap_or(usize::MAX));
-        let mut drawing = TreePrefixBuilder::default();
+        let mut drawing = TreeIndentBuilder::default();
         let mut denied: u64 = 0;
         while let Some(node) = walk.next().await {
             let node = match node {
@@ -60,12 +60,12 @@ impl ShellCommandRunner<'_> {
 
 /// Builds the box-drawing prefix of each line of the tree.
 #[derive(Default)]
-struct TreePrefixBuilder {
+struct TreeIndentBuilder {
     /// For each ancestor of the current znode, whether it is the last of its siblings.
     last: Vec<bool>,
 }
 
-impl TreePrefixBuilder {
+impl TreeIndentBuilder {
     fn branch(&mut self, node: &VisitedNode) -> String {
         self.last.truncate(node.depth);
         let bars = self.last.iter().skip(1).map(|&last| if last { "    " } else { "│   " });

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::harness::SessionHarness;
-use crate::client::State;
+use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::wire::proto::xid;
 use crate::wire::{ErrorCode, OpCode};
@@ -43,7 +43,7 @@ fn a_reply_out_of_order_ends_the_connection() {
     harness.sent();
     harness.reply(2, 3, 0);
     assert!(read.is_connection_loss() && write.is_outcome_unknown());
-    assert_eq!(harness.state(), State::Suspended);
+    assert_eq!(harness.state(), SessionState::Suspended);
 }
 
 #[test]
@@ -56,7 +56,7 @@ fn an_abandoned_call_is_not_sent_or_its_reply_is_ignored() {
     harness.reply(1, 3, 0);
     harness.reply(2, 3, 0);
     assert!(queued.is_waiting() && other.is_ok());
-    assert_eq!(harness.state(), State::Connected);
+    assert_eq!(harness.state(), SessionState::Connected);
 }
 
 #[test]
@@ -143,5 +143,5 @@ fn malformed_reply_drops_the_connection() {
     harness.sent();
     harness.receive(&7_i32);
     assert!(read.is_connection_loss());
-    assert_eq!(harness.state(), State::Suspended);
+    assert_eq!(harness.state(), SessionState::Suspended);
 }

@@ -4,9 +4,9 @@ use std::time::Duration;
 
 use super::harness::{ID, SessionHarness, TIMEOUT};
 use crate::client::error::ClientErrorCause;
-use crate::client::event::EventKind;
+use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
-use crate::client::{SessionCredentials, State};
+use crate::client::{SessionCredentials, SessionState};
 use crate::wire::{OpCode, Zxid};
 
 #[test]
@@ -40,7 +40,7 @@ fn close_while_disconnected_returns_after_one_round() {
     harness.fail_connection();
     harness.fail_connection();
     assert!(close.is_connection_loss());
-    assert_eq!(harness.state(), State::Closed);
+    assert_eq!(harness.state(), SessionState::Closed);
     assert_eq!(harness.valid_until(), None);
     assert!(harness.close().is_ok(), "closing again succeeds");
     assert!(matches!(harness.read().cause(), ClientErrorCause::Closed));
@@ -60,7 +60,7 @@ fn close_is_retried_in_the_background() {
     let close = harness.close();
     harness.fail_connection();
     assert!(close.is_connection_loss());
-    assert_eq!(watched.take(), [EventKind::Closed]);
+    assert_eq!(watched.take(), [WatchedEventKind::Closed]);
     assert_eq!(harness.log(), ["connect 1", "Closed"]);
     for _ in 0..3 {
         harness.advance(TIMEOUT / 6);
@@ -173,7 +173,7 @@ fn a_session_that_expired_while_closing_is_closed() {
     harness.open();
     harness.grant(Duration::ZERO, false);
     assert!(close.is_ok());
-    assert_eq!(harness.state(), State::Closed);
+    assert_eq!(harness.state(), SessionState::Closed);
 }
 
 /// Regression test: an application retried a resume that had timed out, but the dropped first client closed the
@@ -206,7 +206,7 @@ fn detach_ends_the_client_but_not_the_session() {
     let read = harness.read();
     harness.sent();
     harness.command(SessionCommand::Detach(None));
-    assert_eq!((harness.state(), harness.ops()), (State::Closed, vec![]), "no close request is sent");
+    assert_eq!((harness.state(), harness.ops()), (SessionState::Closed, vec![]), "no close request is sent");
     assert!(harness.session.is_ended());
     assert!(!read.is_waiting());
     assert_eq!(harness.credentials().unwrap().id, ID, "the credentials remain available");

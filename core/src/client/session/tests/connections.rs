@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::harness::{ID, SessionHarness, TIMEOUT};
 use crate::client::error::ClientErrorCause;
-use crate::client::{ConnectFailure, SessionCredentials, State};
+use crate::client::{ConnectFailure, SessionCredentials, SessionState};
 use crate::wire::proto::xid;
 use crate::wire::{OpCode, Zxid};
 
@@ -52,7 +52,7 @@ fn reconnects_after_two_thirds_of_the_timeout_without_data() {
     harness.advance(TIMEOUT * 2 / 3 - MILLISECOND);
     assert_eq!(harness.log(), Vec::<String>::new());
     harness.advance(MILLISECOND);
-    assert_eq!(harness.state(), State::Suspended);
+    assert_eq!(harness.state(), SessionState::Suspended);
     let log = harness.log();
     assert_eq!((log.len(), log[0].as_str(), log[1].as_str()), (3, "disconnect", "Suspended"));
     assert!(log[2].starts_with("connect"));
@@ -79,7 +79,7 @@ fn reconnect_sends_session_id_password_and_last_zxid() {
     let connect_request = harness.accept();
     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (ID, Zxid(0x77)));
     assert_eq!(connect_request.password, Some(Bytes::from_static(&[7; 16])));
-    assert_eq!(harness.state(), State::Connected);
+    assert_eq!(harness.state(), SessionState::Connected);
 }
 
 #[test]
@@ -89,7 +89,7 @@ fn resume_sends_the_given_credentials() {
     let connect_request = harness.open();
     assert_eq!((connect_request.session_id, connect_request.last_zxid_seen), (0x99, Zxid(4)));
     harness.grant(Duration::ZERO, false);
-    assert_eq!(harness.state(), State::Expired);
+    assert_eq!(harness.state(), SessionState::Expired);
 }
 
 /// Regression test: the handshake of a resume started `valid_until`, although a server that requires authentication
@@ -127,12 +127,12 @@ fn only_a_server_expires_a_session() {
     for _ in 0..100 {
         harness.fail_connection();
         harness.advance(TIMEOUT * 100);
-        assert_eq!(harness.state(), State::Suspended);
+        assert_eq!(harness.state(), SessionState::Suspended);
     }
     assert!(call.is_waiting(), "an unsent call stays queued");
     harness.open();
     harness.grant(Duration::ZERO, false);
-    assert_eq!(harness.state(), State::Expired);
+    assert_eq!(harness.state(), SessionState::Expired);
     assert!(matches!(call.cause(), ClientErrorCause::SessionExpired));
     assert!(matches!(harness.read().cause(), ClientErrorCause::SessionExpired));
     assert_eq!(harness.valid_until(), None);
@@ -259,12 +259,12 @@ fn read_only_session_is_replaced_on_reconnect() {
     let mut harness = SessionHarness::with(1, |config| config.read_only = true);
     assert_eq!(harness.open().read_only, Some(true));
     harness.grant(TIMEOUT, true);
-    assert_eq!(harness.state(), State::ConnectedReadOnly);
+    assert_eq!(harness.state(), SessionState::ConnectedReadOnly);
     harness.fail_connection();
     harness.advance(Duration::from_secs(1));
     assert_eq!(harness.open().session_id, 0, "the ensemble does not know the read-only session");
     harness.grant(TIMEOUT, false);
-    assert_eq!(harness.state(), State::Connected);
+    assert_eq!(harness.state(), SessionState::Connected);
 }
 
 /// Regression test: a client partitioned with a read-only server kept acting as a lock holder after the quorum had
@@ -281,7 +281,7 @@ fn read_only_server_does_not_extend_validity() {
     harness.read();
     harness.sent();
     harness.reply(1, 1, 0);
-    assert_eq!((harness.state(), harness.valid_until()), (State::ConnectedReadOnly, Some(TIMEOUT)));
+    assert_eq!((harness.state(), harness.valid_until()), (SessionState::ConnectedReadOnly, Some(TIMEOUT)));
     harness.fail_connection();
     harness.advance(Duration::from_secs(1));
     harness.accept();

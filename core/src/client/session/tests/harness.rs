@@ -9,7 +9,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::super::{ClientSession, ConnectionState, SessionConfig, SessionOutput};
 use crate::client::error::ClientErrorCause;
-use crate::client::event::{EventKind, WatchedEvent};
+use crate::client::event::{WatchedEvent, WatchedEventKind};
 use crate::client::net::four_letter::ServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
@@ -17,7 +17,7 @@ use crate::client::session::request::{
     CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand, UnsentRequest, WatchId,
     WatchKind, WatchRequest, WatchSink,
 };
-use crate::client::{HostConnectFailure, SessionCredentials, State};
+use crate::client::{HostConnectFailure, SessionCredentials, SessionState};
 use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{ConnectRequest, ConnectResponse, ReplyHeader, RequestHeader, WatcherEvent, xid};
 use crate::wire::{HostPort, OpCode, Zxid, frame};
@@ -81,7 +81,7 @@ impl TestWatch {
     }
 
     /// Takes the kinds of the events received so far.
-    pub(super) fn take(&self) -> Vec<EventKind> {
+    pub(super) fn take(&self) -> Vec<WatchedEventKind> {
         self.events.take().into_iter().map(|event| event.kind).collect()
     }
 }
@@ -370,7 +370,7 @@ impl SessionHarness {
         self.session.snapshot().credentials
     }
 
-    pub(super) fn state(&self) -> State {
+    pub(super) fn state(&self) -> SessionState {
         self.session.state
     }
 }

@@ -5,7 +5,7 @@ use std::time::Duration;
 use super::harness::SessionHarness;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::SessionCommand;
-use crate::client::{ConnectFailure, State};
+use crate::client::{ConnectFailure, SessionState};
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{ReplyHeader, SaslToken};
 use crate::wire::{ErrorCode, OpCode, Secret, Zxid};
@@ -68,7 +68,7 @@ fn no_request_is_sent_before_login_on_any_connection() {
     harness.fail_connection();
     harness.accept();
     log_in(&mut harness);
-    assert_eq!((harness.state(), harness.ops()), (State::Connected, vec![OpCode::Auth]));
+    assert_eq!((harness.state(), harness.ops()), (SessionState::Connected, vec![OpCode::Auth]));
 }
 
 #[test]
@@ -85,7 +85,7 @@ fn a_login_that_fails_ends_the_client() {
         let call = harness.read();
         harness.accept();
         harness.receive(&reply);
-        assert_eq!(harness.state(), State::AuthFailed);
+        assert_eq!(harness.state(), SessionState::AuthFailed);
         assert!(!call.is_waiting());
     }
 }
@@ -96,7 +96,7 @@ fn login_timeout_moves_to_the_next_server() {
     harness.accept();
     harness.log();
     harness.advance(Duration::from_secs(1));
-    assert!(harness.log().contains(&"disconnect".to_owned()) && harness.state() == State::Connecting);
+    assert!(harness.log().contains(&"disconnect".to_owned()) && harness.state() == SessionState::Connecting);
     assert!(
         harness.failures.iter().any(|host| host.failure == ConnectFailure::HandshakeTimedOut),
         "{:?}",
@@ -104,7 +104,7 @@ fn login_timeout_moves_to_the_next_server() {
     );
     harness.accept();
     log_in(&mut harness);
-    assert_eq!(harness.state(), State::Connected);
+    assert_eq!(harness.state(), SessionState::Connected);
 }
 
 #[test]
@@ -115,7 +115,7 @@ fn a_session_that_is_closed_during_the_login_is_still_closed() {
     log_in(&mut harness);
     assert_eq!(harness.ops(), [OpCode::CloseSession]);
     harness.reply(1, 1, 0);
-    assert!(closed.is_ok() && harness.state() == State::Closed);
+    assert!(closed.is_ok() && harness.state() == SessionState::Closed);
 }
 
 /// Regression test: a client that was dropped during its first login took its new session for one that it was resuming,

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use super::harness::{SessionHarness, TIMEOUT};
 use crate::client::net::four_letter::ServingState;
-use crate::client::{ConnectFailure, State};
+use crate::client::{ConnectFailure, SessionState};
 use crate::wire::Zxid;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -76,7 +76,7 @@ fn restarted_host_is_found_within_a_second() {
             hosts[0] = Serves;
             let back = harness.now;
             simulate(&mut harness, &hosts, SECOND * 10);
-            assert_eq!(harness.state(), State::Connected);
+            assert_eq!(harness.state(), SessionState::Connected);
             let took = harness.now - back;
             assert!(took <= SECOND, "{hosts:?}, {kind:?} for {outage_ms} ms, seed {seed}: {took:?}");
         }
@@ -98,7 +98,7 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
             harness.accept();
             harness.fail_connection();
             simulate(&mut harness, &hosts, SECOND * 10);
-            assert_eq!(harness.state(), State::Connected);
+            assert_eq!(harness.state(), SessionState::Connected);
             assert!(harness.now <= SECOND, "{hosts:?}, seed {seed}: {:?}", harness.now);
         }
     }
@@ -132,7 +132,7 @@ fn handshake_timeout_grows_when_all_hosts_are_slow() {
     assert!(log.is_empty(), "{log:?}");
     assert_eq!(harness.session.poll_timeout().map(|due| due > harness.now), Some(true));
     harness.grant(TIMEOUT, false);
-    assert_eq!(harness.state(), State::Connected, "the last handshake did not time out");
+    assert_eq!(harness.state(), SessionState::Connected, "the last handshake did not time out");
 }
 
 #[test]
@@ -144,7 +144,7 @@ fn slow_connection_attempt_can_still_win() {
     harness.session.on_connected(harness.now, first.clone(), None);
     harness.take_connect_request();
     harness.grant(TIMEOUT, false);
-    assert_eq!((harness.state(), harness.session.host.clone()), (State::Connected, Some(first)));
+    assert_eq!((harness.state(), harness.session.host.clone()), (SessionState::Connected, Some(first)));
 }
 
 /// Regression test: if connections took 600 ms to open, the first host's connection cancelled the attempts to the other
@@ -243,6 +243,6 @@ fn early_expiry_is_distinguished_from_a_timeout() {
         simulate(&mut harness, &[HostBehavior::Refuses], away);
         simulate(&mut harness, &[HostBehavior::Hangs], SECOND);
         harness.grant(Duration::ZERO, false);
-        assert_eq!((harness.state(), harness.session.snapshot().expired_early), (State::Expired, is_early));
+        assert_eq!((harness.state(), harness.session.snapshot().expired_early), (SessionState::Expired, is_early));
     }
 }

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::harness::{SessionHarness, TIMEOUT};
-use crate::client::State;
-use crate::client::event::EventKind;
+use crate::client::SessionState;
+use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::wire::{HostPort, OpCode};
 
@@ -55,7 +55,7 @@ fn read_write_probes_back_off() {
     assert_eq!(times, [1, 2, 4, 6, 10, 14, 22, 30, 46, 62, 94, 126, 186, 246, 306, 366]);
     let ports = |port| probes.iter().filter(|(_, line)| line == port).count();
     assert_eq!((ports("ask 1"), ports("ask 2")), (8, 8), "hosts are probed in turn");
-    assert_eq!(harness.state(), State::ConnectedReadOnly);
+    assert_eq!(harness.state(), SessionState::ConnectedReadOnly);
 }
 
 #[test]
@@ -79,7 +79,7 @@ fn switches_to_read_write_server_after_outstanding_replies() {
     harness.session.on_writable_probe(harness.now, true);
     let later = harness.write();
     assert_eq!(harness.ops(), [], "new requests are held for the next server");
-    assert_eq!(harness.state(), State::ConnectedReadOnly);
+    assert_eq!(harness.state(), SessionState::ConnectedReadOnly);
     harness.reply(2, 1, 0);
     assert!(outstanding.is_ok() && later.is_waiting());
     assert_eq!(harness.log(), ["disconnect".to_owned(), "Suspended".to_owned(), format!("connect {host}")]);
@@ -90,8 +90,8 @@ fn switches_to_read_write_server_after_outstanding_replies() {
         "the client requests a new session"
     );
     harness.grant(TIMEOUT, false);
-    assert_eq!(harness.state(), State::Connected);
-    assert_eq!(watched.take(), [EventKind::Resynced]);
+    assert_eq!(harness.state(), SessionState::Connected);
+    assert_eq!(watched.take(), [WatchedEventKind::Resynced]);
     assert_eq!(harness.ops(), [OpCode::SetWatches2, OpCode::SetData]);
     harness.log();
     harness.advance(TIMEOUT / 3);
@@ -124,7 +124,7 @@ fn stale_probe_result_is_ignored() {
     harness.open();
     harness.grant(TIMEOUT, false);
     harness.session.on_writable_probe(harness.now, true);
-    assert_eq!(harness.state(), State::Connected);
+    assert_eq!(harness.state(), SessionState::Connected);
 }
 
 #[test]

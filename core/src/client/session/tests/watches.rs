@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use super::harness::{SentRequest, SessionHarness};
-use crate::client::event::EventKind;
+use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::wire::jute::Decode;
 use crate::wire::proto::{CheckOrRemoveWatchesRequest, SetWatches, SetWatches2, xid};
@@ -31,8 +31,8 @@ fn watch_is_set_only_by_a_successful_reply() {
     harness.reply(2, 1, -101);
     harness.reply(3, 1, -101);
     harness.notify(DELETED, "/a", 2);
-    assert_eq!(set.take(), [EventKind::NodeDeleted]);
-    assert_eq!(missing.take(), [EventKind::NodeDeleted]);
+    assert_eq!(set.take(), [WatchedEventKind::NodeDeleted]);
+    assert_eq!(missing.take(), [WatchedEventKind::NodeDeleted]);
     assert_eq!(failed.take(), []);
     harness.notify(CREATED, "/a", 2);
     assert_eq!(set.take(), [], "a one-shot watch fires once");
@@ -51,7 +51,7 @@ fn watches_are_restored_from_the_last_reply_zxid() {
     assert_eq!((record.relative_zxid, record.data), (Zxid(0x50), vec!["/a".to_owned()]));
     harness.notify(CHANGED, "/a", -1);
     harness.reply(xid::SET_WATCHES, 0x61, 0);
-    assert_eq!(watched.take(), [EventKind::NodeDataChanged]);
+    assert_eq!(watched.take(), [WatchedEventKind::NodeDataChanged]);
     assert_eq!(reconnect(&mut harness), [], "a fired watch is not restored");
 }
 
@@ -76,7 +76,7 @@ fn last_zxid_does_not_advance_until_all_watches_are_restored() {
     harness.reply(xid::SET_WATCHES, 0x60, 0);
     harness.notify(CHANGED, &format!("/{:0>1000}", 199), -1);
     harness.reply(xid::SET_WATCHES, 0x61, 0);
-    assert_eq!(watched[199].take(), [EventKind::NodeDataChanged]);
+    assert_eq!(watched[199].take(), [WatchedEventKind::NodeDataChanged]);
     assert_eq!(
         relative(&reconnect(&mut harness)),
         [Zxid(0x61), Zxid(0x61)],
@@ -119,7 +119,7 @@ fn failed_set_watches_reconnects_with_backoff() {
     assert_eq!(harness.ops(), [OpCode::Auth, OpCode::SetWatches]);
     harness.notify(CHANGED, "/a", -1);
     harness.reply(xid::SET_WATCHES, 0x60, 0);
-    assert_eq!(watched.take(), [EventKind::NodeDataChanged]);
+    assert_eq!(watched.take(), [WatchedEventKind::NodeDataChanged]);
 }
 
 #[test]
@@ -145,10 +145,10 @@ fn persistent_watches_get_resynced_after_a_reconnect() {
     let sent = reconnect(&mut harness);
     assert_eq!(sent[0].op, OpCode::SetWatches2);
     assert_eq!(SetWatches2::from_bytes(&sent[0].record).unwrap().persistent_recursive, ["/a"]);
-    assert_eq!(watched.take(), [EventKind::Resynced]);
+    assert_eq!(watched.take(), [WatchedEventKind::Resynced]);
     harness.notify(CREATED, "/a/b", 3);
     harness.notify(CHANGED, "/a/b", 3);
-    assert_eq!(watched.take(), [EventKind::NodeCreated, EventKind::NodeDataChanged]);
+    assert_eq!(watched.take(), [WatchedEventKind::NodeCreated, WatchedEventKind::NodeDataChanged]);
 }
 
 #[test]
@@ -223,7 +223,7 @@ fn a_removal_does_not_outlive_its_connection() {
 
 #[test]
 fn every_watch_is_notified_when_the_session_ends() {
-    for (state, kind) in [("expired", EventKind::SessionExpired), ("closed", EventKind::Closed)] {
+    for (state, kind) in [("expired", WatchedEventKind::SessionExpired), ("closed", WatchedEventKind::Closed)] {
         let mut harness = SessionHarness::connected(1);
         let (_, one_shot, _) = harness.watch(WatchKind::Data);
         let (_, persistent, _) = harness.watch(WatchKind::Persistent);

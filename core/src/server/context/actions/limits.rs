@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use crate::replica::{SharedReplicaState, rate_limits};
 use crate::state::auth;
 use crate::wire::Id;
-use crate::wire::proto::RateLimit;
+use crate::wire::proto::IdentityRateLimit;
 
 /// The interval at which a member with active connections reads the limits from its tree, in milliseconds.
 pub(crate) const RELOAD_INTERVAL_MS: u64 = 250;
@@ -35,7 +35,7 @@ pub(crate) struct RateLimitTable {
 struct IdentityRateLimiters {
     /// Changes whenever the limits do. It is 0 until there has been a limit.
     generation: u64,
-    limits: Vec<RateLimit>,
+    limits: Vec<IdentityRateLimit>,
     by_identity: BTreeMap<String, Arc<IdentityRateLimiter>>,
 }
 
@@ -55,15 +55,15 @@ impl RateLimitTable {
     }
 
     /// Returns the limits as of the last reload.
-    pub(crate) fn current(&self) -> Vec<RateLimit> {
+    pub(crate) fn current(&self) -> Vec<IdentityRateLimit> {
         self.lock().limits.clone()
     }
 
-    fn update(&self, limits: Vec<RateLimit>, now_ms: u64) {
+    fn update(&self, limits: Vec<IdentityRateLimit>, now_ms: u64) {
         let mut schedules = self.lock();
         if schedules.limits != limits {
             let mut old = std::mem::take(&mut schedules.by_identity);
-            for RateLimit { identity, per_second } in &limits {
+            for IdentityRateLimit { identity, per_second } in &limits {
                 let interval_ns = 1_000 * NANOS_PER_MS / u64::from(per_second.unsigned_abs().max(1));
                 let kept = old.remove(identity).filter(|schedule| schedule.interval_ns == interval_ns);
                 let new = || Arc::new(IdentityRateLimiter { interval_ns, next_ns: AtomicU64::new(0) });
@@ -178,7 +178,8 @@ mod tests {
     use super::*;
 
     fn table(limits: &[(&str, i32)]) -> RateLimitTable {
-        let limit = |&(identity, per_second): &(&str, i32)| RateLimit { identity: identity.to_owned(), per_second };
+        let limit =
+            |&(identity, per_second): &(&str, i32)| IdentityRateLimit { identity: identity.to_owned(), per_second };
         let table = RateLimitTable::default();
         table.update(limits.iter().map(limit).collect(), 0);
         table

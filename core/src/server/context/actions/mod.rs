@@ -98,7 +98,7 @@ pub(crate) fn start(
 
 /// Returns the rate limits in this member's tree, sorted by identity.
 #[cfg(feature = "admin")]
-pub(crate) fn rate_limits(context: &ServerContext) -> Vec<crate::wire::proto::RateLimit> {
+pub(crate) fn rate_limits(context: &ServerContext) -> Vec<crate::wire::proto::IdentityRateLimit> {
     crate::replica::rate_limits::stored(&context.shared.tree())
 }
 

@@ -12,7 +12,7 @@ use tokio::time::{Instant, timeout_at};
 use super::handshake_limiter::TlsHandshakeLimiter;
 use super::{AcceptedConnection, TlsMode};
 use crate::security::tls::{
-    ReloadingAcceptor, TlsHandshakeFailureReason, certificate_identity, certificate_matches_peer,
+    ReloadingTlsAcceptor, TlsHandshakeFailureReason, certificate_identity, certificate_matches_peer,
 };
 use crate::server::config::CertificateIdField;
 use crate::server::context::socket::AcceptedClientSocket;
@@ -25,7 +25,7 @@ pub(crate) const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// The TLS acceptor for client connections.
 pub(crate) struct ClientTlsAcceptor {
-    pub(crate) acceptor: ReloadingAcceptor,
+    pub(crate) acceptor: ReloadingTlsAcceptor,
     handshakes: TlsHandshakeLimiter,
 }
 
@@ -47,8 +47,8 @@ impl ClientTlsAcceptor {
         if !config.tls.accepts_client_tls() {
             return Ok(None);
         }
-        let acceptor =
-            ReloadingAcceptor::new(&config.tls.clients).map_err(|error| ServerError::Tls { prefix: "ssl", error })?;
+        let acceptor = ReloadingTlsAcceptor::new(&config.tls.clients)
+            .map_err(|error| ServerError::Tls { prefix: "ssl", error })?;
         Ok(Some(ClientTlsAcceptor {
             acceptor,
             handshakes: TlsHandshakeLimiter::new(config.tls.max_concurrent_handshakes as usize),

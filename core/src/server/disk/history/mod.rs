@@ -33,15 +33,15 @@ pub(crate) struct LogRangeRequest {
 }
 
 /// The log reader threads, one per learner link.
-pub(crate) struct LogHistoryReaders {
+pub(crate) struct LearnerLogReaders {
     location: TxnLogReadSettings,
     events: LoopEventSender,
     running: BTreeMap<LinkId, Sender<LogRangeRequest>>,
 }
 
-impl LogHistoryReaders {
+impl LearnerLogReaders {
     pub(crate) fn new(location: TxnLogReadSettings, events: LoopEventSender) -> Self {
-        LogHistoryReaders { location, events, running: BTreeMap::new() }
+        LearnerLogReaders { location, events, running: BTreeMap::new() }
     }
 
     /// Requests the next chunk for `link`, starting a reader thread if needed. The result arrives as an event.
@@ -80,16 +80,16 @@ struct LogHistoryReader {
 }
 
 /// The reason a learner cannot be synced from the log.
-enum LogHistoryError {
+enum LearnerLogSyncError {
     /// The log does not contain the requested range.
     Unavailable(storage::Error),
     /// The range exceeds this many bytes, so a snapshot is cheaper.
     TooLarge(u64),
 }
 
-impl From<storage::Error> for LogHistoryError {
+impl From<storage::Error> for LearnerLogSyncError {
     fn from(error: storage::Error) -> Self {
-        LogHistoryError::Unavailable(error)
+        LearnerLogSyncError::Unavailable(error)
     }
 }
 
@@ -103,11 +103,11 @@ impl LogHistoryReader {
             }
             let input = match read {
                 Ok(entries) => ZabInput::History { link, entries },
-                Err(LogHistoryError::Unavailable(error)) => {
+                Err(LearnerLogSyncError::Unavailable(error)) => {
                     tracing::info!(link, %error, "transaction log does not cover the range that the learner needs");
                     ZabInput::NoHistory { link }
                 }
-                Err(LogHistoryError::TooLarge(limit)) => {
+                Err(LearnerLogSyncError::TooLarge(limit)) => {
                     tracing::info!(link, limit, "learner too far behind to sync from the transaction log");
                     ZabInput::NoHistory { link }
                 }
@@ -119,7 +119,7 @@ impl LogHistoryReader {
         }
     }
 
-    fn read_chunk(&mut self, request: LogRangeRequest) -> Result<Vec<LogEntry>, LogHistoryError> {
+    fn read_chunk(&mut self, request: LogRangeRequest) -> Result<Vec<LogEntry>, LearnerLogSyncError> {
         if self.open.as_ref().is_none_or(|(_, through)| *through <= request.after) {
             if let Some(limit) = request.max_bytes {
                 self.check(request, limit)?;
@@ -152,12 +152,12 @@ impl LogHistoryReader {
 
     /// Scans the whole range before anything is sent, to verify that it is complete and within `limit` bytes. A partial
     /// sync followed by a snapshot would waste the learner's time, and an incomplete log cannot be trusted.
-    fn check(&self, request: LogRangeRequest, limit: u64) -> Result<(), LogHistoryError> {
+    fn check(&self, request: LogRangeRequest, limit: u64) -> Result<(), LearnerLogSyncError> {
         let (mut range, mut bytes) = (open(&self.location, request)?, self.sent_bytes);
         while let Some((_, payload)) = range.next_entry()? {
             bytes += payload.len() as u64;
             if bytes > limit {
-                return Err(LogHistoryError::TooLarge(limit));
+                return Err(LearnerLogSyncError::TooLarge(limit));
             }
         }
         Ok(())

@@ -14,7 +14,7 @@ const LINK: LinkId = 7;
 const RECV_TIMEOUT: Duration = Duration::from_mins(1);
 
 struct LogHistoryFixture {
-    readers: LogHistoryReaders,
+    readers: LearnerLogReaders,
     events: Receiver<LoopEvent>,
     _directory: TempDir,
 }
@@ -37,7 +37,7 @@ fn fixture() -> LogHistoryFixture {
     }
     let (sender, events) = crate::server::mailbox::open();
     let events = events.queue;
-    LogHistoryFixture { readers: LogHistoryReaders::new(location, sender), events, _directory: directory }
+    LogHistoryFixture { readers: LearnerLogReaders::new(location, sender), events, _directory: directory }
 }
 
 fn at(counter: u32) -> Zxid {

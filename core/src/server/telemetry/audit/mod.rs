@@ -13,7 +13,7 @@ mod request;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use super::log_queue::LogQueue;
+use super::log_queue::LogMessageQueue;
 use super::user::OsUser;
 use crate::server::config::AuditConfig;
 pub(crate) use record::{AuditOutcome, AuditRecord};
@@ -32,7 +32,7 @@ pub(crate) struct AuditLog(Option<Arc<AuditQueue>>);
 
 #[derive(Debug)]
 struct AuditQueue {
-    records: Arc<LogQueue<AuditRecord>>,
+    records: Arc<LogMessageQueue<AuditRecord>>,
     /// The OS user that the server runs as.
     user: OnceLock<String>,
 }
@@ -44,12 +44,12 @@ impl Drop for AuditQueue {
 }
 
 /// The consumer of the audit queue, which emits records through `tracing`.
-pub(crate) struct AuditWriter(Arc<LogQueue<AuditRecord>>);
+pub(crate) struct AuditWriter(Arc<LogMessageQueue<AuditRecord>>);
 
 impl AuditLog {
     /// Creates an audit log and its writer, which must run on a dedicated thread.
     pub(crate) fn open() -> (Self, AuditWriter) {
-        let records = Arc::new(LogQueue::new(QUEUE_CAPACITY));
+        let records = Arc::new(LogMessageQueue::new(QUEUE_CAPACITY));
         let queue = AuditQueue { records: Arc::clone(&records), user: OnceLock::new() };
         (AuditLog(Some(Arc::new(queue))), AuditWriter(records))
     }
