@@ -33,9 +33,9 @@ use crate::common::retry::{Backoff, until_answered};
 use crate::reliable_write::combined::BatchingCasRegister;
 use crate::reliable_write::exactly_once::RECEIPT_PREFIX;
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::register::CasRegister;
+use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeout;
+use crate::session::timeout::WaitTimeLimiter;
 
 /// A countdown latch that any process can decrement or wait for.
 ///
@@ -101,7 +101,7 @@ impl Latch {
     /// [`Error::Malformed`] if the znode's data is not a count.
     pub async fn remaining(&self) -> Result<u32, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        let register = CasRegister::new(&client, &self.path, true, self.parents);
+        let register = ZnodeCasRegister::new(&client, &self.path, true, self.parents);
         register.read().await?.map_or(Ok(self.count), |(data, _)| self.decode(&data))
     }
 
@@ -159,7 +159,7 @@ impl Latch {
                 Ok((_, _, watch)) => drop(watch.changed().await),
                 // Create the latch so that there is a znode to watch.
                 Err(error) if error.is_no_node() => {
-                    CasRegister::new(&client, &self.path, true, self.parents)
+                    ZnodeCasRegister::new(&client, &self.path, true, self.parents)
                         .create_if_missing(&encode(self.count))
                         .await?;
                 }
@@ -224,7 +224,7 @@ impl IntoFuture for LatchWaitBuilder {
     fn into_future(self) -> Self::IntoFuture {
         let LatchWaitBuilder { latch, timeout } = self;
         let span = debug_span!("latch.wait", path = latch.path);
-        let wait_timeout = WaitTimeout::new("latch", latch.client.as_ref(), &latch.path, timeout);
+        let wait_timeout = WaitTimeLimiter::new("latch", latch.client.as_ref(), &latch.path, timeout);
         Box::pin(async move { wait_timeout.apply(latch.wait_for_zero()).await }.instrument(span))
     }
 }

@@ -42,7 +42,7 @@ use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentN
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeout;
+use crate::session::timeout::WaitTimeLimiter;
 
 /// The name of the child that is written periodically to keep a TTL znode alive.
 const TOUCH: &str = "touch";
@@ -81,7 +81,7 @@ pub enum PersistentNodeKind {
 }
 
 /// A sender that is dropped once the attempt to delete the `touch` child has ended, whether or not it succeeded.
-type TouchNodeCleanupNotifier = oneshot::Sender<()>;
+type TouchCleanupDoneSender = oneshot::Sender<()>;
 
 /// A handle that keeps a znode in place. See [the module](self) for its guarantees.
 ///
@@ -105,7 +105,7 @@ pub struct PersistentNode {
     node: NodeKeeper,
     /// The stop signal for the task that refreshes a TTL znode, or `None` for other kinds of znode. Using or dropping
     /// it stops the periodic writes and deletes the `touch` child.
-    touching: Option<oneshot::Sender<TouchNodeCleanupNotifier>>,
+    touching: Option<oneshot::Sender<TouchCleanupDoneSender>>,
 }
 
 impl PersistentNode {
@@ -241,7 +241,7 @@ impl IntoFuture for PersistentNodeBuilder {
     /// Dropping the future removes its watch and deletes the znode in the background. A non-ephemeral znode can remain
     /// if the reply to the create had not arrived and another client has overwritten the data.
     fn into_future(self) -> Self::IntoFuture {
-        let wait_timeout = WaitTimeout::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = WaitTimeLimiter::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(wait_timeout.apply(self.begin()))
     }
 }
@@ -255,7 +255,7 @@ async fn start_touching(
     child: String,
     ttl: Duration,
     keep_parent: NodeKeepAliveGuard,
-) -> Result<oneshot::Sender<TouchNodeCleanupNotifier>, Error> {
+) -> Result<oneshot::Sender<TouchCleanupDoneSender>, Error> {
     let target = CleanupTarget::Unique(child.clone());
     let cleanup = CleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
     touch(client, &child, ttl).await?;
@@ -269,7 +269,7 @@ async fn keep_touching(
     child: String,
     ttl: Duration,
     cleanup: CleanupGuard,
-    stop_rx: oneshot::Receiver<TouchNodeCleanupNotifier>,
+    stop_rx: oneshot::Receiver<TouchCleanupDoneSender>,
     keep_parent: NodeKeepAliveGuard,
 ) {
     let touches = async {

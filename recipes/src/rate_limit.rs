@@ -60,7 +60,7 @@ use crate::common::random;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::register::CasRegister;
+use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
 use crate::session::combiner::{self, CombinerCallers};
@@ -206,7 +206,7 @@ impl RateLimit {
         interval: Duration,
         batch_end: &mut u64,
     ) -> Result<(usize, Duration), Error> {
-        let mut register = CasRegister::new(client, &self.path, false, self.parents);
+        let mut register = ZnodeCasRegister::new(client, &self.path, false, self.parents);
         let description = format!("acquiring a permit from {}", self.path);
         loop {
             let Some((data, stat)) = register.read().await? else {

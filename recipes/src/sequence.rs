@@ -60,7 +60,7 @@ pub struct Sequence(());
 
 impl Sequence {
     /// Generates the next name in the sequence at `path`. Returns a builder: set any options, then await it.
-    pub fn next(path: impl Into<String>) -> UniqueNameBuilder {
+    pub fn next(path: impl Into<String>) -> UniqueSequenceNameBuilder {
         Sequence::at(path).next()
     }
 
@@ -89,8 +89,8 @@ impl SequenceHandle {
     on_client!(client);
 
     /// Generates the next name. Returns a builder: set any options, then await it.
-    pub fn next(&self) -> UniqueNameBuilder {
-        UniqueNameBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
+    pub fn next(&self) -> UniqueSequenceNameBuilder {
+        UniqueSequenceNameBuilder { client: self.client.clone(), path: self.path.clone(), prefix: String::new() }
     }
 }
 
@@ -135,13 +135,13 @@ impl fmt::Display for UniqueSequenceName {
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "no name is generated until this is awaited"]
-pub struct UniqueNameBuilder {
+pub struct UniqueSequenceNameBuilder {
     client: Option<Client>,
     path: String,
     prefix: String,
 }
 
-impl UniqueNameBuilder {
+impl UniqueSequenceNameBuilder {
     on_client!(client);
 
     /// Sets the text that precedes the number. Empty by default.
@@ -180,7 +180,7 @@ impl UniqueNameBuilder {
     }
 }
 
-impl IntoFuture for UniqueNameBuilder {
+impl IntoFuture for UniqueSequenceNameBuilder {
     type Output = Result<UniqueSequenceName, Error>;
     type IntoFuture = Pin<Box<dyn Future<Output = Self::Output> + Send>>;
 

@@ -42,9 +42,9 @@ struct PartitionWorker {
 }
 
 /// Removes an item from the held set when its work finishes or is cancelled.
-struct HeldItemGuard(Arc<Mutex<HeldItemFencingTokens>>, String);
+struct HeldPartitionItemGuard(Arc<Mutex<HeldItemFencingTokens>>, String);
 
-impl Drop for HeldItemGuard {
+impl Drop for HeldPartitionItemGuard {
     fn drop(&mut self) {
         lock_ignoring_poison(&self.0).remove(&self.1);
     }
@@ -63,7 +63,7 @@ impl PartitionWorker {
                     "{item} is held twice by one member"
                 );
                 lock_ignoring_poison(&ever).push((item.clone(), token));
-                let held_guard = HeldItemGuard(Arc::clone(&now), item);
+                let held_guard = HeldPartitionItemGuard(Arc::clone(&now), item);
                 async move {
                     let _held_guard = held_guard;
                     share.recalled().await;

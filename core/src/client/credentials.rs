@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 
 use super::builder::ClientBuilder;
 use crate::properties;
-use crate::security::kerberos::{KerberosEnvironment, KerberosError};
+use crate::security::kerberos::{KerberosEnvVars, KerberosError};
 use crate::security::sasl::{DigestLogin, JaasConfig, KerberosConfig};
 
 /// A JAAS or properties file that is unreadable or invalid.
@@ -58,14 +58,14 @@ impl SaslCredentials {
     /// Returns the environment variables that the process needs for Kerberos authentication.
     ///
     /// Unreadable files are ignored here, and reported by [`SaslCredentials::read`].
-    pub fn kerberos_environment(jaas: Option<&Path>, properties: Option<&Path>) -> KerberosEnvironment {
+    pub fn kerberos_environment(jaas: Option<&Path>, properties: Option<&Path>) -> KerberosEnvVars {
         // A pipe, as in `--jaas <(…)`, can be read only once, so leave it unread until the client connects.
         if jaas.into_iter().chain(properties).any(|file| !file.is_file()) {
-            return KerberosEnvironment::default();
+            return KerberosEnvVars::default();
         }
         match SaslCredentials::read(jaas, properties) {
-            Ok(SaslCredentials::Kerberos(kerberos)) => KerberosEnvironment::default().with_initiator(&kerberos),
-            _ => KerberosEnvironment::default(),
+            Ok(SaslCredentials::Kerberos(kerberos)) => KerberosEnvVars::default().with_initiator(&kerberos),
+            _ => KerberosEnvVars::default(),
         }
     }
 

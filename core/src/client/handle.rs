@@ -21,7 +21,7 @@ use super::task::event_queue::WatchEventQueue;
 use super::task::executor::ClientTaskSpawner;
 use super::task::extensions::ClientExtensionMap;
 use super::task::shared::SharedSessionState;
-use super::task::trace::RequestTrace;
+use super::task::trace::RequestTracingSpan;
 use super::watch::WatchEventReceiver;
 use super::{Error, SessionCredentials, SessionState, SessionStateWatch};
 use crate::wire::jute::Encode;
@@ -502,9 +502,9 @@ impl Client {
         }
     }
 
-    fn trace(&self, op: OpCode, path: &str) -> Option<Box<RequestTrace>> {
+    fn trace(&self, op: OpCode, path: &str) -> Option<Box<RequestTracingSpan>> {
         let server_path = || if path.is_empty() { "".into() } else { self.chroot.to_server_path(path) };
-        RequestTrace::begin(op, || self.session_id(), server_path)
+        RequestTracingSpan::begin(op, || self.session_id(), server_path)
     }
 }
 

@@ -69,7 +69,7 @@ pub use net::hosts::{CONNECT_VARIABLE, DEFAULT_HOSTS};
 pub use ops::membership::ReconfigBuilder;
 pub use ops::multi::{MultiBuilder, MultiOpOutcome, MultiReadBuilder, MultiReadOutcome};
 pub use ops::options::{CreateOptions, Version};
-pub use ops::subtree::ChildStream;
+pub use ops::subtree::PagedChildNameStream;
 pub use ops::walk::{TreeWalk, VisitedNode};
 pub use state::{SessionCredentials, SessionState, SessionStateWatch};
 pub use status::SessionStatus;

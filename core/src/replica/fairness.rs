@@ -155,12 +155,12 @@ struct SessionFairnessState {
     /// The two light sessions that wrote last, latest first, each with the end of its activity. Two are enough to find
     /// one that differs from any given session.
     light: [(i64, u64); 2],
-    heavy: BTreeMap<i64, HeavySessionLoad>,
+    heavy: BTreeMap<i64, HeavySessionThrottleState>,
     next_prune_ms: u64,
 }
 
 #[derive(Debug, Default)]
-struct HeavySessionLoad {
+struct HeavySessionThrottleState {
     peak_cost: u64,
     heavy_until_ms: u64,
     active_until_ms: u64,
@@ -249,8 +249,9 @@ impl SessionFairnessState {
     /// no lighter session is writing.
     fn pause_end_ms(&self, session: i64, now_ms: u64) -> Option<u64> {
         let (peak_cost, repaid_ms) = self.heavy.get(&session).map_or((0, 0), |own| (own.peak_cost, own.repaid_ms));
-        let is_lighter =
-            |other: &HeavySessionLoad| other.active_until_ms > now_ms && other.peak_cost * LIGHTER_FACTOR <= peak_cost;
+        let is_lighter = |other: &HeavySessionThrottleState| {
+            other.active_until_ms > now_ms && other.peak_cost * LIGHTER_FACTOR <= peak_cost
+        };
         (self.has_light_writer(session, now_ms) || self.heavy.values().any(is_lighter))
             .then(|| repaid_ms.saturating_sub(PAUSE_ALLOWANCE_MS))
     }

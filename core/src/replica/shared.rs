@@ -10,10 +10,10 @@ use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockW
 use bytes::Bytes;
 
 use super::ConnId;
-use super::extension_state::ProtocolExtensionState;
+use super::extension_state::OfferedExtensionsState;
 use super::fairness::SessionFairnessTracker;
 use crate::state::session::SessionPasswords;
-use crate::state::tree::{DataTree, SnapshotLineage, TreeChange};
+use crate::state::tree::{DataTree, SnapshotLineageCheckResult, TreeChange};
 use crate::state::watch::WatchTable;
 use crate::wire::proto::ConnectRequest;
 use crate::wire::txn::SessionPassword;
@@ -60,7 +60,7 @@ pub struct SharedReplicaState {
     local_passwords: Mutex<SessionPasswords>,
     sink: Box<dyn ReplyAndWatchEventSink>,
     counters: ReplicaCounters,
-    extensions: ProtocolExtensionState,
+    extensions: OfferedExtensionsState,
     load: SessionFairnessTracker,
     /// The monotonic time, in milliseconds, from which the tree may be more than `syncLimit` behind.
     fresh_until_ms: AtomicU64,
@@ -158,7 +158,7 @@ impl SharedReplicaState {
             local_passwords: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
-            extensions: ProtocolExtensionState::default(),
+            extensions: OfferedExtensionsState::default(),
             load: SessionFairnessTracker::default(),
             committed: AtomicI64::new(0),
             tree_status: Mutex::new(TreeIntegrityStatus::Exact),
@@ -191,7 +191,7 @@ impl SharedReplicaState {
 
     /// Compares a leader's snapshot with the committed part of the tree. Holds the tree's read lock for a time linear
     /// in its size.
-    pub fn lineage(&self, snapshot: &DataTree) -> SnapshotLineage {
+    pub fn lineage(&self, snapshot: &DataTree) -> SnapshotLineageCheckResult {
         let tree = self.tree();
         tree.lineage(self.committed(), snapshot)
     }
@@ -308,7 +308,7 @@ impl SharedReplicaState {
         self.tree.write().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn extensions(&self) -> &ProtocolExtensionState {
+    pub(super) fn extensions(&self) -> &OfferedExtensionsState {
         &self.extensions
     }
 

@@ -41,7 +41,7 @@ use super::mailbox::{self, LoopEvent, LoopEventReceiver, LoopEventSender};
 use super::quorum::{PeerDiagnosticsExchange, PeerInputSink, QuorumMemberSettings, QuorumTransport};
 use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
-use super::telemetry::metrics::{ActivityTracker, EnsembleMetricsRecorder, ServerMetrics};
+use super::telemetry::metrics::{RequestActivityMetrics, ServerMetrics, ZabMetricsRecorder};
 use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError};
 use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
@@ -72,7 +72,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     let admin_config = config.clone();
     let serve_http = blocking(move || open_http(&admin_config)).await?;
     let clock = UptimeClock::start();
-    let activity = ActivityTracker::new(config.tracking.enabled, config.tracking.slow_request_ms);
+    let activity = RequestActivityMetrics::new(config.tracking.enabled, config.tracking.slow_request_ms);
     let metrics = Arc::new(ServerMetrics { activity, ..ServerMetrics::default() });
     let member = QuorumMemberSettings::from_config(&config);
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
@@ -325,7 +325,7 @@ fn assemble(
         role,
         disk: DiskTaskSender(Arc::clone(&writer.queue)),
         read_only: Arc::clone(&read_only),
-        meter: EnsembleMetricsRecorder::new(clock.monotonic_ms()),
+        meter: ZabMetricsRecorder::new(clock.monotonic_ms()),
         resigned: None,
         tasks: Vec::new(),
         group_commit: config.adaptive_commit_delay.then(|| GroupCommitPolicy::new(Instant::now())),

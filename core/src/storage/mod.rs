@@ -79,7 +79,7 @@ pub use recent::{LogRangeIterator, RecentTxnLogEntries, log_range, recent_entrie
 pub use recovery::{RecoveredData, check_file_locations, readable_prefix, recover, recover_from_snapshot, state_at};
 pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
-pub use scrub::{FileDamage, ScrubPacer, ScrubTarget};
+pub use scrub::{FileDamage, ScrubDirectories, ScrubPacer};
 pub use startup::{LocalHistoryIntegrity, StartedStorage, StorageStartOptions, start};
 pub use store::{DurableStore, DurableStoreOptions};
 pub use trigger::{RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};

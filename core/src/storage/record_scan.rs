@@ -12,7 +12,7 @@ const PROBE_BYTES: usize = 64 << 10;
 
 /// The result of scanning the rest of a log file for a valid record.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum RecordScanResult {
+pub(super) enum NextValidRecordSearchResult {
     /// The rest of the file is empty or all zeros.
     Zeros,
     /// The rest of the file contains data, but no valid record.
@@ -29,7 +29,7 @@ pub(super) fn find_next_record(
     from: u64,
     last: Zxid,
     max_entry: usize,
-) -> Result<RecordScanResult, Error> {
+) -> Result<NextValidRecordSearchResult, Error> {
     let mut window = RecordScanWindow {
         input: disk.read_from(path, from).map_err(Error::io("open", path))?,
         bytes: Vec::new(),
@@ -41,7 +41,11 @@ pub(super) fn find_next_record(
     loop {
         window.fill().map_err(Error::io("read", path))?;
         if window.bytes.is_empty() {
-            return Ok(if only_zeros { RecordScanResult::Zeros } else { RecordScanResult::Garbage });
+            return Ok(if only_zeros {
+                NextValidRecordSearchResult::Zeros
+            } else {
+                NextValidRecordSearchResult::Garbage
+            });
         }
         // Fast path: most of the scanned range is preallocated zeros.
         if is_zeros(&window.bytes) {
@@ -54,7 +58,7 @@ pub(super) fn find_next_record(
             if window.at_end { window.bytes.len() } else { window.bytes.len() - window.max_record_bytes + 1 };
         for start in 0..last_start {
             if is_record(&window.bytes[start..], last, max_entry) {
-                return Ok(RecordScanResult::RecordAt(window.start + start as u64));
+                return Ok(NextValidRecordSearchResult::RecordAt(window.start + start as u64));
             }
         }
         window.discard(last_start);
@@ -170,8 +174,11 @@ mod tests {
             file.write_all_at(&record, at).unwrap();
             file.set_len(200 << 20).unwrap();
             let found = find_next_record(&RealDisk, &path, 1, Zxid(8), 4096).unwrap();
-            assert_eq!(found, RecordScanResult::RecordAt(at));
-            assert_eq!(find_next_record(&RealDisk, &path, at + 1, Zxid(8), 4096).unwrap(), RecordScanResult::Garbage);
+            assert_eq!(found, NextValidRecordSearchResult::RecordAt(at));
+            assert_eq!(
+                find_next_record(&RealDisk, &path, at + 1, Zxid(8), 4096).unwrap(),
+                NextValidRecordSearchResult::Garbage
+            );
         }
     }
 }

@@ -16,7 +16,7 @@ const COPY_BUFFER_BYTES: usize = 256 << 10;
 
 /// The data directories of a running server, whose files a scrub (a background integrity check) verifies.
 #[derive(Debug, Clone)]
-pub struct ScrubTarget {
+pub struct ScrubDirectories {
     /// The file system.
     pub disk: Arc<dyn Disk>,
     /// The directory of the snapshots.
@@ -44,8 +44,8 @@ pub struct FileDamage {
     pub error: Error,
 }
 
-impl ScrubTarget {
-    /// Returns the last durable zxid of each earlier epoch, followed by `last`, for [`ScrubTarget::scrub`].
+impl ScrubDirectories {
+    /// Returns the last durable zxid of each earlier epoch, followed by `last`, for [`ScrubDirectories::scrub`].
     pub fn durable_zxids(&self, last: Zxid) -> Vec<Zxid> {
         let marks = DurableZxidWatermarks::read(self.disk.as_ref(), &self.snap_dir).unwrap_or_default();
         marks.ends.into_iter().filter(|end| *end < last).chain([last]).collect()
@@ -234,7 +234,7 @@ mod tests {
     }
 
     /// Returns a directory with the files in `NEEDED`.
-    fn fixture() -> (MemDisk, ScrubTarget) {
+    fn fixture() -> (MemDisk, ScrubDirectories) {
         let (disk, dir) = (MemDisk::new(), PathBuf::from("/d"));
         disk.create_dir_all(&dir).unwrap();
         let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
@@ -246,12 +246,16 @@ mod tests {
             log.roll().unwrap();
         }
         write_snapshot(&disk, Zxid::new(1, 2));
-        let files =
-            ScrubTarget { disk: Arc::new(disk.clone()), snap_dir: dir.clone(), log_dir: dir, max_entry_bytes: 4096 };
+        let files = ScrubDirectories {
+            disk: Arc::new(disk.clone()),
+            snap_dir: dir.clone(),
+            log_dir: dir,
+            max_entry_bytes: 4096,
+        };
         (disk, files)
     }
 
-    fn scrub(files: &ScrubTarget) -> Option<Box<FileDamage>> {
+    fn scrub(files: &ScrubDirectories) -> Option<Box<FileDamage>> {
         files.scrub(&DURABLE, &mut StopAfterBytesPacer(u64::MAX)).err()
     }
 

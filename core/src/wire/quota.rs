@@ -30,7 +30,7 @@ pub struct Quota {
 /// An error from parsing the text of a quota.
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("invalid quota entry {part:?}: expected key=number, such as count=10")]
-pub struct QuotaError {
+pub struct ParseQuotaError {
     /// The entry that could not be parsed.
     pub part: String,
 }
@@ -81,10 +81,10 @@ impl Quota {
     /// Parses the data of a quota znode. Empty data yields a quota without any values.
     ///
     /// # Errors
-    /// Returns [`QuotaError`] for the first invalid entry, or if the data is null or not UTF-8.
-    pub fn from_data(data: Option<&[u8]>) -> Result<Self, QuotaError> {
+    /// Returns [`ParseQuotaError`] for the first invalid entry, or if the data is null or not UTF-8.
+    pub fn from_data(data: Option<&[u8]>) -> Result<Self, ParseQuotaError> {
         let text = data.and_then(|data| std::str::from_utf8(data).ok());
-        text.ok_or_else(|| QuotaError { part: "<null or non-UTF-8 data>".to_owned() })?.parse()
+        text.ok_or_else(|| ParseQuotaError { part: "<null or non-UTF-8 data>".to_owned() })?.parse()
     }
 
     fn number(&self, key: &str) -> i64 {
@@ -93,13 +93,13 @@ impl Quota {
 }
 
 impl FromStr for Quota {
-    type Err = QuotaError;
+    type Err = ParseQuotaError;
 
-    fn from_str(text: &str) -> Result<Self, QuotaError> {
+    fn from_str(text: &str) -> Result<Self, ParseQuotaError> {
         let mut numbers = BTreeMap::new();
         // Consecutive separators count as one.
         for part in text.split([',', ';']).filter(|part| !part.is_empty()) {
-            let bad = || QuotaError { part: part.to_owned() };
+            let bad = || ParseQuotaError { part: part.to_owned() };
             let mut sides = part.split('=');
             let (Some(key), Some(value)) = (sides.next(), sides.next()) else { return Err(bad()) };
             let no_limit = value.is_empty() && sides.any(|more| !more.is_empty());

@@ -22,7 +22,7 @@ const REPLACEMENTS: usize = 10;
 
 /// The progress of the balancer and its callers.
 #[derive(Default)]
-struct BalancerProgress {
+struct LoadBalancerTestProgress {
     /// The number of instances that the balancer has removed.
     removals: usize,
     /// For each caller, the value of `removals` at the start of its last completed call.
@@ -36,7 +36,7 @@ struct BalancerProgress {
 async fn tonic_calls_succeed_while_instances_join_and_shut_down() -> Result {
     let service = TestService::server().await?;
     let (servers, caller) = (service.client().await?, service.client().await?);
-    let progress = watch::Sender::new(BalancerProgress::default());
+    let progress = watch::Sender::new(LoadBalancerTestProgress::default());
     let observer = progress.clone();
     let resolver = ServiceResolver::<()>::at("/services", "health").on(&caller).await?;
     let balancer = balance(resolver.into_discover(connect).inspect(move |change| {
@@ -54,7 +54,7 @@ async fn tonic_calls_succeed_while_instances_join_and_shut_down() -> Result {
 async fn call_until_failure(
     balancer: &BalancedGrpcChannel,
     index: usize,
-    progress: &watch::Sender<BalancerProgress>,
+    progress: &watch::Sender<LoadBalancerTestProgress>,
 ) -> Status {
     loop {
         let removals = progress.borrow().removals;
@@ -69,15 +69,16 @@ async fn call_until_failure(
 }
 
 /// Starts instances one by one, and shuts down the oldest whenever two are running.
-async fn replace_instances(client: &Client, progress: &watch::Sender<BalancerProgress>) -> Result {
+async fn replace_instances(client: &Client, progress: &watch::Sender<LoadBalancerTestProgress>) -> Result {
     let (mut progress, mut instances) = (progress.subscribe(), VecDeque::<RegisteredGrpcServer>::new());
     for number in 0..REPLACEMENTS + 2 {
         if number >= 2 {
             // The grace period ends when every caller has completed a call that started after the removal. From then
             // on, a call could reach the instance only if the balancer still used it.
             let grace_period = async {
-                let has_drained =
-                    |progress: &BalancerProgress| progress.removals_before_call.iter().all(|seen| *seen >= number - 1);
+                let has_drained = |progress: &LoadBalancerTestProgress| {
+                    progress.removals_before_call.iter().all(|seen| *seen >= number - 1)
+                };
                 assert!(progress.wait_for(has_drained).await.is_ok());
             };
             instances.pop_front().ok_or("no instance")?.shut_down(grace_period).await?;

@@ -24,7 +24,7 @@ pub struct HealthyClient {
 
 /// Whether a healthy client reuses its session.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum HealthyClientSessionPolicy {
+pub enum HealthyClientSessionReuse {
     /// One session for the whole run.
     Single,
     /// A new session for each write. Opening it counts towards the write's latency.
@@ -46,11 +46,11 @@ impl HealthyClient {
     /// Connects to `hosts` and writes under `/NAME` until stopped. The server's `maxSessionTimeout` must allow
     /// [`LONG_SESSION`].
     pub fn start(hosts: String, name: &str) -> Self {
-        Self::start_with(Client::builder().hosts(hosts), name, HealthyClientSessionPolicy::Single)
+        Self::start_with(Client::builder().hosts(hosts), name, HealthyClientSessionReuse::Single)
     }
 
     /// Like `start`, but connects with `builder`.
-    pub fn start_with(builder: ClientBuilder, name: &str, session_mode: HealthyClientSessionPolicy) -> Self {
+    pub fn start_with(builder: ClientBuilder, name: &str, session_mode: HealthyClientSessionReuse) -> Self {
         let (stop, name) = (Arc::new(AtomicBool::new(false)), name.to_owned());
         let stopped = Arc::clone(&stop);
         let thread = thread::spawn(move || {
@@ -96,7 +96,7 @@ impl HealthyClientReport {
 
 async fn write_and_verify(
     builder: ClientBuilder,
-    session_mode: HealthyClientSessionPolicy,
+    session_mode: HealthyClientSessionReuse,
     name: &str,
     stop: &AtomicBool,
 ) -> TestResult<HealthyClientReport> {
@@ -107,7 +107,7 @@ async fn write_and_verify(
     while !stop.load(Ordering::Relaxed) {
         let (path, value) = (format!("/{name}/{}", report.writes % ZNODE_COUNT), report.writes.to_string());
         let began = Instant::now();
-        if session_mode == HealthyClientSessionPolicy::PerWrite {
+        if session_mode == HealthyClientSessionReuse::PerWrite {
             client.close().await?;
             client = builder.clone().connect().await?;
             session = client.session_id();

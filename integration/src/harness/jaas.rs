@@ -33,12 +33,12 @@ pub fn super_user_setting() -> (&'static str, String) {
 
 /// A temporary JAAS file, which is deleted on drop.
 #[derive(Debug)]
-pub struct JaasFile {
+pub struct TempJaasFile {
     path: String,
     _folder: TempDir,
 }
 
-impl JaasFile {
+impl TempJaasFile {
     /// Writes a file in which clients authenticate as `user` with `password`, and members as `member`.
     pub fn new(user: &str, password: &str) -> io::Result<Self> {
         let section = |name: &str, options: &[(String, &str)]| {
@@ -57,7 +57,7 @@ impl JaasFile {
         let folder = tempfile::Builder::new().prefix("menagerie-jaas-").tempdir()?;
         let path = folder.path().join("jaas.conf").display().to_string();
         fs::write(&path, text)?;
-        Ok(JaasFile { path, _folder: folder })
+        Ok(TempJaasFile { path, _folder: folder })
     }
 
     /// Returns the path of the file.

@@ -13,7 +13,7 @@ use std::time::Duration;
 
 use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS, WeakClient};
-use menagerie_core::security::kerberos::KerberosEnvironment;
+use menagerie_core::security::kerberos::KerberosEnvVars;
 use menagerie_recipes::{ErrorCode, LossSignal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
@@ -63,7 +63,7 @@ pub(crate) struct ConnectCliOptions {
 }
 
 impl ConnectCliOptions {
-    pub(crate) fn kerberos_environment(&self) -> KerberosEnvironment {
+    pub(crate) fn kerberos_environment(&self) -> KerberosEnvVars {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 

@@ -9,11 +9,11 @@ use menagerie_core::client::Client;
 use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
-use crate::guard::held::{HeldResource, HoldOptions, with};
+use crate::guard::held::{HeldResource, HeldResourceOptions, with};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeout;
-use crate::wait_queue::exclusive::EphemeralNodeClaim;
+use crate::session::timeout::WaitTimeLimiter;
+use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
 
 /// A builder for holding a barrier. Await it to raise the barrier and get a guard.
 ///
@@ -58,8 +58,8 @@ impl BarrierHoldBuilder {
         let client = ambient::select(self.client, &self.path).await?;
         let BarrierHoldBuilder { path, payload, parents, .. } = self;
         // The barrier is up as long as its znode exists, so a disconnect alone is not a loss.
-        let hold_options = HoldOptions::until_expiry("barrier");
-        let acquired = EphemeralNodeClaim { client, path, payload, parents, counter_path: None }
+        let hold_options = HeldResourceOptions::until_expiry("barrier");
+        let acquired = EphemeralNodeClaimParams { client, path, payload, parents, counter_path: None }
             .acquire_across_sessions(hold_options)
             .await?;
         Ok(BarrierGuard { held: acquired.held })
@@ -81,7 +81,7 @@ impl IntoFuture for BarrierHoldBuilder {
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("barrier.hold", path = self.path);
-        let wait_timeout = WaitTimeout::new("barrier", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = WaitTimeLimiter::new("barrier", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.hold()).await }.instrument(span))
     }
 }

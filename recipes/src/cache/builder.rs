@@ -10,7 +10,7 @@ use super::Cache;
 use crate::common::codec::Codec;
 use crate::common::error::Error;
 use crate::session::ambient::{self, on_client};
-use crate::watch::mirror::{DecodeFn, MirrorScope, PathFilter, TreeMirror};
+use crate::watch::mirror::{CacheMirrorScope, DecodeFn, PathFilter, TreeMirror};
 
 /// A builder for a [`Cache`]. Await it to open the cache.
 ///
@@ -98,7 +98,7 @@ impl<T: Send + Sync + 'static> IntoFuture for CacheBuilder<T> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let client = ambient::select(self.client, &self.path).await?;
-            let scope = MirrorScope::new(&self.path, self.max_depth, self.filter);
+            let scope = CacheMirrorScope::new(&self.path, self.max_depth, self.filter);
             let scope = if self.has_root { scope } else { scope.without_root() };
             Ok(Cache { mirror: TreeMirror::start(&client, scope, self.decode) })
         })

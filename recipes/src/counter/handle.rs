@@ -8,7 +8,7 @@ use super::layout::overflow_error;
 use crate::common::error::Error;
 use crate::reliable_write::combined::BatchingCasRegister;
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::register::CasRegister;
+use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
 
 /// A distributed integer, stored in one znode, that any number of processes can update.
@@ -97,7 +97,7 @@ impl Counter {
     /// Returns [`Error::Malformed`] if the znode's data does not match the counter's layout.
     pub async fn get(&self) -> Result<i64, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        match CasRegister::new(&client, &self.path, true, self.parents).read().await? {
+        match ZnodeCasRegister::new(&client, &self.path, true, self.parents).read().await? {
             Some((data, _)) => self.layout.decode(&self.path, &data),
             None => Ok(0),
         }

@@ -18,7 +18,7 @@ use crate::common::codec::{Codec, Json};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::session::ambient::{self, on_client};
-use crate::watch::mirror::{CacheEventStream, MirrorScope, TreeMirror};
+use crate::watch::mirror::{CacheEventStream, CacheMirrorScope, TreeMirror};
 
 /// A live view of one service's instances, from which clients pick an instance to call.
 ///
@@ -219,7 +219,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolverBui
         check_name(&self.service)?;
         let root = path::join(&self.base, &self.service);
         let client = ambient::select(self.client, &root).await?;
-        let scope = MirrorScope::new(&root, 1, None).without_root();
+        let scope = CacheMirrorScope::new(&root, 1, None).without_root();
         let mirror = TreeMirror::start(
             &client,
             scope,

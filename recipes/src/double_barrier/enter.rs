@@ -10,16 +10,16 @@ use tracing::{Instrument, debug, debug_span};
 
 use super::DoubleBarrierGuard;
 use super::abandoned::{BarrierEntryAttempt, delete_abandoned};
-use super::state::{DoubleBarrierState, created_before, ready_path, stats_created_before};
+use super::state::{DoubleBarrierSnapshot, created_before, ready_path, stats_created_before};
 use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{await_or_retry, until_answered};
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedZnode, watch_node};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeout;
+use crate::session::timeout::WaitTimeLimiter;
 
 /// The maximum number of members. The multi that opens the barrier checks every member's znode, and must fit within the
 /// default `jute.maxbuffer`.
@@ -166,7 +166,7 @@ impl DoubleBarrierBuilder {
         attempt.mark_admitted();
         let WaitingBarrierMember { client, directory, node, node_loss, .. } = waiting;
         // A disconnected member counts as inside until its session expires.
-        let hold_options = HoldOptions::until_expiry("double_barrier");
+        let hold_options = HeldResourceOptions::until_expiry("double_barrier");
         Ok(DoubleBarrierGuard::new(
             HeldResource::new(client, node, node_loss, cleanup, hold_options),
             directory,
@@ -206,7 +206,7 @@ impl WaitingBarrierMember {
         loop {
             let deleted_error = || Error::lost(&self.node.path, LossReason::NodeDeleted);
             let (stat, watches) = self.watch(&ready).await?.ok_or_else(deleted_error)?;
-            let state = DoubleBarrierState::read(&self.client, &self.directory).await?.ok_or_else(deleted_error)?;
+            let state = DoubleBarrierSnapshot::read(&self.client, &self.directory).await?.ok_or_else(deleted_error)?;
             if let Some(opened) = self.admitted_at(&state, stat.as_ref()) {
                 return Ok(opened);
             }
@@ -240,7 +240,7 @@ impl WaitingBarrierMember {
     }
 
     /// Returns the zxid of the opening that admitted this member, if any. Works even if `ready` has been deleted since.
-    fn admitted_at(&self, state: &DoubleBarrierState, ready: Option<&Stat>) -> Option<Zxid> {
+    fn admitted_at(&self, state: &DoubleBarrierSnapshot, ready: Option<&Stat>) -> Option<Zxid> {
         let openings = [state.opened, ready.map(|ready| ready.czxid)];
         openings.into_iter().flatten().find(|opened| *opened > self.node.czxid)
     }
@@ -250,7 +250,7 @@ impl WaitingBarrierMember {
     ///
     /// A missing `ready` does not prove that the earlier generation has left. The version of the barrier znode restarts
     /// when that znode is recreated, so a delayed delete of `ready` can pass its version check in a later generation.
-    async fn open_if_vacant(&mut self, state: &DoubleBarrierState, watches: Vec<OneshotWatch>) -> Result<(), Error> {
+    async fn open_if_vacant(&mut self, state: &DoubleBarrierSnapshot, watches: Vec<OneshotWatch>) -> Result<(), Error> {
         let mut waiting = state.members.clone();
         if let Some(opened) = state.opened {
             let inside = stats_created_before(&self.client, &self.directory, &state.members, opened).await?;
@@ -271,7 +271,7 @@ impl WaitingBarrierMember {
     /// `ready` if none remain.
     async fn wait_for_previous_generation(
         &mut self,
-        state: &DoubleBarrierState,
+        state: &DoubleBarrierSnapshot,
         opened: Zxid,
         watches: Vec<OneshotWatch>,
     ) -> Result<(), Error> {
@@ -320,7 +320,7 @@ impl IntoFuture for DoubleBarrierBuilder {
     /// Dropping the future deletes this member's znode, so that it no longer counts towards `n`.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("double_barrier.enter", path = self.path, size = self.size);
-        let wait_timeout = WaitTimeout::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = WaitTimeLimiter::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.enter()).await }.instrument(span))
     }
 }
@@ -342,7 +342,7 @@ mod tests {
         let barrier = DoubleBarrier::at("/b").on(&client);
         let enter = || barrier.enter(1).parents(ParentPolicy::Persistent).into_future();
         let first = enter().await?;
-        let stale = DoubleBarrierState::read(&client, "/b").await?.ok_or("no directory")?;
+        let stale = DoubleBarrierSnapshot::read(&client, "/b").await?.ok_or("no directory")?;
         first.leave().await?;
         // Delete the empty directory, as the server does with a container.
         client.delete("/b", Version::Any).await?;

@@ -6,7 +6,7 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::{Zxid, path};
 use tracing::{Instrument, debug, debug_span};
 
-use super::state::{DoubleBarrierState, created_before};
+use super::state::{DoubleBarrierSnapshot, created_before};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::guard::held::HeldResource;
@@ -114,7 +114,9 @@ impl LeavingBarrierMember {
 
     /// Returns the sorted names of the other members of this generation that are still inside.
     async fn others(&mut self) -> Result<Vec<String>, Error> {
-        let Some(state) = DoubleBarrierState::read(&self.client, &self.directory).await? else { return Ok(Vec::new()) };
+        let Some(state) = DoubleBarrierSnapshot::read(&self.client, &self.directory).await? else {
+            return Ok(Vec::new());
+        };
         let others = if let Some(known) = &self.others {
             known.iter().filter(|name| state.members.binary_search(name).is_ok()).cloned().collect()
         } else {
@@ -140,7 +142,7 @@ impl LeavingBarrierMember {
     async fn close(&self) -> Result<(), Error> {
         let ready = super::state::ready_path(&self.directory);
         loop {
-            let Some(state) = DoubleBarrierState::read(&self.client, &self.directory).await? else { return Ok(()) };
+            let Some(state) = DoubleBarrierSnapshot::read(&self.client, &self.directory).await? else { return Ok(()) };
             if state.opened.is_some_and(|opened| opened > self.opened) {
                 // The barrier has opened again, so `ready` belongs to a later generation.
                 return Ok(());

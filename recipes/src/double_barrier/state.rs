@@ -23,7 +23,7 @@ pub(super) fn ready_path(directory: &str) -> String {
 
 /// A snapshot of the barrier znode and its children.
 #[derive(Debug)]
-pub(super) struct DoubleBarrierState {
+pub(super) struct DoubleBarrierSnapshot {
     /// The names of the member znodes, sorted.
     pub(super) members: Vec<String>,
     /// The data version of the barrier znode, which changes at each opening. The multis in `open` and `close` are
@@ -33,9 +33,9 @@ pub(super) struct DoubleBarrierState {
     pub(super) opened: Option<Zxid>,
 }
 
-impl DoubleBarrierState {
+impl DoubleBarrierSnapshot {
     /// Reads the barrier's state. Returns `None` if the barrier znode does not exist.
-    pub(super) async fn read(client: &Client, directory: &str) -> Result<Option<DoubleBarrierState>, Error> {
+    pub(super) async fn read(client: &Client, directory: &str) -> Result<Option<DoubleBarrierSnapshot>, Error> {
         let (mut members, stat) = match until_answered(|| client.get_children_with_stat(directory)).await {
             Ok(found) => found,
             Err(error) if error.is_no_node() => return Ok(None),
@@ -45,7 +45,7 @@ impl DoubleBarrierState {
         members.sort_unstable();
         // Compare zxids instead of testing for version 0, because the version can wrap around.
         let opened = (stat.mzxid != stat.czxid).then_some(stat.mzxid);
-        Ok(Some(DoubleBarrierState { members, version: stat.version, opened }))
+        Ok(Some(DoubleBarrierSnapshot { members, version: stat.version, opened }))
     }
 
     /// Tries to open the barrier for all current members.
@@ -130,7 +130,7 @@ mod tests {
         for path in ["/b", "/b/one", "/b/two", "/b/three"] {
             client.create(path, "", CreateMode::Persistent).await?;
         }
-        let state = DoubleBarrierState::read(&client, "/b").await?.ok_or("no directory")?;
+        let state = DoubleBarrierSnapshot::read(&client, "/b").await?.ok_or("no directory")?;
         client.delete("/b/two", Version::Any).await?;
         state.open(&client, "/b", &["one".into(), "two".into()]).await?;
         assert_eq!(client.exists("/b/ready").await?, None);

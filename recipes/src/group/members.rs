@@ -19,7 +19,7 @@ use crate::common::error::Error;
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::watch::children::ChildrenCache;
-use crate::watch::state_watcher::{ZnodeStateSource, ZnodeStateWatcher};
+use crate::watch::state_watcher::{WatchedStateReader, ZnodeStateWatcher};
 
 /// An entry in a group's member list.
 ///
@@ -222,7 +222,7 @@ struct GroupMemberListAssembler<T> {
     codec: DynCodec<T>,
 }
 
-impl<T: 'static> ZnodeStateSource for GroupMemberListAssembler<T> {
+impl<T: 'static> WatchedStateReader for GroupMemberListAssembler<T> {
     type State = GroupMemberList<T>;
 
     fn client(&self) -> &Client {

@@ -17,7 +17,7 @@ use tracing::{Span, debug, debug_span};
 use super::fence::{FencedMulti, FencingToken};
 use super::monitor::{LossMonitor, LossPolicy, LossSignal, NodeLossFuture, OwnedZnode, valid_until, watch_node};
 use super::reentry;
-use super::revocation::{self, AutoReleaseHandle};
+use super::revocation::{self, AutoReleaseTaskHandle};
 use super::revocation_request::RevocationRequest;
 use crate::common::error::{Error, GuardedWorkError, LossReason};
 use crate::common::metrics::HoldTimer;
@@ -27,7 +27,7 @@ use crate::session::outage::OutageTimeout;
 
 /// Options that decide when a hold ends without being released.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct HoldOptions {
+pub(crate) struct HeldResourceOptions {
     pub(crate) loss_policy: LossPolicy,
     /// The grace period between a revocation request and the automatic release. `None` disables the automatic release.
     pub(crate) revoke_after: Option<Duration>,
@@ -39,10 +39,10 @@ pub(crate) struct HoldOptions {
     pub(crate) recipe: &'static str,
 }
 
-impl HoldOptions {
+impl HeldResourceOptions {
     /// Returns the default options for `recipe`.
     pub(crate) fn new(recipe: &'static str) -> Self {
-        HoldOptions {
+        HeldResourceOptions {
             loss_policy: LossPolicy::default(),
             revoke_after: None,
             revocation_requested_at: None,
@@ -53,7 +53,7 @@ impl HoldOptions {
 
     /// Returns options for a hold that survives a disconnect and is lost only when the session may have expired.
     pub(crate) fn until_expiry(recipe: &'static str) -> Self {
-        HoldOptions { loss_policy: LossPolicy::Expired, ..HoldOptions::new(recipe) }
+        HeldResourceOptions { loss_policy: LossPolicy::Expired, ..HeldResourceOptions::new(recipe) }
     }
 }
 
@@ -90,14 +90,14 @@ pub struct HeldResource {
     /// Further znodes that are part of this hold. Losing any of them loses the whole hold.
     others: Vec<String>,
     token: FencingToken,
-    hold_options: HoldOptions,
+    hold_options: HeldResourceOptions,
     cleanup: CleanupGuard,
     monitor: LossMonitor,
-    auto_revoke: Option<AutoReleaseHandle>,
+    auto_revoke: Option<AutoReleaseTaskHandle>,
     /// The start of the `revoke_after` grace period, once a revocation request has arrived.
     revocation_requested_at: Arc<OnceLock<Instant>>,
     /// The end of the lease, and the task that releases the hold at that time.
-    lease: Option<(Instant, AutoReleaseHandle)>,
+    lease: Option<(Instant, AutoReleaseTaskHandle)>,
     _hold_timer: HoldTimer,
     _registration: Option<reentry::LockReentryRegistration>,
 }
@@ -108,7 +108,7 @@ impl HeldResource {
         node: OwnedZnode,
         node_loss: NodeLossFuture,
         cleanup: CleanupGuard,
-        hold_options: HoldOptions,
+        hold_options: HeldResourceOptions,
     ) -> Self {
         HeldResource::with_others(client, (node, Vec::new()), node_loss, cleanup, hold_options)
     }
@@ -120,7 +120,7 @@ impl HeldResource {
         (node, others): (OwnedZnode, Vec<String>),
         node_loss: NodeLossFuture,
         cleanup: CleanupGuard,
-        hold_options: HoldOptions,
+        hold_options: HeldResourceOptions,
     ) -> Self {
         debug_assert!(client.is_bound(), "a hold must stay in its session");
         let span = hold_span(&node);
@@ -158,9 +158,13 @@ impl HeldResource {
 
     /// Returns this hold's options for a new hold that replaces this one. Its lease and any running grace period end at
     /// the same time as this hold's.
-    pub(crate) fn remaining_options(&self) -> HoldOptions {
+    pub(crate) fn remaining_options(&self) -> HeldResourceOptions {
         let lease = self.lease.as_ref().map(|(end, _)| end.saturating_duration_since(Instant::now()));
-        HoldOptions { lease, revocation_requested_at: self.revocation_requested_at.get().copied(), ..self.hold_options }
+        HeldResourceOptions {
+            lease,
+            revocation_requested_at: self.revocation_requested_at.get().copied(),
+            ..self.hold_options
+        }
     }
 
     /// Overrides the fencing token. A reclaimed or downgraded lock has a new znode at the same queue position, and must

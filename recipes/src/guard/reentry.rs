@@ -15,18 +15,18 @@ const RECIPE: &str = "lock";
 
 /// The locks that one session holds, as pairs of the lock's parent znode (including any chroot) and the acquiring task.
 #[derive(Debug, Default)]
-struct HeldLocks(Mutex<HashSet<(String, TaskOrThread)>>);
+struct HeldLocks(Mutex<HashSet<(String, TaskOrThreadId)>>);
 
 /// Identifies a tokio task, or the thread if the code runs outside any task, as `main` does.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash)]
-enum TaskOrThread {
+enum TaskOrThreadId {
     Task(task::Id),
     Thread(ThreadId),
 }
 
-impl TaskOrThread {
+impl TaskOrThreadId {
     fn current() -> Self {
-        task::try_id().map_or_else(|| TaskOrThread::Thread(thread::current().id()), TaskOrThread::Task)
+        task::try_id().map_or_else(|| TaskOrThreadId::Thread(thread::current().id()), TaskOrThreadId::Task)
     }
 }
 
@@ -34,7 +34,7 @@ impl TaskOrThread {
 #[derive(Debug)]
 pub(crate) struct LockReentryRegistration {
     held_locks: Arc<HeldLocks>,
-    key: (String, TaskOrThread),
+    key: (String, TaskOrThreadId),
 }
 
 impl LockReentryRegistration {
@@ -44,7 +44,7 @@ impl LockReentryRegistration {
             return None;
         }
         let held_locks = client.extension(HeldLocks::default);
-        let key = (client.complete_path(path::parent(node)), TaskOrThread::current());
+        let key = (client.complete_path(path::parent(node)), TaskOrThreadId::current());
         held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone());
         Some(LockReentryRegistration { held_locks, key })
     }
@@ -61,7 +61,7 @@ pub(crate) fn warn_if_already_held(client: &Client, recipe: &str, directory: &st
     if recipe != RECIPE {
         return;
     }
-    let key = (client.complete_path(directory), TaskOrThread::current());
+    let key = (client.complete_path(directory), TaskOrThreadId::current());
     let held = client.extension(HeldLocks::default);
     if held.0.lock().unwrap_or_else(PoisonError::into_inner).contains(&key) {
         let path = key.0;

@@ -8,11 +8,11 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 
 use crate::common::error::Error;
-use crate::guard::held::{HeldResource, HoldOptions, with};
+use crate::guard::held::{HeldResource, HeldResourceOptions, with};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeout;
-use crate::wait_queue::exclusive::EphemeralNodeClaim;
+use crate::session::timeout::WaitTimeLimiter;
+use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
 
 /// A naive lock that consists of one ephemeral znode. The process that creates it holds the lock, and all others watch
 /// it.
@@ -95,8 +95,9 @@ impl ExclusiveLockBuilder {
     async fn wait(self) -> Result<ExclusiveLockGuard, Error> {
         let ExclusiveLockBuilder { lock: ExclusiveLock { client, path }, payload, .. } = self;
         let client = ambient::select(client, &path).await?;
-        let claim = EphemeralNodeClaim { client, path, payload, parents: ParentPolicy::default(), counter_path: None };
-        let acquired = claim.acquire_across_sessions(HoldOptions::new("exclusive_lock")).await?;
+        let claim =
+            EphemeralNodeClaimParams { client, path, payload, parents: ParentPolicy::default(), counter_path: None };
+        let acquired = claim.acquire_across_sessions(HeldResourceOptions::new("exclusive_lock")).await?;
         Ok(ExclusiveLockGuard { held: acquired.held })
     }
 }
@@ -110,7 +111,7 @@ impl IntoFuture for ExclusiveLockBuilder {
     /// # Cancel safety
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
-        let wait_timeout = WaitTimeout::new("lock", self.lock.client.as_ref(), &self.lock.path, self.timeout);
+        let wait_timeout = WaitTimeLimiter::new("lock", self.lock.client.as_ref(), &self.lock.path, self.timeout);
         Box::pin(wait_timeout.apply(self.wait()))
     }
 }

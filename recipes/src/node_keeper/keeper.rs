@@ -41,7 +41,7 @@ pub(crate) struct NodeKeeper {
     path: String,
     create_options: CreateOptions,
     /// The task owns the queue, so that its end drops the reply senders.
-    updates: Weak<UpdateQueue>,
+    updates: Weak<NodeKeeperUpdateQueue>,
     reverted: RevertedZnodeDataSlot,
     remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
     status: watch::Receiver<PersistentNodeStatus>,
@@ -67,7 +67,7 @@ impl Drop for NodeKeeper {
 impl NodeKeeper {
     /// Spawns the task. After an expiry it continues in a new session, unless the client is bound.
     pub(crate) fn start(spec: NodeKeeperConfig) -> Self {
-        let queue = Arc::new(UpdateQueue::default());
+        let queue = Arc::new(NodeKeeperUpdateQueue::default());
         let updates = Arc::downgrade(&queue);
         let (remove_tx, remove_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
@@ -189,12 +189,12 @@ impl NodeKeeper {
 
 /// The updates that the task has not received yet, oldest first.
 #[derive(Default)]
-struct UpdateQueue {
+struct NodeKeeperUpdateQueue {
     updates: Mutex<Vec<NodeKeeperSetDataRequest>>,
     added: Notify,
 }
 
-impl UpdateQueue {
+impl NodeKeeperUpdateQueue {
     fn lock(&self) -> MutexGuard<'_, Vec<NodeKeeperSetDataRequest>> {
         self.updates.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -223,7 +223,7 @@ fn push_update(updates: &mut Vec<NodeKeeperSetDataRequest>, update: NodeKeeperSe
 struct DesiredData {
     /// The data that was written last, or the initial data.
     written: Bytes,
-    updates: Arc<UpdateQueue>,
+    updates: Arc<NodeKeeperUpdateQueue>,
     /// The updates that are waiting for their data, or newer data, to be written. The last one is the desired data.
     waiting: Vec<NodeKeeperSetDataRequest>,
     /// Set from a rejection until the next success. New updates stay queued meanwhile, so that a stream of rejected

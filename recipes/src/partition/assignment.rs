@@ -34,7 +34,7 @@ pub struct MemberPartitionAssignment {
 
 /// A member of the partition, as read from its znode.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) struct PartitionMember {
+pub(super) struct PartitionMemberInfo {
     pub(super) id: String,
     /// The member's relative weight. A member with weight 0 gets no items.
     pub(super) weight: u32,
@@ -43,7 +43,7 @@ pub(super) struct PartitionMember {
 }
 
 /// The number of items that a member can still take.
-struct RemainingItemCapacity {
+struct PartitionMemberCapacity {
     remaining: usize,
     /// Whether the member's proportional number of items has a fractional part, which allows it one extra item.
     may_round_up: bool,
@@ -54,7 +54,7 @@ struct RemainingItemCapacity {
 /// The members must have distinct IDs and must always be passed in the same order.
 pub(super) fn assign_items<'a>(
     items: &'a BTreeSet<String>,
-    members: &'a [PartitionMember],
+    members: &'a [PartitionMemberInfo],
 ) -> BTreeMap<&'a str, &'a str> {
     let (mut capacities, mut spare) = capacities(items.len(), members);
     let mut pairs: Vec<_> = items
@@ -82,7 +82,7 @@ pub(super) fn assign_items<'a>(
 
 /// Returns each member's number of items in proportion to its weight, rounded down, and the number of items left over
 /// by the rounding.
-fn capacities(items: usize, members: &[PartitionMember]) -> (Vec<RemainingItemCapacity>, usize) {
+fn capacities(items: usize, members: &[PartitionMemberInfo]) -> (Vec<PartitionMemberCapacity>, usize) {
     let all: u128 = members.iter().map(|member| u128::from(member.weight)).sum();
     let mut spare = items;
     let capacities = members.iter().map(|member| {
@@ -91,7 +91,7 @@ fn capacities(items: usize, members: &[PartitionMember]) -> (Vec<RemainingItemCa
         // item.
         let remaining = part.checked_div(all).unwrap_or(0) as usize;
         spare -= remaining;
-        RemainingItemCapacity { remaining, may_round_up: part.checked_rem(all).unwrap_or(0) > 0 }
+        PartitionMemberCapacity { remaining, may_round_up: part.checked_rem(all).unwrap_or(0) > 0 }
     });
     (capacities.collect(), spare)
 }
@@ -119,12 +119,12 @@ mod tests {
         (0..count).map(|number| format!("shard-{number}")).collect()
     }
 
-    fn members(weights: &[u32]) -> Vec<PartitionMember> {
-        let member = |(number, weight)| PartitionMember { id: format!("host-{number:02}"), weight, session: 0 };
+    fn members(weights: &[u32]) -> Vec<PartitionMemberInfo> {
+        let member = |(number, weight)| PartitionMemberInfo { id: format!("host-{number:02}"), weight, session: 0 };
         weights.iter().copied().enumerate().map(member).collect()
     }
 
-    fn loads(items: &BTreeSet<String>, members: &[PartitionMember]) -> Vec<usize> {
+    fn loads(items: &BTreeSet<String>, members: &[PartitionMemberInfo]) -> Vec<usize> {
         let assigned = assign_items(items, members);
         members.iter().map(|member| assigned.values().filter(|id| **id == member.id).count()).collect()
     }

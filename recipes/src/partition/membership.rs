@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures_util::stream::{self, Stream};
 use menagerie_core::client::Client;
 
-use super::assignment::PartitionMember;
+use super::assignment::PartitionMemberInfo;
 use crate::common::error::Error;
 use crate::session::binding::next_session;
 use crate::watch::children::ChildrenCache;
@@ -16,7 +16,7 @@ use crate::watch::children::ChildrenCache;
 pub(super) struct PartitionGroupMembers {
     /// A handle bound to the session in which the members were read.
     pub(super) client: Client,
-    pub(super) members: Vec<PartitionMember>,
+    pub(super) members: Vec<PartitionMemberInfo>,
 }
 
 /// A stream that yields the member list whenever the membership or the session changes.
@@ -37,7 +37,7 @@ struct PartitionMembershipWatcher {
     client: Client,
     children: ChildrenCache,
     rebalance_delay: Duration,
-    last_yielded: Option<Vec<PartitionMember>>,
+    last_yielded: Option<Vec<PartitionMemberInfo>>,
 }
 
 impl PartitionMembershipWatcher {
@@ -65,7 +65,7 @@ impl PartitionMembershipWatcher {
 }
 
 /// Parses a member's znode. Data that is not a valid weight, as in a manually created znode, means weight 1.
-fn parse_member(id: &str, data: &Bytes, session: i64) -> PartitionMember {
+fn parse_member(id: &str, data: &Bytes, session: i64) -> PartitionMemberInfo {
     let weight = std::str::from_utf8(data).ok().and_then(|text| text.parse().ok()).unwrap_or(1);
-    PartitionMember { id: id.to_owned(), weight, session }
+    PartitionMemberInfo { id: id.to_owned(), weight, session }
 }

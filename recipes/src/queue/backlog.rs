@@ -99,19 +99,19 @@ struct TrackedQueueContents {
 
 /// The result of searching the backlog for a free item.
 pub(super) enum ItemPickOutcome {
-    Item(ReservedItem),
+    Item(LocalItemReservation),
     /// No item is free. Holds the time until a delayed item is due or the locks must be listed again, if either is.
     Nothing(Option<Duration>),
 }
 
 /// An item that one take is trying to claim. Other takes that share the backlog skip it until this is dropped.
 #[derive(Debug)]
-pub(super) struct ReservedItem {
+pub(super) struct LocalItemReservation {
     pub(super) name: String,
     backlog: Arc<QueueBacklogCache>,
 }
 
-impl ReservedItem {
+impl LocalItemReservation {
     /// Records that another consumer got the item first.
     pub(super) fn record_lost_race(&self) {
         self.backlog.state().contended_takes = CONTENDED_TAKES;
@@ -128,7 +128,7 @@ impl ReservedItem {
     }
 }
 
-impl Drop for ReservedItem {
+impl Drop for LocalItemReservation {
     fn drop(&mut self) {
         self.backlog.state().claimed.remove(&self.name);
         // Wake the takes that skipped this item and found no other.
@@ -209,8 +209,9 @@ impl QueueBacklogCache {
         let choice = state.choose(&view.index, tried);
         state.view = Some(view);
         let backlog = Arc::clone(self);
-        Ok(Ok(choice
-            .map_or(ItemPickOutcome::Nothing(due_in), |name| ItemPickOutcome::Item(ReservedItem { name, backlog }))))
+        Ok(Ok(choice.map_or(ItemPickOutcome::Nothing(due_in), |name| {
+            ItemPickOutcome::Item(LocalItemReservation { name, backlog })
+        })))
     }
 
     fn state(&self) -> MutexGuard<'_, QueueBacklogState> {

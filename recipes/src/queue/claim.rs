@@ -8,7 +8,7 @@ use tracing::debug;
 use super::config::QueueConfig;
 use crate::common::error::Error;
 use crate::common::retry::{Backoff, until_answered};
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{OwnedZnode, watch_node};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
@@ -73,7 +73,8 @@ impl ItemClaimAttempt<'_> {
         cleanup
             .retarget(CleanupTarget::Ephemeral { path: node.path.clone(), identity: ZnodeIncarnation::Known(czxid) });
         let node_loss = watch_node(self.client, &node);
-        let hold_options = HoldOptions { loss_policy: self.config.loss_policy, ..HoldOptions::new("queue") };
+        let hold_options =
+            HeldResourceOptions { loss_policy: self.config.loss_policy, ..HeldResourceOptions::new("queue") };
         let held = HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options);
         let prefetched_by = self.is_prefetch.then_some(owner);
         Ok(Some(ClaimedItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))

@@ -32,8 +32,7 @@ const MAX_ITEMS_IN_BACKOFF: usize = 256;
 /// How long a consumer waits for its other handlers to finish, so that an item's last allowed delivery can run alone.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-type ItemHandler<T> =
-    Arc<dyn Fn(T, QueueDeliveryContext) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
+type ItemHandler<T> = Arc<dyn Fn(T, QueueHandlerContext) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
 
 /// A consumer that calls a handler for each item. Created by [`Queue::consume`](super::Queue::consume).
 ///
@@ -71,13 +70,13 @@ pub struct QueueConsumerBuilder<T> {
 /// # drop(consumer);
 /// ```
 #[derive(Debug, Clone)]
-pub struct QueueDeliveryContext {
+pub struct QueueHandlerContext {
     item: String,
     attempt: u32,
     token: FencingToken,
 }
 
-impl QueueDeliveryContext {
+impl QueueHandlerContext {
     /// Returns the path of the item's znode.
     pub fn item(&self) -> &str {
         &self.item
@@ -97,7 +96,7 @@ impl QueueDeliveryContext {
 impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
     pub(super) fn new<F, Fut>(mut consumer: QueueConsumer<T>, concurrency: usize, handler: F) -> Self
     where
-        F: FnOnce(T, QueueDeliveryContext) -> Fut + Clone + Send + Sync + 'static,
+        F: FnOnce(T, QueueHandlerContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
         let mut retry = RetryPolicy::default();
@@ -289,7 +288,7 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             return delivery.hand_back().await;
         }
         let attempt = delivery.attempt();
-        let context = QueueDeliveryContext { item: delivery.item().to_owned(), attempt, token: delivery.token() };
+        let context = QueueHandlerContext { item: delivery.item().to_owned(), attempt, token: delivery.token() };
         let call = async {
             for payload in payloads {
                 (self.handler)(payload, context.clone()).await?;

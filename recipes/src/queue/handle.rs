@@ -13,7 +13,7 @@ use super::config::{QueueClock, QueueConfig};
 use super::prefetch::QueueItemPrefetcher;
 use super::take::QueueConsumer;
 use super::{
-    DeadLetter, Delivery, QueueConsumerBuilder, QueueDeliveryContext, QueueLayout, QueuePutBuilder, dead_letter,
+    DeadLetter, Delivery, QueueConsumerBuilder, QueueHandlerContext, QueueLayout, QueuePutBuilder, dead_letter,
 };
 use crate::common::codec::Codec;
 use crate::common::error::Error;
@@ -311,7 +311,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// ```
     pub fn consume<F, Fut>(&self, concurrency: usize, handler: F) -> QueueConsumerBuilder<T>
     where
-        F: FnOnce(T, QueueDeliveryContext) -> Fut + Clone + Send + Sync + 'static,
+        F: FnOnce(T, QueueHandlerContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,
     {
         QueueConsumerBuilder::new(self.consumer.clone(), concurrency, handler)

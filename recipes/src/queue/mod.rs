@@ -65,7 +65,7 @@ mod prefetch;
 mod put;
 mod take;
 
-pub use consume::{QueueConsumerBuilder, QueueDeliveryContext};
+pub use consume::{QueueConsumerBuilder, QueueHandlerContext};
 pub use dead_letter::{DeadLetter, DeadLetterReason};
 pub use delivery::Delivery;
 pub use handle::Queue;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use tokio::sync::oneshot;
 
-use super::backlog::{ItemPickOutcome, QueueBacklogCache, ReservedItem};
+use super::backlog::{ItemPickOutcome, LocalItemReservation, QueueBacklogCache};
 use super::delivery::Delivery;
 use super::take::{QueueConsumer, TakeOutcome};
 use crate::common::error::Error;
@@ -102,7 +102,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
 fn spawn_claim<T: Send + Sync + 'static>(
     consumer: QueueConsumer<T>,
     client: &Client,
-    reserved: ReservedItem,
+    reserved: LocalItemReservation,
     is_prefetch: bool,
 ) -> PendingClaim<T> {
     let (mut sender, receiver) = oneshot::channel();

@@ -16,10 +16,10 @@ use super::item_name::QueueItemAttributes;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
-use crate::reliable_write::sequential::OverflowedSequenceTail;
+use crate::reliable_write::sequential::SequenceOverflowAppendState;
 use crate::session::binding::across_sessions;
 use crate::session::combiner::{self, CombinerCallers};
-use crate::session::timeout::WaitTimeout;
+use crate::session::timeout::WaitTimeLimiter;
 use crate::watch::child_tracker::ChildTracker;
 
 /// How long a put waits for space before it checks again. Servers send no event for an item that this client may not
@@ -147,13 +147,14 @@ impl PreparedPut {
         let description = format!("putting {} item(s) into {}", items.len(), config.root);
         let series = config.series(client, &directory);
         let mut once = ExactlyOnceWrite::new(client, &config.receipts());
-        let mut tail: Option<OverflowedSequenceTail> = None;
+        let mut tail: Option<SequenceOverflowAppendState> = None;
         loop {
             let seen = match config.limit {
                 Some(limit) => Some(wait_for_space(config, client, items.len(), limit).await?),
                 None => None,
             };
-            if let (Some((_, version)), Some(OverflowedSequenceTail { version: tail_version, .. })) = (&seen, &tail)
+            if let (Some((_, version)), Some(SequenceOverflowAppendState { version: tail_version, .. })) =
+                (&seen, &tail)
                 && tail_version != version
             {
                 tail = series.tail().await?;
@@ -219,7 +220,7 @@ impl IntoFuture for QueuePutBuilder {
     /// Adds the items. If the future is dropped, either all of them or none are added.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("queue.put", path = self.config.root);
-        let wait_timeout = WaitTimeout::new("queue", self.config.client.as_ref(), &self.config.root, self.timeout);
+        let wait_timeout = WaitTimeLimiter::new("queue", self.config.client.as_ref(), &self.config.root, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.put()).await }.instrument(span))
     }
 }

@@ -11,7 +11,7 @@ use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::futures::Notified;
 use tracing::{Instrument, debug_span, warn};
 
-use super::backlog::{ItemPickOutcome, QueueBacklogCache, QueueBacklogKeepAlive, ReservedItem};
+use super::backlog::{ItemPickOutcome, LocalItemReservation, QueueBacklogCache, QueueBacklogKeepAlive};
 use super::claim::ItemClaimAttempt;
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
@@ -130,7 +130,7 @@ impl<T> QueueConsumer<T> {
     pub(super) async fn claim(
         &self,
         client: &Client,
-        reserved: ReservedItem,
+        reserved: LocalItemReservation,
         is_prefetch: bool,
     ) -> Result<TakeOutcome<T>, Error> {
         match self.try_claim(client, &reserved, is_prefetch).await {
@@ -157,7 +157,7 @@ impl<T> QueueConsumer<T> {
     async fn try_claim(
         &self,
         client: &Client,
-        reserved: &ReservedItem,
+        reserved: &LocalItemReservation,
         is_prefetch: bool,
     ) -> Result<TakeOutcome<T>, Error> {
         let (config, name) = (&self.config, reserved.name.as_str());

@@ -8,7 +8,7 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::{ErrorCode, Stat};
 
 use super::parents::ParentPolicy;
-use super::register::CasRegister;
+use super::register::ZnodeCasRegister;
 use crate::common::error::Error;
 use crate::session::binding::across_sessions;
 use crate::session::combiner::{self, CombinerCallerId, CombinerCallers};
@@ -23,12 +23,12 @@ pub(crate) struct BatchingCasRegister {
 }
 
 #[derive(Clone)]
-struct CasRegisterUpdate {
+struct CombinableCasRegisterUpdate {
     initial: Bytes,
     apply: UpdateFn,
 }
 
-impl CasRegisterUpdate {
+impl CombinableCasRegisterUpdate {
     /// Returns `true` if the update writes its initial value, so that creating the znode applies it.
     fn is_completed_by_create(&self) -> bool {
         (self.apply)(&self.initial).as_ref() == Some(&self.initial)
@@ -59,7 +59,7 @@ impl BatchingCasRegister {
         initial: Bytes,
         apply: impl Fn(&Bytes) -> Option<Bytes> + Send + Sync + 'static,
     ) -> Result<Bytes, Error> {
-        let update = &CasRegisterUpdate { initial, apply: Arc::new(apply) };
+        let update = &CombinableCasRegisterUpdate { initial, apply: Arc::new(apply) };
         let update_in = |session: Client| async move {
             let options = format!("{} {:?}", self.without_receipts, self.parents);
             let start = |callers| BatchingCasRegister { client: session.clone(), ..self.clone() }.serve(callers);
@@ -71,11 +71,11 @@ impl BatchingCasRegister {
         }
     }
 
-    async fn serve(self, callers: CombinerCallers<CasRegisterUpdate, Bytes>) -> Infallible {
+    async fn serve(self, callers: CombinerCallers<CombinableCasRegisterUpdate, Bytes>) -> Infallible {
         loop {
             let (oldest, _) = callers.oldest().await;
             // A receipt covers one applied write, so each batch needs its own register.
-            let mut register = CasRegister::new(&self.client, &self.path, self.without_receipts, self.parents);
+            let mut register = ZnodeCasRegister::new(&self.client, &self.path, self.without_receipts, self.parents);
             let mut batch = vec![oldest];
             if let Err(error) = commit_batch(&mut register, &callers, &mut batch).await {
                 for id in batch {
@@ -89,8 +89,8 @@ impl BatchingCasRegister {
 /// Applies the updates of all waiting callers, and replies to them. On an error, no reply is sent, and `batch` lists
 /// the callers that must receive the error.
 async fn commit_batch(
-    register: &mut CasRegister<'_>,
-    callers: &CombinerCallers<CasRegisterUpdate, Bytes>,
+    register: &mut ZnodeCasRegister<'_>,
+    callers: &CombinerCallers<CombinableCasRegisterUpdate, Bytes>,
     batch: &mut Vec<CombinerCallerId>,
 ) -> Result<(), Error> {
     let mut current = register.read().await?;
@@ -145,7 +145,7 @@ async fn commit_batch(
 }
 
 /// Creates the znode with the initial value of `update`, and returns `true` if this call is known to have created it.
-async fn create_initial(register: &CasRegister<'_>, update: &CasRegisterUpdate) -> Result<bool, Error> {
+async fn create_initial(register: &ZnodeCasRegister<'_>, update: &CombinableCasRegisterUpdate) -> Result<bool, Error> {
     if update.is_completed_by_create() {
         // The create is the caller's write, so it must not be repeated after a lost reply.
         register.create_once(&update.initial).await
@@ -154,7 +154,7 @@ async fn create_initial(register: &CasRegister<'_>, update: &CasRegisterUpdate) 
     }
 }
 
-fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CasRegisterUpdate)]) -> CasBatchPlan {
+fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CombinableCasRegisterUpdate)]) -> CasBatchPlan {
     let (mut inputs, mut writer) = (Vec::with_capacity(updates.len()), None);
     for (id, update) in updates {
         inputs.push((*id, value.clone()));

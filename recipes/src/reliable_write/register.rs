@@ -12,7 +12,7 @@ use crate::common::error::Error;
 use crate::common::retry::{Backoff, until_answered};
 
 /// A znode that is used as a compare-and-set register.
-pub(crate) struct CasRegister<'a> {
+pub(crate) struct ZnodeCasRegister<'a> {
     client: &'a Client,
     path: &'a str,
     parents: ParentPolicy,
@@ -31,10 +31,10 @@ enum LostWriteOutcome {
     Unknown,
 }
 
-impl<'a> CasRegister<'a> {
+impl<'a> ZnodeCasRegister<'a> {
     pub(crate) fn new(client: &'a Client, path: &'a str, without_receipts: bool, parents: ParentPolicy) -> Self {
         let once = (!without_receipts).then(|| ExactlyOnceWrite::new(client, path));
-        CasRegister { client, path, parents, once }
+        ZnodeCasRegister { client, path, parents, once }
     }
 
     /// Reads the value from the connected server, which may lag behind the leader. Returns `None` if the znode is
@@ -46,7 +46,7 @@ impl<'a> CasRegister<'a> {
         }
     }
 
-    /// Like [`CasRegister::read`], but syncs the server with the leader first.
+    /// Like [`ZnodeCasRegister::read`], but syncs the server with the leader first.
     pub(crate) async fn read_latest(&self) -> Result<Option<(Bytes, Stat)>, client::Error> {
         until_answered(|| self.client.sync(self.path)).await?;
         self.read().await
@@ -69,7 +69,7 @@ impl<'a> CasRegister<'a> {
         }
     }
 
-    /// Like [`CasRegister::create_if_missing`], but the result is exact even after a lost reply.
+    /// Like [`ZnodeCasRegister::create_if_missing`], but the result is exact even after a lost reply.
     ///
     /// # Errors
     /// [`Error::Indeterminate`] if the session ends before the outcome is known or, without receipts, if the reply is
@@ -142,7 +142,8 @@ impl<'a> CasRegister<'a> {
             // The expiry deleted the receipt, if there was one, but it also means that no attempt can be applied any
             // more. Read the znode in a new session: its version and data may prove that the write was not applied.
             let client = self.client.unbound();
-            let found = CasRegister::new(&client, self.path, true, self.parents).check_lost_write(seen, data).await;
+            let found =
+                ZnodeCasRegister::new(&client, self.path, true, self.parents).check_lost_write(seen, data).await;
             if matches!(found, Ok(LostWriteOutcome::NotApplied | LostWriteOutcome::Conflict)) {
                 return Err(Error::SessionExpired);
             }

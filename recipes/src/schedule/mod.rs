@@ -68,5 +68,5 @@ mod tick;
 pub use config::{Schedule, ScheduleOverlapPolicy};
 pub use jiff::Timestamp;
 pub use jiff::tz::TimeZone;
-pub use status::{ScheduleStatus, ScheduleTickOutcome, ScheduleTickRecord};
+pub use status::{ScheduleStatus, ScheduleTickHistoryEntry, ScheduleTickOutcome};
 pub use tick::ScheduleTick;

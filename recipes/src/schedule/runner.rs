@@ -22,7 +22,7 @@ use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::run_attempt;
 use crate::execution::error::HandlerError;
 use crate::guard::fence::FencingToken;
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
@@ -143,7 +143,7 @@ impl Schedule {
         };
         let mut entry = queue.enqueue().await?;
         entry.wait_turn().await?;
-        Ok(entry.into_held(HoldOptions { loss_policy: self.loss_policy, ..HoldOptions::new(RECIPE) }))
+        Ok(entry.into_held(HeldResourceOptions { loss_policy: self.loss_policy, ..HeldResourceOptions::new(RECIPE) }))
     }
 
     /// Records the ticks that can no longer start at `now`. If `status.next` is then due and can still start, returns

@@ -37,20 +37,20 @@ pub struct ScheduleStatus {
     /// The number of ticks that have ever been missed.
     pub missed: u64,
     /// The most recent records, oldest first.
-    pub history: Vec<ScheduleTickRecord>,
+    pub history: Vec<ScheduleTickHistoryEntry>,
 }
 
 /// The record of one run, or of consecutive ticks that were missed for the same reason.
 ///
 /// ```
-/// use menagerie_recipes::schedule::ScheduleTickRecord;
-/// fn describe(record: &ScheduleTickRecord) -> String {
+/// use menagerie_recipes::schedule::ScheduleTickHistoryEntry;
+/// fn describe(record: &ScheduleTickHistoryEntry) -> String {
 ///     format!("{} on {}: {:?} {}", record.scheduled, record.runner, record.outcome, record.message)
 /// }
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, Serialize, Deserialize)]
 #[non_exhaustive]
-pub struct ScheduleTickRecord {
+pub struct ScheduleTickHistoryEntry {
     /// The time of the tick, or of the first missed tick.
     pub scheduled: Timestamp,
     /// The number of ticks that the record covers. It is 1 for a run.
@@ -72,8 +72,8 @@ pub struct ScheduleTickRecord {
 /// The outcome of a tick.
 ///
 /// ```
-/// use menagerie_recipes::schedule::{ScheduleTickOutcome, ScheduleTickRecord};
-/// fn needs_attention(record: &ScheduleTickRecord) -> bool {
+/// use menagerie_recipes::schedule::{ScheduleTickOutcome, ScheduleTickHistoryEntry};
+/// fn needs_attention(record: &ScheduleTickHistoryEntry) -> bool {
 ///     !matches!(record.outcome, ScheduleTickOutcome::Running | ScheduleTickOutcome::Succeeded)
 /// }
 /// ```
@@ -122,8 +122,10 @@ impl ScheduleStatus {
 
     /// Records the next tick as started, and moves on to `following`.
     pub(super) fn start_next(&mut self, following: Timestamp, runner: &str, now: Timestamp) {
-        self.history
-            .push(ScheduleTickRecord { attempts: 1, ..self.next_record(ScheduleTickOutcome::Running, runner, now) });
+        self.history.push(ScheduleTickHistoryEntry {
+            attempts: 1,
+            ..self.next_record(ScheduleTickOutcome::Running, runner, now)
+        });
         self.started += 1;
         (self.handled_until, self.next) = (self.next, following);
     }
@@ -137,8 +139,10 @@ impl ScheduleStatus {
             last.ticks += 1;
         } else {
             let message = reason.to_owned();
-            self.history
-                .push(ScheduleTickRecord { message, ..self.next_record(ScheduleTickOutcome::Missed, runner, now) });
+            self.history.push(ScheduleTickHistoryEntry {
+                message,
+                ..self.next_record(ScheduleTickOutcome::Missed, runner, now)
+            });
         }
         self.missed += 1;
         (self.handled_until, self.next) = (self.next, following);
@@ -152,9 +156,9 @@ impl ScheduleStatus {
         self.miss_next(following, runner, now, reason);
     }
 
-    fn next_record(&self, outcome: ScheduleTickOutcome, runner: &str, recorded: Timestamp) -> ScheduleTickRecord {
+    fn next_record(&self, outcome: ScheduleTickOutcome, runner: &str, recorded: Timestamp) -> ScheduleTickHistoryEntry {
         let (runner, message) = (runner.to_owned(), String::new());
-        ScheduleTickRecord {
+        ScheduleTickHistoryEntry {
             scheduled: self.next,
             ticks: 1,
             outcome,
@@ -175,7 +179,7 @@ impl ScheduleStatus {
 
     /// Removes the oldest records beyond `limit`. Records of active runs are kept and not counted.
     pub(super) fn trim(&mut self, limit: usize) {
-        let is_final = |record: &ScheduleTickRecord| record.outcome != ScheduleTickOutcome::Running;
+        let is_final = |record: &ScheduleTickHistoryEntry| record.outcome != ScheduleTickOutcome::Running;
         let mut excess = self.history.iter().filter(|record| is_final(record)).count().saturating_sub(limit);
         self.history.retain(|record| {
             let is_removed = excess > 0 && is_final(record);

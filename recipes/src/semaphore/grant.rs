@@ -14,7 +14,7 @@ use super::permits::{self, SemaphoreLimit};
 use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{self, children_or_empty, until_answered};
-use crate::guard::held::HoldOptions;
+use crate::guard::held::HeldResourceOptions;
 use crate::guard::monitor::read_and_watch_node;
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
@@ -28,7 +28,7 @@ pub(super) struct PermitRequest {
     pub(super) count: usize,
     pub(super) payload: Bytes,
     pub(super) parents: ParentPolicy,
-    pub(super) hold_options: HoldOptions,
+    pub(super) hold_options: HeldResourceOptions,
 }
 
 impl PermitRequest {

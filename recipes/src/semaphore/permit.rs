@@ -7,7 +7,7 @@ use menagerie_core::client::Client;
 
 use crate::common::error::{Error, LossReason};
 use crate::guard::fence::FencedMulti;
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedZnode};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome};
 
@@ -43,7 +43,7 @@ impl SemaphorePermit {
         nodes: Vec<OwnedZnode>,
         node_losses: Vec<NodeLossFuture>,
         cleanups: Vec<CleanupGuard>,
-        hold_options: HoldOptions,
+        hold_options: HeldResourceOptions,
     ) -> Option<Self> {
         let (mut nodes, mut cleanups) = (nodes.into_iter(), cleanups.into_iter());
         let (first, cleanup) = (nodes.next()?, cleanups.next()?);

@@ -65,8 +65,8 @@ pub struct ValueChangeStream<T> {
 }
 
 impl<T: Send + 'static> ValueChangeStream<T> {
-    pub(super) fn new(watcher: ValueWatcher<T>) -> Self {
-        let next = async |mut watcher: ValueWatcher<T>| watcher.next().await.map(|change| (change, watcher));
+    pub(super) fn new(watcher: SharedValueWatchLoop<T>) -> Self {
+        let next = async |mut watcher: SharedValueWatchLoop<T>| watcher.next().await.map(|change| (change, watcher));
         ValueChangeStream { stream: Box::pin(stream::unfold(watcher, next).fuse()) }
     }
 }
@@ -96,7 +96,7 @@ enum LastReportedValueState {
 
 /// The watch loop behind both change streams and watch channels. It keeps its client open. An expiry fires the watch,
 /// and the next read goes to the new session.
-pub(super) struct ValueWatcher<T> {
+pub(super) struct SharedValueWatchLoop<T> {
     client: Client,
     path: String,
     codec: DynCodec<T>,
@@ -106,9 +106,9 @@ pub(super) struct ValueWatcher<T> {
     is_finished: bool,
 }
 
-impl<T> ValueWatcher<T> {
+impl<T> SharedValueWatchLoop<T> {
     pub(super) fn new(client: Client, path: String, codec: DynCodec<T>) -> Self {
-        ValueWatcher {
+        SharedValueWatchLoop {
             client,
             path,
             codec,
@@ -165,7 +165,10 @@ impl<T> ValueWatcher<T> {
 
 /// Sends each valid value to `sender` until all receivers are dropped or a read fails permanently, for example because
 /// the client was closed.
-pub(super) async fn forward_to_channel<T>(mut watcher: ValueWatcher<T>, sender: watch::Sender<Arc<VersionedValue<T>>>) {
+pub(super) async fn forward_to_channel<T>(
+    mut watcher: SharedValueWatchLoop<T>,
+    sender: watch::Sender<Arc<VersionedValue<T>>>,
+) {
     loop {
         let change = tokio::select! {
             biased;

@@ -10,7 +10,7 @@ use super::value::SharedValue;
 use crate::common::codec::{Codec, DynCodec};
 use crate::common::error::Error;
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::register::CasRegister;
+use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
 
 impl<T: Send + Sync + 'static> SharedValue<T> {
@@ -107,7 +107,7 @@ impl<T: Send + Sync + 'static> IntoFuture for SharedValueBuilder<T> {
             let client = ambient::select(client, &path).await?;
             let initial = codec.encode(&initial).map_err(|source| Error::payload(&path, source))?;
             // Creating the znode is idempotent, so it needs no receipt.
-            CasRegister::new(&client, &path, true, parents).create_if_missing(&initial).await?;
+            ZnodeCasRegister::new(&client, &path, true, parents).create_if_missing(&initial).await?;
             Ok(SharedValue::new(client, path, codec, parents, without_receipts))
         })
     }

@@ -8,14 +8,14 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::Stat;
 use tokio::sync::watch;
 
-use super::changes::{self, ValueChangeStream, ValueWatcher};
+use super::changes::{self, SharedValueWatchLoop, ValueChangeStream};
 use super::versioned::{ValueRevision, VersionedValue, decode};
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::combined::BatchingCasRegister;
 use crate::reliable_write::parents::ParentPolicy;
-use crate::reliable_write::register::CasRegister;
+use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::binding::across_sessions;
 
 /// A typed value that is stored in one znode.
@@ -156,7 +156,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     /// may be lagging.
     async fn read_at_revision(
         &self,
-        register: &CasRegister<'_>,
+        register: &ZnodeCasRegister<'_>,
         revision: ValueRevision,
     ) -> Result<Option<(Bytes, Stat)>, Error> {
         let has_revision = |found: &(Bytes, Stat)| ValueRevision::of(&found.1) == revision;
@@ -170,12 +170,12 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
         self.codec.encode(value).map_err(|source| Error::payload(&self.path, source))
     }
 
-    fn watcher(&self) -> ValueWatcher<T> {
-        ValueWatcher::new(self.client.clone(), self.path.clone(), Arc::clone(&self.codec))
+    fn watcher(&self) -> SharedValueWatchLoop<T> {
+        SharedValueWatchLoop::new(self.client.clone(), self.path.clone(), Arc::clone(&self.codec))
     }
 
-    fn register<'a>(&'a self, client: &'a Client) -> CasRegister<'a> {
-        CasRegister::new(client, &self.path, self.without_receipts, self.parents)
+    fn register<'a>(&'a self, client: &'a Client) -> ZnodeCasRegister<'a> {
+        ZnodeCasRegister::new(client, &self.path, self.without_receipts, self.parents)
     }
 }
 

@@ -7,7 +7,7 @@ use menagerie_core::wire::ErrorCode;
 use tracing::debug;
 
 use super::plan::{self, TxnCommitOps};
-use super::transaction::{BufferedWrite, ReadSetEntry, ReadWriteSet};
+use super::transaction::{OptimisticTxnBufferedWrite, ReadSetEntry, ReadWriteSet};
 use super::witness::CommitWitness;
 use crate::common::error::Error;
 use crate::common::random;
@@ -38,7 +38,7 @@ impl OptimisticTxnCommitter<'_> {
         }
         // The delete of a missing znode is left out of the multi, which is correct only while the znode stays missing.
         for (path, &exists) in &present {
-            if !exists && rw_set.writes.get(path) == Some(&BufferedWrite::Delete) {
+            if !exists && rw_set.writes.get(path) == Some(&OptimisticTxnBufferedWrite::Delete) {
                 rw_set.reads.insert(path.clone(), ReadSetEntry::absent(self.client, path).await?);
             }
         }

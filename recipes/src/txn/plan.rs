@@ -7,7 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::{MultiBuilder, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 
-use super::transaction::{BufferedWrite, ReadSetEntry, ReadWriteSet};
+use super::transaction::{OptimisticTxnBufferedWrite, ReadSetEntry, ReadWriteSet};
 
 /// One operation of a commit's multi.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -46,11 +46,15 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> T
             None => present.get(path).copied().unwrap_or(false).then_some(Version::Any),
         };
         let (list, op) = match (rw_set.writes.get(path), version) {
-            (Some(BufferedWrite::Put(data)), Some(version)) => {
+            (Some(OptimisticTxnBufferedWrite::Put(data)), Some(version)) => {
                 (&mut sets, OptimisticCommitOp::Set(data.clone(), version))
             }
-            (Some(BufferedWrite::Put(data)), None) => (&mut creates, OptimisticCommitOp::Create(data.clone())),
-            (Some(BufferedWrite::Delete), Some(version)) => (&mut deletes, OptimisticCommitOp::Delete(version)),
+            (Some(OptimisticTxnBufferedWrite::Put(data)), None) => {
+                (&mut creates, OptimisticCommitOp::Create(data.clone()))
+            }
+            (Some(OptimisticTxnBufferedWrite::Delete), Some(version)) => {
+                (&mut deletes, OptimisticCommitOp::Delete(version))
+            }
             // A check treats version -1 as "any version". Rewrite the data instead, which advances the version and
             // makes concurrent readers retry.
             (None, Some(version @ Version::Is(-1))) => match rw_set.reads.get(path) {
@@ -112,11 +116,11 @@ mod tests {
         ReadSetEntry::Absent { highest: highest.to_owned() }
     }
 
-    fn put(data: &'static str) -> BufferedWrite {
-        BufferedWrite::Put(data.into())
+    fn put(data: &'static str) -> OptimisticTxnBufferedWrite {
+        OptimisticTxnBufferedWrite::Put(data.into())
     }
 
-    fn rw_set(reads: &[(&str, ReadSetEntry)], writes: &[(&str, BufferedWrite)]) -> ReadWriteSet {
+    fn rw_set(reads: &[(&str, ReadSetEntry)], writes: &[(&str, OptimisticTxnBufferedWrite)]) -> ReadWriteSet {
         let own = |path: &&str| (*path).to_owned();
         ReadWriteSet {
             reads: reads.iter().map(|(path, seen)| (own(path), seen.clone())).collect(),
@@ -137,7 +141,7 @@ mod tests {
     fn each_read_is_validated_by_the_operation_on_its_path() {
         let rw_set = rw_set(
             &[("/read", present(3)), ("/set", present(4)), ("/gone", present(5)), ("/new", absent("/new"))],
-            &[("/set", put("s")), ("/gone", BufferedWrite::Delete), ("/new", put("n"))],
+            &[("/set", put("s")), ("/gone", OptimisticTxnBufferedWrite::Delete), ("/new", put("n"))],
         );
         let expected = [
             op("/read", OptimisticCommitOp::Check(3)),
@@ -152,7 +156,12 @@ mod tests {
     fn parents_are_created_first_and_deleted_last() {
         let made = rw_set(
             &[],
-            &[("/a", put("")), ("/a/b", put("")), ("/x", BufferedWrite::Delete), ("/x/y", BufferedWrite::Delete)],
+            &[
+                ("/a", put("")),
+                ("/a/b", put("")),
+                ("/x", OptimisticTxnBufferedWrite::Delete),
+                ("/x/y", OptimisticTxnBufferedWrite::Delete),
+            ],
         );
         let paths = |existing: &[&str]| planned(&made, existing).into_iter().map(|(path, _)| path).collect::<Vec<_>>();
         assert_eq!(paths(&["/x", "/x/y"]), ["/x/y", "/x", "/a", "/a/b"]);

@@ -50,7 +50,7 @@ struct OptimisticTxnAttemptState {
 #[derive(Debug, Clone, Default)]
 pub(super) struct ReadWriteSet {
     pub(super) reads: BTreeMap<String, ReadSetEntry>,
-    pub(super) writes: BTreeMap<String, BufferedWrite>,
+    pub(super) writes: BTreeMap<String, OptimisticTxnBufferedWrite>,
 }
 
 /// The result of reading one path.
@@ -67,7 +67,7 @@ pub(super) enum ReadSetEntry {
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub(super) enum BufferedWrite {
+pub(super) enum OptimisticTxnBufferedWrite {
     Put(Bytes),
     Delete,
 }
@@ -129,7 +129,7 @@ impl OptimisticTxnContext {
     /// # Errors
     /// Returns [`Error::Path`] if the path is invalid.
     pub fn write(&self, path: &str, data: impl Into<Bytes>) -> Result<(), Error> {
-        self.record(path, BufferedWrite::Put(data.into()))
+        self.record(path, OptimisticTxnBufferedWrite::Put(data.into()))
     }
 
     /// Like [`OptimisticTxnContext::write`], but encodes `value` with `codec`.
@@ -155,10 +155,10 @@ impl OptimisticTxnContext {
     /// # Errors
     /// Returns [`Error::Path`] if the path is invalid.
     pub fn delete(&self, path: &str) -> Result<(), Error> {
-        self.record(path, BufferedWrite::Delete)
+        self.record(path, OptimisticTxnBufferedWrite::Delete)
     }
 
-    fn record(&self, path: &str, write: BufferedWrite) -> Result<(), Error> {
+    fn record(&self, path: &str, write: OptimisticTxnBufferedWrite) -> Result<(), Error> {
         check_path(path)?;
         self.active_state()?.rw_set.writes.insert(path.to_owned(), write);
         Ok(())
@@ -190,8 +190,8 @@ impl ReadWriteSet {
     /// Returns the buffered write or the earlier read of `path`, if there is one.
     fn cached(&self, path: &str) -> Option<CachedZnodeData> {
         let written = self.writes.get(path).map(|write| match write {
-            BufferedWrite::Put(data) => Some(data.clone()),
-            BufferedWrite::Delete => None,
+            OptimisticTxnBufferedWrite::Put(data) => Some(data.clone()),
+            OptimisticTxnBufferedWrite::Delete => None,
         });
         written.or_else(|| self.reads.get(path).map(ReadSetEntry::data)).map(CachedZnodeData)
     }

@@ -9,12 +9,12 @@ use menagerie_core::wire::CreateMode;
 
 use super::queue::{WaitQueue, WaitQueueEntry};
 use crate::common::error::{Error, LossReason};
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
 use crate::session::binding::across_sessions;
-use crate::session::timeout::WaitTimeout;
+use crate::session::timeout::WaitTimeLimiter;
 
 /// The options for one acquisition.
 #[derive(Debug, Clone)]
@@ -27,7 +27,7 @@ pub(crate) struct AcquireOptions {
     /// How missing parent znodes are created. `None` selects the naming scheme's default.
     pub(crate) parents: Option<ParentPolicy>,
     /// When the guard counts as lost, or is released automatically.
-    pub(crate) hold_options: HoldOptions,
+    pub(crate) hold_options: HeldResourceOptions,
     /// The create mode of the contender's znode: ephemeral sequential, or persistent sequential for a durable lock.
     pub(crate) mode: CreateMode,
 }
@@ -35,12 +35,12 @@ pub(crate) struct AcquireOptions {
 impl AcquireOptions {
     /// Creates the default options for `recipe`.
     pub(crate) fn new(client: Option<Client>, path: String, recipe: &'static str) -> Self {
-        let (hold_options, mode) = (HoldOptions::new(recipe), CreateMode::EphemeralSequential);
+        let (hold_options, mode) = (HeldResourceOptions::new(recipe), CreateMode::EphemeralSequential);
         AcquireOptions { client, path, timeout: None, payload: Bytes::new(), parents: None, hold_options, mode }
     }
 
-    pub(crate) fn wait_timeout(&self) -> WaitTimeout {
-        WaitTimeout::new(self.hold_options.recipe, self.client.as_ref(), &self.path, self.timeout)
+    pub(crate) fn wait_timeout(&self) -> WaitTimeLimiter {
+        WaitTimeLimiter::new(self.hold_options.recipe, self.client.as_ref(), &self.path, self.timeout)
     }
 
     /// Calls `attempt` with options whose client is bound to a session, and again in the next session after an expiry.

@@ -10,7 +10,7 @@ use tracing::debug;
 use crate::common::error::Error;
 use crate::common::metrics;
 use crate::common::retry::until_answered;
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{OwnedZnode, watch_node};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
@@ -20,7 +20,7 @@ use crate::session::binding::across_sessions;
 
 /// The parameters for claiming a single ephemeral znode.
 #[derive(Debug, Clone)]
-pub(crate) struct EphemeralNodeClaim {
+pub(crate) struct EphemeralNodeClaimParams {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) payload: Bytes,
@@ -37,18 +37,19 @@ pub(crate) struct AcquiredEphemeralNode {
     pub(crate) data: Bytes,
 }
 
-impl EphemeralNodeClaim {
-    /// Like [`EphemeralNodeClaim::acquire`], but accepts an unbound client, and waits again after a session expiry.
+impl EphemeralNodeClaimParams {
+    /// Like [`EphemeralNodeClaimParams::acquire`], but accepts an unbound client, and waits again after a session expiry.
     pub(crate) async fn acquire_across_sessions(
         &self,
-        hold_options: HoldOptions,
+        hold_options: HeldResourceOptions,
     ) -> Result<AcquiredEphemeralNode, Error> {
-        let attempt = |client| async move { EphemeralNodeClaim { client, ..self.clone() }.acquire(hold_options).await };
+        let attempt =
+            |client| async move { EphemeralNodeClaimParams { client, ..self.clone() }.acquire(hold_options).await };
         across_sessions(&self.client, attempt).await
     }
 
     /// Waits until this client can create the znode. Dropping the future at any point leaves no znode or watch behind.
-    pub(crate) async fn acquire(&self, hold_options: HoldOptions) -> Result<AcquiredEphemeralNode, Error> {
+    pub(crate) async fn acquire(&self, hold_options: HeldResourceOptions) -> Result<AcquiredEphemeralNode, Error> {
         let since = Instant::now();
         // All contenders use the same path, so the GUID that identifies this claim goes in the data.
         let mark = mark::new();

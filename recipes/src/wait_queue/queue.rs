@@ -12,7 +12,7 @@ use crate::common::error::{Error, LossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
 use crate::common::{metrics, random};
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedZnode, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
 use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget};
@@ -229,7 +229,7 @@ impl WaitQueueEntry {
     }
 
     /// Converts the entry into a hold. Call this only when no contender blocks it.
-    pub(crate) fn into_held(self, hold_options: HoldOptions) -> HeldResource {
+    pub(crate) fn into_held(self, hold_options: HeldResourceOptions) -> HeldResource {
         metrics::record_wait(self.recipe, self.since.elapsed());
         drop(self.wait_label);
         let cleanup = self.cleanup.unwrap_or_else(|| durable_cleanup(&self.client, &self.node));

@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use super::queue::WaitQueueEntry;
 use crate::common::error::Error;
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 
 /// A position in a wait queue. Wait on it to get a guard of type `G`.
 ///
@@ -23,18 +23,18 @@ use crate::guard::held::{HeldResource, HoldOptions};
 #[must_use = "dropping the ticket leaves the queue"]
 pub struct WaitQueueTicket<G> {
     entry: WaitQueueEntry,
-    acquire: TicketAcquireFn<G>,
+    acquire: TicketToGuardFn<G>,
 }
 
 /// A function that waits on a queue entry and converts it into a guard.
-type TicketAcquireFn<G> =
+type TicketToGuardFn<G> =
     Box<dyn FnOnce(WaitQueueEntry) -> Pin<Box<dyn Future<Output = Result<G, Error>> + Send>> + Send + Sync>;
 
 impl<G> WaitQueueTicket<G> {
     /// Creates a ticket whose entry becomes the hold once no contender blocks it.
     pub(crate) fn new(
         entry: WaitQueueEntry,
-        hold_options: HoldOptions,
+        hold_options: HeldResourceOptions,
         make_guard: impl FnOnce(HeldResource) -> G + Send + Sync + 'static,
     ) -> Self {
         WaitQueueTicket::with_acquire_fn(entry, move |mut entry| async move {

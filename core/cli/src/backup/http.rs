@@ -31,7 +31,7 @@ pub(super) struct AdminHttpClientOptions {
 }
 
 /// A handle that keeps a connection open after its response has been read.
-pub(super) type HttpClientConnectionGuard = SendRequest<Full<Bytes>>;
+pub(super) type HttpKeepAliveHandle = SendRequest<Full<Bytes>>;
 
 impl AdminHttpClientOptions {
     /// Runs the admin command `command`: with POST if there is a `body`, and otherwise with GET. `url` is the server's
@@ -41,7 +41,7 @@ impl AdminHttpClientOptions {
         url: &Uri,
         command: &str,
         body: Option<Bytes>,
-    ) -> Result<(Response<Incoming>, HttpClientConnectionGuard), BackupCommandError> {
+    ) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
         request(url, command, body, self.authorization()?, self.client_configuration.as_deref()).await
     }
 
@@ -73,7 +73,7 @@ async fn request(
     body: Option<Bytes>,
     authorization: Option<HeaderValue>,
     tls: Option<&Path>,
-) -> Result<(Response<Incoming>, HttpClientConnectionGuard), BackupCommandError> {
+) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
     const INVALID_URL: BackupCommandError =
         BackupCommandError::Usage("--server takes a URL such as http://zk1:8080, without a user or a password");
     let authority = url.authority().filter(|authority| !authority.as_str().contains('@')).ok_or(INVALID_URL)?;
@@ -105,10 +105,7 @@ async fn request(
     response.map_err(|source| BackupCommandError::Unreachable { url: url.to_string(), source })
 }
 
-async fn send<S>(
-    stream: S,
-    request: Request<Full<Bytes>>,
-) -> io::Result<(Response<Incoming>, HttpClientConnectionGuard)>
+async fn send<S>(stream: S, request: Request<Full<Bytes>>) -> io::Result<(Response<Incoming>, HttpKeepAliveHandle)>
 where
     S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
 {

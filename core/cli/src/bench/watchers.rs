@@ -113,11 +113,11 @@ async fn change(
 
 /// Tracks how many watchers have yet to receive the event for the current change.
 struct WatchDeliveryCountdown {
-    state: Mutex<WatchDeliveryState>,
+    state: Mutex<BenchWatchCountdownState>,
     all_notified: Notify,
 }
 
-struct WatchDeliveryState {
+struct BenchWatchCountdownState {
     watchers: usize,
     /// Sequence number of the latest `setData` on the watched znode, starting at 1.
     change: u64,
@@ -128,18 +128,18 @@ struct WatchDeliveryState {
 
 impl WatchDeliveryCountdown {
     fn new(watchers: usize) -> Self {
-        let state = WatchDeliveryState { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
+        let state = BenchWatchCountdownState { watchers, change: 0, changed_at: Instant::now(), missing: 0 };
         Self { state: Mutex::new(state), all_notified: Notify::new() }
     }
 
-    fn state(&self) -> MutexGuard<'_, WatchDeliveryState> {
+    fn state(&self) -> MutexGuard<'_, BenchWatchCountdownState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// Starts tracking a new change. Must be called before the `setData` is sent.
     fn start_change(&self) {
         let mut state = self.state();
-        *state = WatchDeliveryState {
+        *state = BenchWatchCountdownState {
             change: state.change + 1,
             changed_at: Instant::now(),
             missing: state.watchers,

@@ -7,7 +7,7 @@ use std::path::PathBuf;
 use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, ClientBuilder, DEFAULT_HOSTS};
 use menagerie_core::inspect::activity::MemberClientAddresses;
-use menagerie_core::security::kerberos::KerberosEnvironment;
+use menagerie_core::security::kerberos::KerberosEnvVars;
 use menagerie_core::security::tls::{ClientAuth, TlsConfig};
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::ConfigError;
@@ -84,7 +84,7 @@ impl EnsembleConnectOptions {
     }
 
     /// Returns the environment variables that the process needs for Kerberos authentication.
-    pub(crate) fn kerberos_environment(&self) -> KerberosEnvironment {
+    pub(crate) fn kerberos_environment(&self) -> KerberosEnvVars {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.servers.client_configuration.as_deref())
     }
 }

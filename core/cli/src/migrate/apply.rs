@@ -17,7 +17,7 @@ use super::finding::{FindingSeverity, MigrationFinding};
 use super::interrupt::{InterruptListener, InterruptedOrFailed};
 use super::options::MigrateOptions;
 use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
-use super::plan::{self, MemberReplacementStep, MigrationPlan};
+use super::plan::{self, MemberMigrationPlan, RollingMigrationPlan};
 use super::reporter::MigrationReporter;
 use super::server_info::{ServerImplementation, is_listening};
 use super::survey::EnsembleSurvey;
@@ -97,9 +97,9 @@ pub(super) async fn apply(
 /// Returns the next step for this host, or `None` if the plan has no step for a member on this host. Unless `any_order`
 /// is set, fails if a member on another host must go first.
 fn next_local_step(
-    plan: &MigrationPlan,
+    plan: &RollingMigrationPlan,
     any_order: bool,
-) -> Result<Option<&MemberReplacementStep>, EnsembleMigrationError> {
+) -> Result<Option<&MemberMigrationPlan>, EnsembleMigrationError> {
     let Some(own) = plan.steps.iter().find(|step| step.config.is_some()) else { return Ok(None) };
     match plan.steps.first() {
         Some(first) if first.id != own.id && !any_order => Err(EnsembleMigrationError::OtherHostFirst(first.id)),
@@ -144,7 +144,7 @@ fn quorum_loss_finding(id: i64) -> MigrationFinding {
 
 /// Executes one step of the plan.
 struct MigrationStepRunner<'a> {
-    step: &'a MemberReplacementStep,
+    step: &'a MemberMigrationPlan,
     /// The member's configuration, if the member is on this host.
     local: Option<&'a ServerConfig>,
     goal: ServerImplementation,

@@ -17,7 +17,7 @@ use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
-use super::survey::{DataDirCheckResult, EnsembleSurvey, LocalMemberInfo, MemberStatus};
+use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, MemberConfigAndDiskUsage, MemberStatus};
 use crate::owner::DirectoryOwner;
 
 /// The configuration files and addresses to survey, from the command line.
@@ -87,14 +87,14 @@ fn running_ensemble(responses: &[(HostPort, FourLetterQueryResult)]) -> Option<E
 }
 
 /// Returns the client addresses of the standalone servers on this host.
-fn standalone_addresses(local: &BTreeMap<i64, LocalMemberInfo>, tls: bool) -> Vec<HostPort> {
+fn standalone_addresses(local: &BTreeMap<i64, MemberConfigAndDiskUsage>, tls: bool) -> Vec<HostPort> {
     let standalone = local.values().filter(|local| local.config.ensemble.is_none());
     standalone.filter_map(|local| local_client_address(local, tls).map(connectable_address)).collect()
 }
 
 /// Returns a local server's client address. Prefers the secure port if `tls` is set and the plaintext port otherwise.
 /// Returns `None` if the server has neither.
-fn local_client_address(local: &LocalMemberInfo, tls: bool) -> Option<SocketAddr> {
+fn local_client_address(local: &MemberConfigAndDiskUsage, tls: bool) -> Option<SocketAddr> {
     let (plain, secure) = (local.config.client_address, local.config.tls.client_address);
     if tls { secure.or(plain) } else { plain.or(secure) }
 }
@@ -108,7 +108,11 @@ fn connectable_address(address: SocketAddr) -> HostPort {
 ///
 /// A member with no client address in the list is assumed to use the same port as the local members, unless it shares
 /// its host with another member.
-fn addresses(ensemble: &EnsembleConfig, local: &BTreeMap<i64, LocalMemberInfo>, tls: bool) -> BTreeMap<i64, HostPort> {
+fn addresses(
+    ensemble: &EnsembleConfig,
+    local: &BTreeMap<i64, MemberConfigAndDiskUsage>,
+    tls: bool,
+) -> BTreeMap<i64, HostPort> {
     let own = local.values().find_map(|local| local_client_address(local, tls));
     // Only the plaintext ports in the member list are read, so the list is of no use when querying a secure port.
     let is_listed = local.values().all(|local| local_client_address(local, tls) == local.config.client_address);
@@ -135,7 +139,7 @@ fn addresses(ensemble: &EnsembleConfig, local: &BTreeMap<i64, LocalMemberInfo>, 
     ensemble.members.iter().filter_map(of_member).collect()
 }
 
-fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberInfo>, Vec<(PathBuf, String)>) {
+fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, MemberConfigAndDiskUsage>, Vec<(PathBuf, String)>) {
     let (mut local, mut invalid_files) = (BTreeMap::new(), Vec::new());
     for file in files {
         match read_file(file) {
@@ -148,7 +152,7 @@ fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberInfo>, Vec<(PathBu
     (local, invalid_files)
 }
 
-fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
+fn read_file(file: &Path) -> Result<(i64, MemberConfigAndDiskUsage), String> {
     // Make the path absolute, because it is passed to commands that may run in another directory. Do not resolve a
     // symbolic link: the server writes the member list next to the link, not next to its target.
     let file = std::path::absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());
@@ -168,7 +172,7 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberInfo), String> {
 }
 
 /// Loads a member's configuration and opens its data files and TLS stores, with the calling thread's permissions.
-fn inspect_member(file: &Path) -> Result<LocalMemberInfo, String> {
+fn inspect_member(file: &Path) -> Result<MemberConfigAndDiskUsage, String> {
     let config = ServerConfig::from_args(&[file.display().to_string()]).map_err(|error| error.to_string())?;
     let text = fs::read(file).map_err(|error| error.to_string())?;
     let keys = properties::parse(&text).map_err(|error| error.to_string())?;
@@ -176,7 +180,7 @@ fn inspect_member(file: &Path) -> Result<LocalMemberInfo, String> {
     let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
     let disk = disk_usage(&config);
     let tls_error = config.check_tls_stores().err().map(|error| error.to_string());
-    Ok(LocalMemberInfo { file: file.to_owned(), config, keys, disk, tls_error, bom_files })
+    Ok(MemberConfigAndDiskUsage { file: file.to_owned(), config, keys, disk, tls_error, bom_files })
 }
 
 /// Returns the member's files that ZooKeeper would misread because they start with a UTF-8 byte order mark.
@@ -191,8 +195,8 @@ fn files_with_byte_order_mark(file: &Path, config: &ServerConfig, keys: &[Proper
     files.into_iter().flatten().filter(has_mark).collect()
 }
 
-fn disk_usage(config: &ServerConfig) -> DataDirCheckResult {
-    let mut found = DataDirCheckResult::default();
+fn disk_usage(config: &ServerConfig) -> DataDirAccessAndSpace {
+    let mut found = DataDirAccessAndSpace::default();
     let (data, logs) = (config.data_dir.join("version-2"), config.data_log_dir.join("version-2"));
     // The server runs as the owner of the data, so another user's write access says nothing.
     let is_owner = fs::metadata(&data).is_ok_and(|metadata| metadata.uid() == rustix::process::geteuid().as_raw());
@@ -217,7 +221,7 @@ fn write_error(directory: &Path) -> Option<(PathBuf, String)> {
     Some((directory.to_owned(), error.to_string()))
 }
 
-fn scan_directory(directory: &Path, found: &mut DataDirCheckResult) -> io::Result<()> {
+fn scan_directory(directory: &Path, found: &mut DataDirAccessAndSpace) -> io::Result<()> {
     for entry in fs::read_dir(directory)? {
         let path = entry?.path();
         match fs::File::open(&path).and_then(|file| file.metadata()) {
@@ -246,14 +250,14 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
-    fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, LocalMemberInfo> {
+    fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, MemberConfigAndDiskUsage> {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
         let file = PathBuf::from("zoo.cfg");
-        let disk = DataDirCheckResult::default();
+        let disk = DataDirAccessAndSpace::default();
         BTreeMap::from([(
             id,
-            LocalMemberInfo { file, config, keys: Vec::new(), disk, tls_error: None, bom_files: Vec::new() },
+            MemberConfigAndDiskUsage { file, config, keys: Vec::new(), disk, tls_error: None, bom_files: Vec::new() },
         )])
     }
 

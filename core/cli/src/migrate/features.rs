@@ -3,7 +3,7 @@
 use super::finding::FindingSeverity::{self, Blocker, Warning};
 
 /// A ZooKeeper feature that affects a migration, and the key that enables it.
-struct IncompatibleFeature {
+struct UnsupportedZooKeeperFeature {
     /// The `zoo.cfg` key. A trailing `*` matches any suffix.
     key: &'static str,
     /// Returns whether a value of the key enables the feature.
@@ -27,17 +27,17 @@ fn is_custom_provider(provider: &str) -> bool {
 }
 
 #[rustfmt::skip]
-const FEATURES: &[IncompatibleFeature] = &[
-    IncompatibleFeature { key: "authProvider.*", is_enabled: is_custom_provider, severity: Blocker,
+const FEATURES: &[UnsupportedZooKeeperFeature] = &[
+    UnsupportedZooKeeperFeature { key: "authProvider.*", is_enabled: is_custom_provider, severity: Blocker,
         description: "Menagerie does not support custom authentication providers (only digest, ip, sasl and x509)",
         remedy: "change the affected ACLs to a supported scheme, and give the clients matching credentials" },
-    IncompatibleFeature { key: "localSessionsEnabled", is_enabled: is_true, severity: Warning,
+    UnsupportedZooKeeperFeature { key: "localSessionsEnabled", is_enabled: is_true, severity: Warning,
         description: "local sessions end when their member is replaced or a leader is elected, as in any rolling restart",
         remedy: "keep the setting on every member, and check that clients open a new session after an expiry" },
-    IncompatibleFeature { key: "metricsProvider.className", is_enabled: is_set, severity: Warning,
+    UnsupportedZooKeeperFeature { key: "metricsProvider.className", is_enabled: is_set, severity: Warning,
         description: "Menagerie exports Prometheus metrics without jvm_*, and loads no other metrics provider",
         remedy: "change heap alerts to use process_resident_memory_bytes" },
-    IncompatibleFeature { key: "admin.enableServer", is_enabled: is_true, severity: Warning,
+    UnsupportedZooKeeperFeature { key: "admin.enableServer", is_enabled: is_true, severity: Warning,
         description: "Menagerie serves the HTTP admin commands only on 127.0.0.1 by default",
         remedy: "set admin.serverAddress if other machines call them" },
 ];

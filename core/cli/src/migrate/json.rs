@@ -5,12 +5,12 @@ use serde_json::{Value, json};
 
 use super::checks::has_blocker;
 use super::finding::{FindingSeverity, MigrationFinding};
-use super::plan::MigrationPlan;
+use super::plan::RollingMigrationPlan;
 use super::server_info::FourLetterQueryResult;
 use super::survey::{EnsembleSurvey, MemberStatus};
 
 /// Returns the complete report as one JSON object.
-pub(super) fn report(survey: &EnsembleSurvey, findings: &[MigrationFinding], plan: &MigrationPlan) -> Value {
+pub(super) fn report(survey: &EnsembleSurvey, findings: &[MigrationFinding], plan: &RollingMigrationPlan) -> Value {
     let members: Vec<_> = survey.members.iter().map(|(id, it)| member(*id, it, survey)).collect();
     let steps: Vec<_> = plan
         .steps

@@ -12,18 +12,18 @@ use super::survey::{EnsembleSurvey, MemberStatus};
 
 /// The ordered steps of a rolling migration.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct MigrationPlan {
+pub(super) struct RollingMigrationPlan {
     /// The implementation that all members should end up running.
     pub(super) goal: ServerImplementation,
     /// One step for each member that still has to be replaced.
-    pub(super) steps: Vec<MemberReplacementStep>,
+    pub(super) steps: Vec<MemberMigrationPlan>,
     /// Ids of the members that already run the target implementation.
     pub(super) done: Vec<i64>,
 }
 
 /// The replacement of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct MemberReplacementStep {
+pub(super) struct MemberMigrationPlan {
     /// The id of the member to replace.
     pub(super) id: i64,
     /// The member's current role as a phrase, such as `a follower`.
@@ -51,7 +51,7 @@ pub(super) fn plan(
     survey: &EnsembleSurvey,
     goal: ServerImplementation,
     commands: &MemberStartStopCommands,
-) -> MigrationPlan {
+) -> RollingMigrationPlan {
     let mut order: Vec<_> = survey.members.iter().collect();
     order.sort_by_key(|(id, member)| {
         let is_leader = member.role_label() == "the leader";
@@ -60,7 +60,7 @@ pub(super) fn plan(
     let (done, todo): (Vec<_>, Vec<_>) =
         order.into_iter().partition(|(_, member)| member.implementation() == Some(goal));
     let steps = todo.into_iter().map(|(&id, member)| step(survey, id, member, goal, commands));
-    MigrationPlan { goal, steps: steps.collect(), done: done.into_iter().map(|(id, _)| *id).collect() }
+    RollingMigrationPlan { goal, steps: steps.collect(), done: done.into_iter().map(|(id, _)| *id).collect() }
 }
 
 /// Returns the step that replaces member `id` with `goal`.
@@ -70,14 +70,14 @@ pub(super) fn step(
     member: &MemberStatus,
     goal: ServerImplementation,
     commands: &MemberStartStopCommands,
-) -> MemberReplacementStep {
+) -> MemberMigrationPlan {
     let local = survey.local.get(&id);
     let config = local.map(|local| local.file.clone());
     let directories =
         local.map(|local| [&local.config.data_dir, &local.config.data_log_dir].map(|dir| dir.join("version-2")));
     let max_entry_bytes = local.map(|local| local.config.max_entry_bytes());
     let file = config.as_deref();
-    MemberReplacementStep {
+    MemberMigrationPlan {
         id,
         role_label: member.role_label(),
         address: member.address.clone(),

@@ -7,7 +7,7 @@ use serde_json::{Value, json};
 
 use super::finding::MigrationFinding;
 use super::outcome::{EnsembleMigrationError, ReplacedMemberStatus};
-use super::plan::{MemberReplacementStep, MigrationPlan};
+use super::plan::{MemberMigrationPlan, RollingMigrationPlan};
 use super::server_info::ServerImplementation;
 use super::{json, text};
 
@@ -35,7 +35,7 @@ impl MigrationReporter {
         }
     }
 
-    pub(super) fn step_started(self, step: &MemberReplacementStep, goal: ServerImplementation) {
+    pub(super) fn step_started(self, step: &MemberMigrationPlan, goal: ServerImplementation) {
         let (id, role_label) = (step.id, step.role_label);
         self.emit(
             || format!("server.{id}, {role_label}: migrating to {goal}"),
@@ -57,7 +57,7 @@ impl MigrationReporter {
         );
     }
 
-    pub(super) fn step_succeeded(self, step: &MemberReplacementStep, result: &ReplacedMemberStatus) {
+    pub(super) fn step_succeeded(self, step: &MemberMigrationPlan, result: &ReplacedMemberStatus) {
         let compared_with = if result.leader == step.id { "another member's" } else { "the leader's" };
         let compared = match result.compared_at {
             Some(0) => "no common digest to compare yet".to_owned(),
@@ -74,7 +74,7 @@ impl MigrationReporter {
     }
 
     /// Reports that all members of this host have been replaced.
-    pub(super) fn finished(self, plan: &MigrationPlan) {
+    pub(super) fn finished(self, plan: &RollingMigrationPlan) {
         let remaining: Vec<_> = plan.steps.iter().map(|step| step.id).collect();
         let to_text = || match remaining.first() {
             None => format!("All members run {}.{}", plan.goal, text::last_step(plan.goal)),

@@ -20,7 +20,7 @@ pub(super) struct EnsembleSurvey {
     /// Queried addresses that could not be matched to a member id, with their responses.
     pub(super) unidentified: Vec<(HostPort, FourLetterQueryResult)>,
     /// The members configured on this host, by id.
-    pub(super) local: BTreeMap<i64, LocalMemberInfo>,
+    pub(super) local: BTreeMap<i64, MemberConfigAndDiskUsage>,
     /// Configuration files that could not be loaded, each with the error.
     pub(super) invalid_files: Vec<(PathBuf, String)>,
 }
@@ -38,7 +38,7 @@ pub(super) struct MemberStatus {
 
 /// The configuration and disk usage of a member on this host.
 #[derive(Clone, Debug)]
-pub(super) struct LocalMemberInfo {
+pub(super) struct MemberConfigAndDiskUsage {
     /// Path of the member's `zoo.cfg`.
     pub(super) file: PathBuf,
     /// The parsed configuration.
@@ -46,7 +46,7 @@ pub(super) struct LocalMemberInfo {
     /// All raw key-value pairs in the file.
     pub(super) keys: Vec<(String, String)>,
     /// The state of the member's data directories.
-    pub(super) disk: DataDirCheckResult,
+    pub(super) disk: DataDirAccessAndSpace,
     /// The reason why Menagerie cannot load the TLS key and trust stores, if it cannot.
     pub(super) tls_error: Option<String>,
     /// Files that ZooKeeper would misread because they start with a byte order mark.
@@ -55,7 +55,7 @@ pub(super) struct LocalMemberInfo {
 
 /// The inaccessible files, the free space and the largest snapshot in a member's directories.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(super) struct DataDirCheckResult {
+pub(super) struct DataDirAccessAndSpace {
     /// Files and directories that cannot be read, each with the error.
     pub(super) unreadable: Vec<(PathBuf, String)>,
     /// Data directories that cannot be written, each with the error.

@@ -8,7 +8,7 @@ use menagerie_core::wire::ensemble::MemberRole;
 use super::commands::shell_quote;
 use super::digests;
 use super::finding::{FindingSeverity, MigrationFinding};
-use super::plan::{MemberReplacementStep, MigrationPlan};
+use super::plan::{MemberMigrationPlan, RollingMigrationPlan};
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
 use super::survey::{EnsembleSurvey, MemberStatus};
 
@@ -67,7 +67,7 @@ pub(super) fn findings(findings: &[MigrationFinding]) -> String {
 }
 
 /// Formats the plan, with the commands and checks for each step.
-pub(super) fn plan(plan: &MigrationPlan, survey: &EnsembleSurvey) -> String {
+pub(super) fn plan(plan: &RollingMigrationPlan, survey: &EnsembleSurvey) -> String {
     let mut text = String::new();
     let goal = plan.goal;
     if plan.steps.is_empty() {
@@ -100,7 +100,7 @@ pub(super) fn last_step(goal: ServerImplementation) -> &'static str {
     }
 }
 
-fn write_step(text: &mut String, plan: &MigrationPlan, index: usize, step: &MemberReplacementStep) {
+fn write_step(text: &mut String, plan: &RollingMigrationPlan, index: usize, step: &MemberMigrationPlan) {
     let address = step.address.as_ref().map_or_else(|| "its client port".to_owned(), ToString::to_string);
     let (id, role_label, total) = (step.id, step.role_label, plan.steps.len());
     let _ = writeln!(text, "Step {} of {total}: server.{id}, {role_label}, on {address}", index + 1);
@@ -124,7 +124,7 @@ fn write_step(text: &mut String, plan: &MigrationPlan, index: usize, step: &Memb
 }
 
 /// Returns the command that verifies a member's files while the member is stopped.
-fn verify_command(step: &MemberReplacementStep) -> String {
+fn verify_command(step: &MemberMigrationPlan) -> String {
     let Some([snapshots, logs]) = &step.directories else { return "menagerie log verify DATADIR/version-2".to_owned() };
     let quoted = |directory: &Path| shell_quote(&directory.display().to_string());
     let mut command = format!("menagerie log verify {}", quoted(logs));
@@ -155,7 +155,7 @@ fn digest_summary(survey: &EnsembleSurvey) -> String {
 
 /// Formats the rollback instructions for a failed step. `started` says whether the replacement may be running and must
 /// be stopped first.
-pub(super) fn rollback_instructions(step: &MemberReplacementStep, goal: ServerImplementation, started: bool) -> String {
+pub(super) fn rollback_instructions(step: &MemberMigrationPlan, goal: ServerImplementation, started: bool) -> String {
     let other = goal.other();
     let first = if started { format!("  {}\n", step.rollback[0]) } else { String::new() };
     let caution = if step.keeps_quorum {

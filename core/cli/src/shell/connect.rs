@@ -183,13 +183,13 @@ mod tests {
     use super::*;
 
     #[derive(Parser)]
-    struct TestCli {
+    struct TestShellArgsParser {
         #[command(flatten)]
         options: ShellOptions,
     }
 
     async fn failure(server: &str) -> String {
-        let line = TestCli::parse_from(["cli", "--server", server, "--timeout", "2000"]);
+        let line = TestShellArgsParser::parse_from(["cli", "--server", server, "--timeout", "2000"]);
         let client = line.options.connect_lazily().unwrap();
         wait_for_session(&client, &line.options, SERVER_OPTION).await.unwrap_err().to_string()
     }

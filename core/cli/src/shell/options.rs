@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS};
-use menagerie_core::security::kerberos::KerberosEnvironment;
+use menagerie_core::security::kerberos::KerberosEnvVars;
 
 use super::error::ShellError;
 use super::help;
@@ -100,7 +100,7 @@ impl ShellOptions {
     /// Returns the environment variables that the process needs for Kerberos authentication.
     ///
     /// Unreadable files are ignored here and reported when the shell connects.
-    pub fn kerberos_environment(&self) -> KerberosEnvironment {
+    pub fn kerberos_environment(&self) -> KerberosEnvVars {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 }

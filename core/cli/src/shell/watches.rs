@@ -50,14 +50,14 @@ struct ActiveShellWatch {
     path: String,
     target: WatchedChangeKind,
     /// The watch's events. Weak, because the printing task owns the watch.
-    events: Weak<Mutex<dyn WatchPollFn>>,
+    events: Weak<Mutex<dyn PollWatchEventFn>>,
     task: AbortHandle,
 }
 
 /// A poll function that yields the next event of a one-shot or persistent watch.
-trait WatchPollFn: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send {}
+trait PollWatchEventFn: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send {}
 
-impl<F: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send> WatchPollFn for F {}
+impl<F: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send> PollWatchEventFn for F {}
 
 impl ShellWatches {
     /// Creates an empty set of watches, with printing enabled.
@@ -136,12 +136,12 @@ impl ShellWatches {
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
-    fn spawn_watch(&mut self, path: &str, target: WatchedChangeKind, events: impl WatchPollFn + 'static) {
+    fn spawn_watch(&mut self, path: &str, target: WatchedChangeKind, events: impl PollWatchEventFn + 'static) {
         // `ls -R -w` adds one watch per znode, so a scan for each new watch would take quadratic time.
         if self.active.len().is_power_of_two() {
             self.remove_finished();
         }
-        let events: Arc<Mutex<dyn WatchPollFn>> = Arc::new(Mutex::new(events));
+        let events: Arc<Mutex<dyn PollWatchEventFn>> = Arc::new(Mutex::new(events));
         let (own, print) = (Arc::clone(&events), self.printer());
         let task = self.tasks.spawn(poll_fn(move |context| print_pending(&own, context, &print)));
         self.active.push(ActiveShellWatch { path: path.to_owned(), target, events: Arc::downgrade(&events), task });
@@ -164,7 +164,7 @@ impl ShellWatches {
 
 /// Prints up to `MAX_EVENTS_PER_POLL` events that are available now. Returns `Ready` once the watch has ended.
 fn print_pending(
-    events: &Mutex<dyn WatchPollFn>,
+    events: &Mutex<dyn PollWatchEventFn>,
     context: &mut Context<'_>,
     print: &impl Fn(PrintedEvent),
 ) -> Poll<()> {

@@ -9,18 +9,19 @@ use crate::wire::Secret;
 impl SaslMechanism for sasl::DigestLogin {
     fn begin<'a>(&'a self, _host: &'a str) -> SaslBeginFuture<'a> {
         Box::pin(async {
-            Ok(Box::new(DigestMd5Exchange { login: self.clone(), step: DigestMd5Step::Begin }) as Box<dyn SaslExchange>)
+            Ok(Box::new(DigestMd5Exchange { login: self.clone(), step: DigestMd5ExchangeStage::Begin })
+                as Box<dyn SaslExchange>)
         })
     }
 }
 
 struct DigestMd5Exchange {
     login: sasl::DigestLogin,
-    step: DigestMd5Step,
+    step: DigestMd5ExchangeStage,
 }
 
 /// The stage of the exchange, named after the server message that is expected next.
-enum DigestMd5Step {
+enum DigestMd5ExchangeStage {
     Begin,
     Challenge,
     Confirmation(DigestMd5Response),
@@ -29,20 +30,20 @@ enum DigestMd5Step {
 impl SaslExchange for DigestMd5Exchange {
     fn step(&mut self, token: &[u8]) -> Result<Option<Secret>, String> {
         match &self.step {
-            DigestMd5Step::Begin => {
-                self.step = DigestMd5Step::Challenge;
+            DigestMd5ExchangeStage::Begin => {
+                self.step = DigestMd5ExchangeStage::Challenge;
                 Ok(Some(Secret::default()))
             }
-            DigestMd5Step::Challenge => {
+            DigestMd5ExchangeStage::Challenge => {
                 let nonce = nonce().map_err(|error| format!("cannot generate a random nonce: {error}"))?;
                 let response =
                     self.login.respond(SaslServiceKind::Clients, token, &nonce).map_err(|error| error.to_string())?;
                 let token = response.token.clone();
-                self.step = DigestMd5Step::Confirmation(response);
+                self.step = DigestMd5ExchangeStage::Confirmation(response);
                 Ok(Some(token))
             }
-            DigestMd5Step::Confirmation(response) if response.is_confirmed_by(token) => Ok(None),
-            DigestMd5Step::Confirmation(_) => {
+            DigestMd5ExchangeStage::Confirmation(response) if response.is_confirmed_by(token) => Ok(None),
+            DigestMd5ExchangeStage::Confirmation(_) => {
                 Err("the server failed to prove that it knows the password; it may be an impostor".to_owned())
             }
         }

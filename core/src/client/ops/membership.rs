@@ -18,12 +18,12 @@ const CONFIG_PATH: &str = "/zookeeper/config";
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[must_use = "nothing is sent before `Client::reconfigure`"]
 pub struct ReconfigBuilder {
-    change: MembershipChange,
+    change: ReconfigMembershipChange,
     version: Option<i64>,
 }
 
 #[derive(Debug, Clone, PartialEq, Eq)]
-enum MembershipChange {
+enum ReconfigMembershipChange {
     Incremental { joining: Vec<(i64, ConfiguredMember)>, leaving: Vec<i64> },
     Whole(EnsembleConfig),
 }
@@ -33,14 +33,14 @@ impl ReconfigBuilder {
     /// other members are unaffected.
     pub fn incremental() -> Self {
         ReconfigBuilder {
-            change: MembershipChange::Incremental { joining: Vec::new(), leaving: Vec::new() },
+            change: ReconfigMembershipChange::Incremental { joining: Vec::new(), leaving: Vec::new() },
             version: None,
         }
     }
 
     /// Replaces the whole membership, including groups and weights. The version in `members` is not sent.
     pub fn whole(members: EnsembleConfig) -> Self {
-        ReconfigBuilder { change: MembershipChange::Whole(members), version: None }
+        ReconfigBuilder { change: ReconfigMembershipChange::Whole(members), version: None }
     }
 
     /// Adds a server, or replaces the one with this ID. `member` must include a client address.
@@ -48,8 +48,8 @@ impl ReconfigBuilder {
     /// For a [`ReconfigBuilder::whole`] change, this adds the server to the new membership.
     pub fn join(mut self, id: i64, member: ConfiguredMember) -> Self {
         match &mut self.change {
-            MembershipChange::Incremental { joining, .. } => joining.push((id, member)),
-            MembershipChange::Whole(members) => {
+            ReconfigMembershipChange::Incremental { joining, .. } => joining.push((id, member)),
+            ReconfigMembershipChange::Whole(members) => {
                 members.members.insert(id, member);
             }
         }
@@ -59,8 +59,8 @@ impl ReconfigBuilder {
     /// Removes a server.
     pub fn leave(mut self, id: i64) -> Self {
         match &mut self.change {
-            MembershipChange::Incremental { leaving, .. } => leaving.push(id),
-            MembershipChange::Whole(members) => {
+            ReconfigMembershipChange::Incremental { leaving, .. } => leaving.push(id),
+            ReconfigMembershipChange::Whole(members) => {
                 members.members.remove(&id);
             }
         }
@@ -79,11 +79,11 @@ impl ReconfigBuilder {
         // Send null for an empty list. The server would read an empty string as a list with no members.
         let list = |items: Vec<String>| (!items.is_empty()).then(|| items.join(","));
         match &self.change {
-            MembershipChange::Incremental { joining, leaving } => {
+            ReconfigMembershipChange::Incremental { joining, leaving } => {
                 record.joining = list(joining.iter().map(|(id, member)| format!("server.{id}={member}")).collect());
                 record.leaving = list(leaving.iter().map(ToString::to_string).collect());
             }
-            MembershipChange::Whole(members) => {
+            ReconfigMembershipChange::Whole(members) => {
                 let text = members.to_string();
                 record.new_members =
                     list(text.lines().filter(|line| !line.starts_with("version=")).map(str::to_owned).collect());

@@ -33,13 +33,13 @@ type ChildrenPageFuture = Pin<Box<dyn Future<Output = Result<ChildrenPageRespons
 
 /// The names of a znode's children, in no particular order. See [`Client::children`].
 ///
-/// It implements `Stream`, and [`ChildStream::next`] works without importing a trait.
+/// It implements `Stream`, and [`PagedChildNameStream::next`] works without importing a trait.
 ///
 /// The listing is not a snapshot. A child that exists from start to end is yielded at least once. A name can be
 /// repeated if a child that was not yet listed is deleted, or if the client reconnects, which restarts the listing. A
 /// child that is created or deleted meanwhile may or may not be yielded.
 #[must_use = "nothing is sent before the first `next`"]
-pub struct ChildStream {
+pub struct PagedChildNameStream {
     client: Client,
     path: String,
     names: std::vec::IntoIter<String>,
@@ -53,9 +53,9 @@ impl Client {
     ///
     /// If the server does not offer paging, as on ZooKeeper, the stream fetches all names with one
     /// [`Client::get_children`].
-    pub fn children(&self, path: &str) -> ChildStream {
+    pub fn children(&self, path: &str) -> PagedChildNameStream {
         let names = Vec::new().into_iter();
-        ChildStream { client: self.clone(), path: path.to_owned(), names, cursor: Some(0), page: None }
+        PagedChildNameStream { client: self.clone(), path: path.to_owned(), names, cursor: Some(0), page: None }
     }
 
     /// Deletes a znode and all its descendants in one transaction. Succeeds if the znode does not exist.
@@ -162,7 +162,7 @@ async fn fetch_page(client: Client, path: String, cursor: i64) -> Result<Childre
     Ok(ChildrenPageResponse { children: client.get_children(&path).await?, cursor: 0 })
 }
 
-impl ChildStream {
+impl PagedChildNameStream {
     /// Returns the next name, or `None` at the end.
     ///
     /// # Errors
@@ -199,7 +199,7 @@ impl ChildStream {
     }
 }
 
-impl futures_core::Stream for ChildStream {
+impl futures_core::Stream for PagedChildNameStream {
     type Item = Result<String, Error>;
 
     fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<Self::Item>> {
@@ -207,8 +207,8 @@ impl futures_core::Stream for ChildStream {
     }
 }
 
-impl fmt::Debug for ChildStream {
+impl fmt::Debug for PagedChildNameStream {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("ChildStream").field("path", &self.path).finish_non_exhaustive()
+        f.debug_struct("PagedChildNameStream").field("path", &self.path).finish_non_exhaustive()
     }
 }

@@ -10,7 +10,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::request::{
-    CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind, UnsentRequest, WatchSink,
+    CallResponder, ClientSessionElapsedTime, ClientWatchSink, EmptyRecord, SessionControlRequestKind, UnsentRequest,
 };
 use super::{ClientSession, ConnectionState, SessionOrigin};
 use crate::client::SessionState;
@@ -34,7 +34,7 @@ impl<T> SessionClosingState<T> {
     }
 }
 
-impl<T: CallResponder, W: WatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
     pub(super) fn close(&mut self, now: ClientSessionElapsedTime, responder: Option<T>) {
         if self.state.is_session_over() {
             return self.complete(responder, Ok(Bytes::new()));

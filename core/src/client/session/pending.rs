@@ -141,9 +141,9 @@ mod tests {
     use crate::wire::OpCode;
 
     #[derive(Debug, Default, Clone)]
-    struct FakeResponder(Rc<Cell<bool>>);
+    struct FakeCallResponder(Rc<Cell<bool>>);
 
-    impl CallResponder for FakeResponder {
+    impl CallResponder for FakeCallResponder {
         fn is_abandoned(&self) -> bool {
             self.0.get()
         }
@@ -151,14 +151,16 @@ mod tests {
         fn complete(self, _result: RawCallResult) {}
     }
 
-    fn request(special: Option<SessionControlRequestKind>) -> (UnsentRequest<FakeResponder, ()>, FakeResponder) {
-        let flag = FakeResponder::default();
+    fn request(
+        special: Option<SessionControlRequestKind>,
+    ) -> (UnsentRequest<FakeCallResponder, ()>, FakeCallResponder) {
+        let flag = FakeCallResponder::default();
         let mut request = UnsentRequest::new(OpCode::Sync, false, special, &EmptyRecord);
         request.responder = Some(flag.clone());
         (request, flag)
     }
 
-    fn write_all(pending: &mut ClientRequestQueue<FakeResponder, ()>) -> Vec<i32> {
+    fn write_all(pending: &mut ClientRequestQueue<FakeCallResponder, ()>) -> Vec<i32> {
         let mut out = BytesMut::new();
         while let Some(request) = pending.next(&mut Vec::new()) {
             pending.write(request, ClientSessionElapsedTime::ZERO, &mut out);

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::request::{WatchId, WatchKind, WatchRequest, WatchSink};
+use super::request::{ClientWatchSink, WatchId, WatchKind, WatchRequest};
 use crate::client::event::WatchedEventKind;
 use crate::wire::{WatcherKind, path};
 
@@ -73,7 +73,7 @@ pub(crate) enum SetWatchesList {
     PersistentRecursive,
 }
 
-impl<W: WatchSink> ClientWatchTable<W> {
+impl<W: ClientWatchSink> ClientWatchTable<W> {
     pub(crate) fn new() -> Self {
         ClientWatchTable { nodes: BTreeMap::new(), recursive: 0 }
     }
@@ -288,7 +288,7 @@ mod tests {
     #[derive(Debug, Clone, PartialEq, Eq)]
     struct NumberedWatchSink(u64);
 
-    impl WatchSink for NumberedWatchSink {
+    impl ClientWatchSink for NumberedWatchSink {
         fn is_abandoned(&self) -> bool {
             self.0 % 2 == 1
         }

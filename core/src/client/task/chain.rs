@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::sync::Semaphore;
 
-use super::clock::SystemSleepClock;
+use super::clock::SystemSuspendClock;
 use super::completion::CallResultSender;
 use super::shared::{SharedSessionState, UnstartedSession};
 use crate::client::SessionState;
@@ -36,7 +36,7 @@ pub(crate) struct ClientSessionChain {
     /// it wakes waiters only once and in a fixed order, which keeps simulations deterministic.
     pub(crate) ended: Arc<Semaphore>,
     pub(crate) wait_labels: Arc<AwaitedResourceLabels>,
-    pub(crate) clock: SystemSleepClock,
+    pub(crate) clock: SystemSuspendClock,
 }
 
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl ClientSessionChain {
     pub(crate) fn new(
         first: Arc<SharedSessionState>,
         settings: SessionConfigTemplate,
-        clock: SystemSleepClock,
+        clock: SystemSuspendClock,
     ) -> Self {
         let head = CurrentSessionSlot { session: first, settings, is_closed: false, backoff: Duration::ZERO };
         let ended = Arc::new(Semaphore::new(0));

@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 /// Measures how long the machine has slept since the clock was created. Clones report the same value.
 #[derive(Clone)]
-pub(crate) struct SystemSleepClock(Arc<dyn Fn() -> Duration + Send + Sync>);
+pub(crate) struct SystemSuspendClock(Arc<dyn Fn() -> Duration + Send + Sync>);
 
 /// A monotonic instant that can be corrected for later system sleep.
 #[derive(Debug, Clone, Copy)]
@@ -19,10 +19,10 @@ pub(crate) struct SleepAwareInstant {
     pub(crate) slept: Duration,
 }
 
-impl SystemSleepClock {
+impl SystemSuspendClock {
     /// Returns the system's sleep clock. It always reads zero on platforms that do not report sleep time.
     pub(crate) fn system() -> Self {
-        SystemSleepClock(Arc::new(sleep::since_now()))
+        SystemSuspendClock(Arc::new(sleep::since_now()))
     }
 
     pub(crate) fn slept(&self) -> Duration {
@@ -36,9 +36,9 @@ impl SystemSleepClock {
     }
 }
 
-impl fmt::Debug for SystemSleepClock {
+impl fmt::Debug for SystemSuspendClock {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("SystemSleepClock").field("slept", &self.slept()).finish()
+        f.debug_struct("SystemSuspendClock").field("slept", &self.slept()).finish()
     }
 }
 
@@ -108,7 +108,7 @@ mod tests {
         let listener = TcpListener::bind("127.0.0.1:0").await?;
         let hours = Arc::new(AtomicU64::new(0));
         let asleep = Arc::clone(&hours);
-        let clock = SystemSleepClock(Arc::new(move || Duration::from_hours(asleep.load(Ordering::Relaxed))));
+        let clock = SystemSuspendClock(Arc::new(move || Duration::from_hours(asleep.load(Ordering::Relaxed))));
         let builder = ClientBuilder { clock, ..Client::builder().hosts(listener.local_addr()?.to_string()) };
         let (client, connection) = tokio::join!(builder.connect(), grant(&listener));
         let (client, _connection) = (client?, connection?);
@@ -124,7 +124,7 @@ mod tests {
 
     #[test]
     fn clock_reads_zero_without_sleep() {
-        let clock = SystemSleepClock::system();
+        let clock = SystemSuspendClock::system();
         for _ in 0..10_000 {
             assert_eq!(clock.slept(), Duration::ZERO);
         }

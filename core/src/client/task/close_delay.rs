@@ -19,7 +19,7 @@ pub struct ClientCloseDelayGuard {
 /// Counts the live `ClientCloseDelayGuard` values of one client, or of all clients that share their threads. Clones
 /// share the count.
 #[derive(Debug, Clone, Default)]
-pub(crate) struct ClientCloseDelayCounter {
+pub(crate) struct CloseDelayGuardCounter {
     /// A channel that is used only for counting: each guard holds one of its receivers.
     guards: watch::Sender<()>,
     /// When to stop waiting for the guards. The first call to `wait` sets it, and later calls share it.
@@ -28,12 +28,12 @@ pub(crate) struct ClientCloseDelayCounter {
 
 impl ClientCloseDelayGuard {
     /// Returns a guard that counts in each of `counters`.
-    pub(crate) fn new<'a>(counters: impl IntoIterator<Item = &'a ClientCloseDelayCounter>) -> Self {
+    pub(crate) fn new<'a>(counters: impl IntoIterator<Item = &'a CloseDelayGuardCounter>) -> Self {
         ClientCloseDelayGuard { _receivers: counters.into_iter().map(|counter| counter.guards.subscribe()).collect() }
     }
 }
 
-impl ClientCloseDelayCounter {
+impl CloseDelayGuardCounter {
     pub(crate) fn is_empty(&self) -> bool {
         self.guards.is_closed()
     }

@@ -6,7 +6,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use tokio::sync::oneshot;
 
 use super::chroot_state::ChrootStatus;
-use super::trace::RequestTrace;
+use super::trace::RequestTracingSpan;
 use crate::client::session::request::{CallResponder, RawCallResult};
 use crate::wire::Zxid;
 
@@ -14,7 +14,7 @@ use crate::wire::Zxid;
 #[derive(Debug)]
 pub(crate) struct CallResultSender {
     sender: oneshot::Sender<RawCallResult>,
-    trace: Option<Box<RequestTrace>>,
+    trace: Option<Box<RequestTracingSpan>>,
     /// The status to update with the call's result, if the call is an `exists` on the connect string's chroot.
     chroot_status: Option<Arc<ChrootStatus>>,
     /// Cancellation flag of a create, set by `Call::withdraw`.
@@ -23,7 +23,7 @@ pub(crate) struct CallResultSender {
 
 impl CallResultSender {
     /// Creates a completion and the receiver for its result.
-    pub(crate) fn channel(trace: Option<Box<RequestTrace>>) -> (Self, oneshot::Receiver<RawCallResult>) {
+    pub(crate) fn channel(trace: Option<Box<RequestTracingSpan>>) -> (Self, oneshot::Receiver<RawCallResult>) {
         let (sender, receiver) = oneshot::channel();
         (CallResultSender { sender, trace, chroot_status: None, withdrawn: None }, receiver)
     }

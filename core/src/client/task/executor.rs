@@ -12,7 +12,7 @@ use std::{io, thread};
 use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 
-use super::close_delay::{ClientCloseDelayCounter, ClientCloseDelayGuard, MAX_CLOSE_DELAY};
+use super::close_delay::{ClientCloseDelayGuard, CloseDelayGuardCounter, MAX_CLOSE_DELAY};
 use crate::client::Error;
 
 /// Time allowed beyond [`MAX_CLOSE_DELAY`] for each client thread (session and background) to exit when the
@@ -21,7 +21,7 @@ use crate::client::Error;
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The threads of each runtime that has clients.
-static RUNNING: Mutex<Vec<Weak<ClientLibraryThreadPool>>> = Mutex::new(Vec::new());
+static RUNNING: Mutex<Vec<Weak<SharedClientThreads>>> = Mutex::new(Vec::new());
 
 /// Spawns the tasks of a client.
 #[derive(Debug)]
@@ -29,21 +29,21 @@ pub(crate) struct ClientTaskSpawner {
     /// The runtime of the session task.
     runtime: Handle,
     /// Keeps the dedicated threads alive, if the client uses them.
-    threads: Option<Arc<ClientLibraryThreadPool>>,
+    threads: Option<Arc<SharedClientThreads>>,
     /// The guards that postpone closing this client.
-    close_delays: ClientCloseDelayCounter,
+    close_delays: CloseDelayGuardCounter,
 }
 
 /// The threads that the clients of one runtime share.
 #[derive(Debug)]
-struct ClientLibraryThreadPool {
+struct SharedClientThreads {
     /// The runtime that created the clients.
     parent: Handle,
     session: RuntimeThread,
     /// Holds `None` if the thread could not be spawned.
     background: OnceLock<Option<RuntimeThread>>,
     /// The guards that postpone stopping the threads when `parent` shuts down.
-    close_delays: ClientCloseDelayCounter,
+    close_delays: CloseDelayGuardCounter,
 }
 
 /// A thread with its own runtime. Dropping this handle stops the thread.
@@ -78,14 +78,14 @@ impl ClientTaskSpawner {
     pub(crate) fn new(dedicated_thread: bool) -> Result<Self, Error> {
         let runtime = Handle::try_current().map_err(Error::invalid)?;
         if !dedicated_thread {
-            return Ok(ClientTaskSpawner { runtime, threads: None, close_delays: ClientCloseDelayCounter::default() });
+            return Ok(ClientTaskSpawner { runtime, threads: None, close_delays: CloseDelayGuardCounter::default() });
         }
-        let threads = ClientLibraryThreadPool::of(runtime)
+        let threads = SharedClientThreads::of(runtime)
             .map_err(|error| Error::invalid(format_args!("cannot spawn the session thread: {error}")))?;
         Ok(ClientTaskSpawner {
             runtime: threads.session.runtime.clone(),
             threads: Some(threads),
-            close_delays: ClientCloseDelayCounter::default(),
+            close_delays: CloseDelayGuardCounter::default(),
         })
     }
 
@@ -126,7 +126,7 @@ impl ClientTaskSpawner {
     }
 }
 
-impl ClientLibraryThreadPool {
+impl SharedClientThreads {
     /// Returns the threads of `parent`, and spawns the session thread if it is not running.
     fn of(parent: Handle) -> io::Result<Arc<Self>> {
         let mut running = RUNNING.lock().unwrap_or_else(PoisonError::into_inner);
@@ -136,9 +136,9 @@ impl ClientLibraryThreadPool {
         if let Some(threads) = running.iter().filter_map(Weak::upgrade).find(is_usable) {
             return Ok(threads);
         }
-        let close_delays = ClientCloseDelayCounter::default();
+        let close_delays = CloseDelayGuardCounter::default();
         let session = spawn_thread("menagerie-session", &parent, close_delays.clone())?;
-        let threads = Arc::new(ClientLibraryThreadPool { parent, session, background: OnceLock::new(), close_delays });
+        let threads = Arc::new(SharedClientThreads { parent, session, background: OnceLock::new(), close_delays });
         running.push(Arc::downgrade(&threads));
         Ok(threads)
     }
@@ -163,7 +163,7 @@ impl RuntimeThread {
 }
 
 /// Spawns a thread with its own runtime. The thread stops when `parent` shuts down, at the latest.
-fn spawn_thread(name: &str, parent: &Handle, close_delays: ClientCloseDelayCounter) -> io::Result<RuntimeThread> {
+fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelayGuardCounter) -> io::Result<RuntimeThread> {
     let (handle_tx, handle_rx) = mpsc::channel();
     let (keep_alive_tx, keep_alive_rx) = oneshot::channel::<Infallible>();
     let (stop_tx, stop_rx) = oneshot::channel::<Infallible>();

@@ -19,12 +19,12 @@ const TARGET: &str = "menagerie_core::client::request";
 
 /// The span of one request.
 #[derive(Debug)]
-pub(crate) struct RequestTrace {
+pub(crate) struct RequestTracingSpan {
     span: tracing::Span,
     called_at: Instant,
 }
 
-impl RequestTrace {
+impl RequestTracingSpan {
     /// Starts a span, or returns `None` if it is disabled. The closures are called only if it is enabled.
     pub(crate) fn begin<'a>(
         op: OpCode,
@@ -47,7 +47,7 @@ impl RequestTrace {
         }
         #[expect(clippy::disallowed_methods, reason = "measures the real latency seen by the caller")]
         let called_at = Instant::now();
-        Some(Box::new(RequestTrace { span, called_at }))
+        Some(Box::new(RequestTracingSpan { span, called_at }))
     }
 
     /// Records the xid with which the request is sent.

@@ -8,9 +8,9 @@ mod tasks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use names::{ContenderKind, ContenderName, ContenderQueuePosition, is_guid, item_framework};
+use names::{ContenderKind, ContenderName, ContenderSortKey, is_guid, item_framework};
 
-pub use names::{KAZOO_SEMAPHORE_SUFFIX, LockMode, RecipeLibrary, is_kazoo_lease, kazoo_semaphore_path};
+pub use names::{DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, LockMode, is_kazoo_lease, kazoo_semaphore_path};
 pub use scan::{DetectedRecipe, DetectedRecipeZnode, RecipeScanZnodeSource, RecipeScanner};
 pub use schedule::is_schedule_status;
 
@@ -25,14 +25,14 @@ pub struct InspectedChildZnode<'a> {
 /// A recipe that can be recognised from its znodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub enum RecipeKind {
-    Lock(RecipeLibrary),
-    ReadWriteLock(RecipeLibrary),
+    Lock(DetectedRecipeLibrary),
+    ReadWriteLock(DetectedRecipeLibrary),
     /// A semaphore, with the children `locks` and `leases`.
     Semaphore,
     /// Kazoo's semaphore, whose children are its leases. Its waiters queue in a lock next to it.
     KazooSemaphore,
-    Latch(RecipeLibrary),
-    Queue(RecipeLibrary),
+    Latch(DetectedRecipeLibrary),
+    Queue(DetectedRecipeLibrary),
     /// Kazoo's `LockingQueue`, with the children `entries` and `taken`.
     LockingQueue,
     /// One service of a service registry, whose children are its instances.
@@ -72,8 +72,8 @@ impl RecipeKind {
     pub fn name(self) -> String {
         let framework = match self {
             Self::Lock(of) | Self::ReadWriteLock(of) | Self::Latch(of) | Self::Queue(of) => of,
-            Self::Semaphore | Self::Service => RecipeLibrary::Curator,
-            Self::LockingQueue | Self::KazooSemaphore => RecipeLibrary::Kazoo,
+            Self::Semaphore | Self::Service => DetectedRecipeLibrary::Curator,
+            Self::LockingQueue | Self::KazooSemaphore => DetectedRecipeLibrary::Kazoo,
             Self::DoubleBarrier | Self::Group | Self::Counter(_) | Self::MasterWorker | Self::Schedule => {
                 return self.kind().to_owned();
             }
@@ -99,7 +99,7 @@ pub fn detect_by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<R
     if let Some(first) = contenders.first() {
         return detect_by_contenders(first.framework, &contenders);
     }
-    let items: BTreeSet<RecipeLibrary> = names.iter().filter_map(|name| item_framework(name)).collect();
+    let items: BTreeSet<DetectedRecipeLibrary> = names.iter().filter_map(|name| item_framework(name)).collect();
     if let (Some(framework), 1) = (items.first(), items.len()) {
         return Some(RecipeKind::Queue(*framework));
     }
@@ -109,7 +109,7 @@ pub fn detect_by_names<'a>(names: impl IntoIterator<Item = &'a str>) -> Option<R
 
 /// Detects a lock or an election from its contenders. Returns `None` if frameworks or recipes are mixed under one
 /// znode, because the holder is then undefined.
-fn detect_by_contenders(framework: RecipeLibrary, contenders: &[ContenderName]) -> Option<RecipeKind> {
+fn detect_by_contenders(framework: DetectedRecipeLibrary, contenders: &[ContenderName]) -> Option<RecipeKind> {
     let kinds: BTreeSet<ContenderKind> = contenders.iter().map(|contender| contender.kind).collect();
     if contenders.iter().any(|contender| contender.framework != framework) {
         return None;
@@ -119,7 +119,7 @@ fn detect_by_contenders(framework: RecipeLibrary, contenders: &[ContenderName]) 
         [ContenderKind::Lock] => Some(RecipeKind::Lock(framework)),
         [ContenderKind::Lead] => Some(RecipeKind::Latch(framework)),
         // Kazoo's write locks use the same names as its exclusive locks.
-        [ContenderKind::Lock, ContenderKind::Read] if framework == RecipeLibrary::Kazoo => {
+        [ContenderKind::Lock, ContenderKind::Read] if framework == DetectedRecipeLibrary::Kazoo => {
             Some(RecipeKind::ReadWriteLock(framework))
         }
         [ContenderKind::Read | ContenderKind::Write] | [ContenderKind::Read, ContenderKind::Write] => {
@@ -227,7 +227,7 @@ impl RecipeZnodeRole {
 /// Returns whether `name` is a contender whose name does not give its position. Such contenders are ordered by their
 /// creation zxid.
 fn lacks_position(name: &str) -> bool {
-    ContenderName::parse(name).is_some_and(|contender| contender.position == ContenderQueuePosition::Unknown)
+    ContenderName::parse(name).is_some_and(|contender| contender.position == ContenderSortKey::Unknown)
 }
 
 /// Sorts the contenders into queue order and assigns each its role.
@@ -240,13 +240,13 @@ fn assign_roles<'a>(
     created: &BTreeMap<String, i64>,
 ) -> Vec<(RecipeZnodeRole, &'a str)> {
     let position = |name: &str, contender: ContenderName| match contender.position {
-        ContenderQueuePosition::Unknown => created.get(name).copied().map(ContenderQueuePosition::CreationZxid),
+        ContenderSortKey::Unknown => created.get(name).copied().map(ContenderSortKey::CreationZxid),
         known => Some(known),
     };
     let of = |name| {
         ContenderName::parse(name).and_then(|contender| Some((position(name, contender)?, (contender.kind, name))))
     };
-    let mut queue: Vec<(ContenderQueuePosition, (ContenderKind, &str))> = names.into_iter().filter_map(of).collect();
+    let mut queue: Vec<(ContenderSortKey, (ContenderKind, &str))> = names.into_iter().filter_map(of).collect();
     queue.sort_by_key(|(position, _)| *position);
     let mut only_readers = true;
     let roles = queue.into_iter().enumerate().map(|(position, (_, (kind, name)))| {
@@ -281,15 +281,21 @@ mod tests {
     fn detects_recipes_by_child_names() {
         let words = |names: &[&str]| names.iter().map(|&name| name.to_owned()).collect::<Vec<_>>();
         let table = [
-            (vec![named("lock-", 1), named("lock-", 2)], Some(RecipeKind::Lock(RecipeLibrary::Curator))),
-            (vec![kazoo("__lock__", 1)], Some(RecipeKind::Lock(RecipeLibrary::Kazoo))),
-            (words(&["x-1f-0000000001"]), Some(RecipeKind::Lock(RecipeLibrary::ZooKeeper))),
-            (vec![named("__READ__", 1), named("__WRIT__", 2)], Some(RecipeKind::ReadWriteLock(RecipeLibrary::Curator))),
-            (vec![kazoo("__rlock__", 1), kazoo("__lock__", 2)], Some(RecipeKind::ReadWriteLock(RecipeLibrary::Kazoo))),
+            (vec![named("lock-", 1), named("lock-", 2)], Some(RecipeKind::Lock(DetectedRecipeLibrary::Curator))),
+            (vec![kazoo("__lock__", 1)], Some(RecipeKind::Lock(DetectedRecipeLibrary::Kazoo))),
+            (words(&["x-1f-0000000001"]), Some(RecipeKind::Lock(DetectedRecipeLibrary::ZooKeeper))),
+            (
+                vec![named("__READ__", 1), named("__WRIT__", 2)],
+                Some(RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Curator)),
+            ),
+            (
+                vec![kazoo("__rlock__", 1), kazoo("__lock__", 2)],
+                Some(RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Kazoo)),
+            ),
             (words(&["locks", "leases"]), Some(RecipeKind::Semaphore)),
-            (vec![named("latch-", 1)], Some(RecipeKind::Latch(RecipeLibrary::Curator))),
-            (words(&["queue-0000000001"]), Some(RecipeKind::Queue(RecipeLibrary::Curator))),
-            (words(&["entry-100-0000000001"]), Some(RecipeKind::Queue(RecipeLibrary::Kazoo))),
+            (vec![named("latch-", 1)], Some(RecipeKind::Latch(DetectedRecipeLibrary::Curator))),
+            (words(&["queue-0000000001"]), Some(RecipeKind::Queue(DetectedRecipeLibrary::Curator))),
+            (words(&["entry-100-0000000001"]), Some(RecipeKind::Queue(DetectedRecipeLibrary::Kazoo))),
             (words(&["entries", "taken"]), Some(RecipeKind::LockingQueue)),
             (words(&["0123456789abcdef0123456789abcdef", "ready"]), Some(RecipeKind::DoubleBarrier)),
             (words(&["assign", "master", "tasks", "workers"]), Some(RecipeKind::MasterWorker)),
@@ -328,7 +334,7 @@ mod tests {
     fn readers_hold_together_until_the_first_writer() {
         let names = [named("__READ__", 4), named("__WRIT__", 3), named("__READ__", 2), named("__READ__", 1)];
         let roles = assign_roles(
-            RecipeKind::ReadWriteLock(RecipeLibrary::Curator),
+            RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Curator),
             names.iter().map(String::as_str),
             &BTreeMap::new(),
         );
@@ -341,7 +347,7 @@ mod tests {
         assert_eq!(roles, expected.map(|(role, at)| (role, names[at].as_str())));
         let writer = [named("__WRIT__", 1), named("__READ__", 2)];
         let roles = assign_roles(
-            RecipeKind::ReadWriteLock(RecipeLibrary::Curator),
+            RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Curator),
             writer.iter().map(String::as_str),
             &BTreeMap::new(),
         );
@@ -355,8 +361,11 @@ mod tests {
     fn first_latch_contender_is_the_leader() {
         let names = [named("latch-", i32::MAX), "_c_01234567-89ab-cdef-0123-456789abcdef-latch--2147483648".to_owned()];
         let created = names.iter().cloned().zip([7, 9]).collect();
-        let roles =
-            assign_roles(RecipeKind::Latch(RecipeLibrary::Curator), names.iter().rev().map(String::as_str), &created);
+        let roles = assign_roles(
+            RecipeKind::Latch(DetectedRecipeLibrary::Curator),
+            names.iter().rev().map(String::as_str),
+            &created,
+        );
         assert_eq!(roles, [(RecipeZnodeRole::Leads, names[0].as_str()), (RecipeZnodeRole::Waits, names[1].as_str())]);
     }
 }

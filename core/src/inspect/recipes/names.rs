@@ -7,7 +7,7 @@ pub const KAZOO_SEMAPHORE_SUFFIX: &str = "-__lock__";
 
 /// The library whose naming scheme a znode follows.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub enum RecipeLibrary {
+pub enum DetectedRecipeLibrary {
     /// Apache Curator. Menagerie uses the same names by default.
     Curator,
     /// Kazoo, the Python client.
@@ -50,14 +50,14 @@ impl LockMode {
 /// The parsed name of a contender znode.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(super) struct ContenderName {
-    pub(super) framework: RecipeLibrary,
+    pub(super) framework: DetectedRecipeLibrary,
     pub(super) kind: ContenderKind,
-    pub(super) position: ContenderQueuePosition,
+    pub(super) position: ContenderSortKey,
 }
 
 /// A contender's position in the wait queue, as encoded in its name.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum ContenderQueuePosition {
+pub(super) enum ContenderSortKey {
     /// The sequence number that the server assigned.
     Sequence(i64),
     /// The zxid that created the znode, or that created the znode it replaces. Used after the sequence counter has
@@ -72,14 +72,14 @@ impl ContenderName {
     /// Parses a contender name such as `_c_<uuid>-lock-0000000001`.
     pub(super) fn parse(name: &str) -> Option<ContenderName> {
         let table = [
-            ("_c_", "-lock-", RecipeLibrary::Curator, ContenderKind::Lock),
-            ("_c_", "-latch-", RecipeLibrary::Curator, ContenderKind::Lead),
-            ("_c_", "-lease-", RecipeLibrary::Curator, ContenderKind::Lease),
-            ("_c_", "-__READ__", RecipeLibrary::Curator, ContenderKind::Read),
-            ("_c_", "-__WRIT__", RecipeLibrary::Curator, ContenderKind::Write),
-            ("", "__rlock__", RecipeLibrary::Kazoo, ContenderKind::Read),
-            ("", "__lock__", RecipeLibrary::Kazoo, ContenderKind::Lock),
-            ("", "-lock-", RecipeLibrary::ZooKeeper, ContenderKind::Lock),
+            ("_c_", "-lock-", DetectedRecipeLibrary::Curator, ContenderKind::Lock),
+            ("_c_", "-latch-", DetectedRecipeLibrary::Curator, ContenderKind::Lead),
+            ("_c_", "-lease-", DetectedRecipeLibrary::Curator, ContenderKind::Lease),
+            ("_c_", "-__READ__", DetectedRecipeLibrary::Curator, ContenderKind::Read),
+            ("_c_", "-__WRIT__", DetectedRecipeLibrary::Curator, ContenderKind::Write),
+            ("", "__rlock__", DetectedRecipeLibrary::Kazoo, ContenderKind::Read),
+            ("", "__lock__", DetectedRecipeLibrary::Kazoo, ContenderKind::Lock),
+            ("", "-lock-", DetectedRecipeLibrary::ZooKeeper, ContenderKind::Lock),
         ];
         let guid = table.into_iter().find_map(|(prefix, marker, framework, kind)| {
             let (guid, number) = name.strip_prefix(prefix)?.split_once(marker)?;
@@ -91,7 +91,7 @@ impl ContenderName {
             let (session, number) = rest.strip_prefix('-').unwrap_or(rest).split_once('-')?;
             let is_session = !session.is_empty() && session.bytes().all(|byte| byte.is_ascii_hexdigit());
             let contender = ContenderName {
-                framework: RecipeLibrary::ZooKeeper,
+                framework: DetectedRecipeLibrary::ZooKeeper,
                 kind: ContenderKind::Lock,
                 position: position(number)?,
             };
@@ -101,20 +101,20 @@ impl ContenderName {
 }
 
 /// Returns the framework that uses `name` for a queue item, or `None` if it is not an item name.
-pub(super) fn item_framework(name: &str) -> Option<RecipeLibrary> {
+pub(super) fn item_framework(name: &str) -> Option<DetectedRecipeLibrary> {
     let ends_in_sequence = |rest: &str| rest.len() >= 10 && rest.get(rest.len() - 10..).and_then(position).is_some();
     if name.strip_prefix("queue-").is_some_and(ends_in_sequence) {
-        return Some(RecipeLibrary::Curator);
+        return Some(DetectedRecipeLibrary::Curator);
     }
     if name.strip_prefix("item-").is_some_and(|rest| rest.matches('|').count() == 2 && ends_in_sequence(rest)) {
-        return Some(RecipeLibrary::Menagerie);
+        return Some(DetectedRecipeLibrary::Menagerie);
     }
     if name.strip_prefix("qn-").is_some_and(|rest| position(rest).is_some()) {
-        return Some(RecipeLibrary::ZooKeeper);
+        return Some(DetectedRecipeLibrary::ZooKeeper);
     }
     let (priority, number) = name.strip_prefix("entry-")?.split_once('-')?;
     let is_kazoo = priority.len() == 3 && priority.bytes().all(|byte| byte.is_ascii_digit());
-    (is_kazoo && position(number).is_some()).then_some(RecipeLibrary::Kazoo)
+    (is_kazoo && position(number).is_some()).then_some(DetectedRecipeLibrary::Kazoo)
 }
 
 /// Returns the path of the Kazoo semaphore whose waiters would queue at `lock_path`.
@@ -141,17 +141,15 @@ pub(super) fn is_guid(text: &str) -> bool {
 ///
 /// A server appends ten digits, with a minus sign after an overflow. Once the counter has overflowed, Menagerie's
 /// recipes write 24 digits instead: a 9, an 18-digit zxid, and five more digits.
-fn position(digits: &str) -> Option<ContenderQueuePosition> {
+fn position(digits: &str) -> Option<ContenderSortKey> {
     let positive = digits.strip_prefix('-').unwrap_or(digits);
     if !positive.bytes().all(|byte| byte.is_ascii_digit()) {
         return None;
     }
     match (positive.len(), digits.parse::<i64>()) {
-        (10, Ok(number)) if (0..i64::from(i32::MAX)).contains(&number) => {
-            Some(ContenderQueuePosition::Sequence(number))
-        }
-        (10, _) => Some(ContenderQueuePosition::Unknown),
-        (24, _) => digits.strip_prefix('9')?.get(..18)?.parse().ok().map(ContenderQueuePosition::CreationZxid),
+        (10, Ok(number)) if (0..i64::from(i32::MAX)).contains(&number) => Some(ContenderSortKey::Sequence(number)),
+        (10, _) => Some(ContenderSortKey::Unknown),
+        (24, _) => digits.strip_prefix('9')?.get(..18)?.parse().ok().map(ContenderSortKey::CreationZxid),
         _ => None,
     }
 }
@@ -166,20 +164,20 @@ mod tests {
     #[test]
     fn parses_contender_names_of_each_framework() {
         let table = [
-            (format!("_c_{DASHED}-lock-0000000042"), RecipeLibrary::Curator, ContenderKind::Lock),
-            (format!("_c_{DASHED}-latch-0000000042"), RecipeLibrary::Curator, ContenderKind::Lead),
-            (format!("_c_{DASHED}-lease-0000000042"), RecipeLibrary::Curator, ContenderKind::Lease),
-            (format!("_c_{DASHED}-__READ__0000000042"), RecipeLibrary::Curator, ContenderKind::Read),
-            (format!("_c_{DASHED}-__WRIT__0000000042"), RecipeLibrary::Curator, ContenderKind::Write),
-            (format!("{PLAIN}__lock__0000000042"), RecipeLibrary::Kazoo, ContenderKind::Lock),
-            (format!("{PLAIN}__rlock__0000000042"), RecipeLibrary::Kazoo, ContenderKind::Read),
-            (format!("{DASHED}-lock-0000000042"), RecipeLibrary::ZooKeeper, ContenderKind::Lock),
-            ("x-72057594037927936-0000000042".to_owned(), RecipeLibrary::ZooKeeper, ContenderKind::Lock),
+            (format!("_c_{DASHED}-lock-0000000042"), DetectedRecipeLibrary::Curator, ContenderKind::Lock),
+            (format!("_c_{DASHED}-latch-0000000042"), DetectedRecipeLibrary::Curator, ContenderKind::Lead),
+            (format!("_c_{DASHED}-lease-0000000042"), DetectedRecipeLibrary::Curator, ContenderKind::Lease),
+            (format!("_c_{DASHED}-__READ__0000000042"), DetectedRecipeLibrary::Curator, ContenderKind::Read),
+            (format!("_c_{DASHED}-__WRIT__0000000042"), DetectedRecipeLibrary::Curator, ContenderKind::Write),
+            (format!("{PLAIN}__lock__0000000042"), DetectedRecipeLibrary::Kazoo, ContenderKind::Lock),
+            (format!("{PLAIN}__rlock__0000000042"), DetectedRecipeLibrary::Kazoo, ContenderKind::Read),
+            (format!("{DASHED}-lock-0000000042"), DetectedRecipeLibrary::ZooKeeper, ContenderKind::Lock),
+            ("x-72057594037927936-0000000042".to_owned(), DetectedRecipeLibrary::ZooKeeper, ContenderKind::Lock),
         ];
         for (name, framework, kind) in table {
             assert_eq!(
                 ContenderName::parse(&name),
-                Some(ContenderName { framework, kind, position: ContenderQueuePosition::Sequence(42) }),
+                Some(ContenderName { framework, kind, position: ContenderSortKey::Sequence(42) }),
                 "{name}"
             );
         }
@@ -195,18 +193,18 @@ mod tests {
     #[test]
     fn write_lock_contender_may_have_a_negative_session_id() {
         let contender = ContenderName::parse("x--72057594037927936-0000000042");
-        assert_eq!(contender.map(|contender| contender.position), Some(ContenderQueuePosition::Sequence(42)));
+        assert_eq!(contender.map(|contender| contender.position), Some(ContenderSortKey::Sequence(42)));
     }
 
     #[test]
     fn parses_item_names_of_each_framework() {
         let table = [
-            ("queue-0000000001", Some(RecipeLibrary::Curator)),
-            ("queue-|7|0000000001", Some(RecipeLibrary::Curator)),
-            ("qn-0000000001", Some(RecipeLibrary::ZooKeeper)),
-            ("entry-100-0000000001", Some(RecipeLibrary::Kazoo)),
+            ("queue-0000000001", Some(DetectedRecipeLibrary::Curator)),
+            ("queue-|7|0000000001", Some(DetectedRecipeLibrary::Curator)),
+            ("qn-0000000001", Some(DetectedRecipeLibrary::ZooKeeper)),
+            ("entry-100-0000000001", Some(DetectedRecipeLibrary::Kazoo)),
             ("entry-1-0000000001", None),
-            ("item-100000000-000000000000||0000000001", Some(RecipeLibrary::Menagerie)),
+            ("item-100000000-000000000000||0000000001", Some(DetectedRecipeLibrary::Menagerie)),
             ("item-0000000001", None),
             ("queue-x", None),
             ("qn-1", None),
@@ -219,10 +217,10 @@ mod tests {
     #[test]
     fn overflowed_sequence_numbers_have_no_position() {
         let table = [
-            ("2147483646", Some(ContenderQueuePosition::Sequence(2_147_483_646))),
-            ("2147483647", Some(ContenderQueuePosition::Unknown)),
-            ("-2147483648", Some(ContenderQueuePosition::Unknown)),
-            ("900000000000000001700000", Some(ContenderQueuePosition::CreationZxid(17))),
+            ("2147483646", Some(ContenderSortKey::Sequence(2_147_483_646))),
+            ("2147483647", Some(ContenderSortKey::Unknown)),
+            ("-2147483648", Some(ContenderSortKey::Unknown)),
+            ("900000000000000001700000", Some(ContenderSortKey::CreationZxid(17))),
             ("42", None),
             ("", None),
         ];

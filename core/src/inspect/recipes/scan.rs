@@ -7,13 +7,13 @@ use bytes::Bytes;
 use super::schedule::StoredScheduleStatus;
 use super::tasks::{self, MasterWorkerZnodeFields};
 use super::{
-    InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, RecipeZnodeRole, assign_roles,
+    DetectedRecipeLibrary, InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeZnodeRole, assign_roles,
     detect_by_contents, detect_by_names, is_item, is_kazoo_lease, kazoo_semaphore_path, lacks_position,
 };
 use crate::wire::{Stat, path};
 
 /// A queue in Menagerie's own layout.
-const MENAGERIE_QUEUE: RecipeKind = RecipeKind::Queue(RecipeLibrary::Menagerie);
+const MENAGERIE_QUEUE: RecipeKind = RecipeKind::Queue(DetectedRecipeLibrary::Menagerie);
 
 /// A source of znodes for recipe detection.
 #[expect(async_fn_in_trait, reason = "the trait is internal, and no caller needs a `Send` bound")]
@@ -79,7 +79,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         }
         // The children's names do not identify a Menagerie queue, or a Kazoo locking queue that has no `taken` child
         // yet. Detect these queues by the item names one level down.
-        let kazoo_queue = RecipeKind::Queue(RecipeLibrary::Kazoo);
+        let kazoo_queue = RecipeKind::Queue(DetectedRecipeLibrary::Kazoo);
         for (directory, items, recipe) in
             [("items", MENAGERIE_QUEUE, MENAGERIE_QUEUE), ("entries", kazoo_queue, RecipeKind::LockingQueue)]
         {
@@ -163,7 +163,7 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         status: StoredScheduleStatus,
         stat: &Stat,
     ) -> Result<DetectedRecipe, Z::Error> {
-        let (directory, election) = (path::join(root, "runners"), RecipeKind::Latch(RecipeLibrary::Curator));
+        let (directory, election) = (path::join(root, "runners"), RecipeKind::Latch(DetectedRecipeLibrary::Curator));
         let mut runners = self.contenders(election, &directory, &self.names(&directory).await?).await?;
         let ticks = status.into_ticks(self.now_ms);
         // Leave room for the ticks, however many runners there are.

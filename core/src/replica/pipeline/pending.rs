@@ -21,7 +21,7 @@ const LARGE_REQUEST_BYTES: usize = 12 << 10;
 
 /// A request that has been received and not yet answered.
 #[derive(Debug)]
-pub struct UnansweredClientRequest<T> {
+pub struct UnansweredIncomingRequest<T> {
     /// The client's request id.
     pub xid: i32,
     /// The opcode, or `None` if the protocol does not define it.
@@ -37,7 +37,7 @@ pub struct UnansweredClientRequest<T> {
     pub(super) state: RequestState,
 }
 
-impl<T> UnansweredClientRequest<T> {
+impl<T> UnansweredIncomingRequest<T> {
     /// Returns this request's contribution to the server-wide outstanding count. Pings are only heartbeats and count 0.
     fn weight(&self) -> usize {
         usize::from(self.op != Some(OpCode::Ping))
@@ -81,8 +81,8 @@ impl RequestState {
 
 /// One connection's unanswered requests, oldest first. The dispatched requests always form a prefix of the queue.
 #[derive(Debug)]
-pub(super) struct UnansweredRequestQueue<T> {
-    entries: VecDeque<UnansweredClientRequest<T>>,
+pub(super) struct ServerPendingRequestQueue<T> {
+    entries: VecDeque<UnansweredIncomingRequest<T>>,
     bytes: usize,
     /// Length of the dispatched prefix.
     dispatched: usize,
@@ -95,9 +95,9 @@ pub(super) struct UnansweredRequestQueue<T> {
     outstanding: Arc<AtomicUsize>,
 }
 
-impl<T> UnansweredRequestQueue<T> {
+impl<T> ServerPendingRequestQueue<T> {
     pub(super) fn new(outstanding: Arc<AtomicUsize>) -> Self {
-        UnansweredRequestQueue {
+        ServerPendingRequestQueue {
             entries: VecDeque::new(),
             bytes: 0,
             dispatched: 0,
@@ -109,18 +109,18 @@ impl<T> UnansweredRequestQueue<T> {
     }
 
     /// Appends a request that has not been dispatched.
-    pub(super) fn push(&mut self, request: UnansweredClientRequest<T>) {
+    pub(super) fn push(&mut self, request: UnansweredIncomingRequest<T>) {
         self.count(&request);
         self.entries.push_back(request);
     }
 
     /// Puts back the request that [`Self::pop_if`] has just returned, which must not have been dispatched.
-    pub(super) fn push_front(&mut self, request: UnansweredClientRequest<T>) {
+    pub(super) fn push_front(&mut self, request: UnansweredIncomingRequest<T>) {
         self.count(&request);
         self.entries.push_front(request);
     }
 
-    fn count(&mut self, request: &UnansweredClientRequest<T>) {
+    fn count(&mut self, request: &UnansweredIncomingRequest<T>) {
         debug_assert!(!request.state.is_dispatched());
         self.bytes += request.bytes;
         self.queued_writes += usize::from(request.state == RequestState::QueuedWrite);
@@ -131,8 +131,8 @@ impl<T> UnansweredRequestQueue<T> {
     /// Removes the oldest request if it matches `predicate`.
     pub(super) fn pop_if(
         &mut self,
-        predicate: impl FnOnce(&UnansweredClientRequest<T>) -> bool,
-    ) -> Option<UnansweredClientRequest<T>> {
+        predicate: impl FnOnce(&UnansweredIncomingRequest<T>) -> bool,
+    ) -> Option<UnansweredIncomingRequest<T>> {
         let request = self.entries.pop_front_if(|request| predicate(request))?;
         self.bytes -= request.bytes;
         self.large_requests -= usize::from(request.bytes > LARGE_REQUEST_BYTES);
@@ -151,12 +151,12 @@ impl<T> UnansweredRequestQueue<T> {
     }
 
     /// Returns the oldest request that has not been dispatched, or `None` if no write is waiting to be dispatched.
-    pub(super) fn next_to_dispatch(&mut self) -> Option<&mut UnansweredClientRequest<T>> {
+    pub(super) fn next_to_dispatch(&mut self) -> Option<&mut UnansweredIncomingRequest<T>> {
         if self.queued_writes == 0 { None } else { self.entries.get_mut(self.dispatched) }
     }
 
     /// Changes the state of the request that [`Self::next_to_dispatch`] returned, and returns that request.
-    pub(super) fn set_next_state(&mut self, state: RequestState) -> Option<&mut UnansweredClientRequest<T>> {
+    pub(super) fn set_next_state(&mut self, state: RequestState) -> Option<&mut UnansweredIncomingRequest<T>> {
         let request = self.entries.get_mut(self.dispatched)?;
         self.queued_writes -= usize::from(request.state == RequestState::QueuedWrite);
         self.dispatched += usize::from(state.is_dispatched());
@@ -176,7 +176,7 @@ impl<T> UnansweredRequestQueue<T> {
     }
 
     /// Returns the dispatched requests, oldest first.
-    pub(super) fn in_flight(&self) -> impl Iterator<Item = &UnansweredClientRequest<T>> {
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = &UnansweredIncomingRequest<T>> {
         self.entries.iter().take(self.dispatched)
     }
 
@@ -206,9 +206,9 @@ impl<T> UnansweredRequestQueue<T> {
     }
 }
 
-impl<T> Drop for UnansweredRequestQueue<T> {
+impl<T> Drop for ServerPendingRequestQueue<T> {
     fn drop(&mut self) {
-        self.outstanding.fetch_sub(self.entries.iter().map(UnansweredClientRequest::weight).sum(), Ordering::Relaxed);
+        self.outstanding.fetch_sub(self.entries.iter().map(UnansweredIncomingRequest::weight).sum(), Ordering::Relaxed);
     }
 }
 
@@ -218,8 +218,8 @@ mod tests {
     use super::RequestState::{DispatchedRead, DispatchedWrite, QueuedRead, QueuedWrite};
     use super::*;
 
-    fn request(xid: i32, bytes: usize, state: RequestState) -> UnansweredClientRequest<()> {
-        UnansweredClientRequest {
+    fn request(xid: i32, bytes: usize, state: RequestState) -> UnansweredIncomingRequest<()> {
+        UnansweredIncomingRequest {
             xid,
             op: Some(OpCode::SetData),
             tag: (),
@@ -230,7 +230,7 @@ mod tests {
         }
     }
 
-    fn push_dispatched(pending: &mut UnansweredRequestQueue<()>, bytes: usize, state: RequestState) {
+    fn push_dispatched(pending: &mut ServerPendingRequestQueue<()>, bytes: usize, state: RequestState) {
         pending.push(request(0, bytes, QueuedWrite));
         pending.set_next_state(state).unwrap();
     }
@@ -238,7 +238,7 @@ mod tests {
     #[test]
     fn queue_is_limited_by_count_and_by_bytes() {
         let outstanding = Arc::new(AtomicUsize::new(0));
-        let mut pending = UnansweredRequestQueue::new(Arc::clone(&outstanding));
+        let mut pending = ServerPendingRequestQueue::new(Arc::clone(&outstanding));
         for xid in 0..4 {
             assert!(!pending.is_full());
             pending.push(request(xid, 1 << 20, QueuedRead));
@@ -258,10 +258,10 @@ mod tests {
     #[test]
     fn pings_do_not_count_as_outstanding() {
         let outstanding = Arc::new(AtomicUsize::new(0));
-        let mut pending = UnansweredRequestQueue::new(Arc::clone(&outstanding));
+        let mut pending = ServerPendingRequestQueue::new(Arc::clone(&outstanding));
         pending.push(request(1, 0, QueuedWrite));
         for _ in 0..2 {
-            pending.push(UnansweredClientRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
+            pending.push(UnansweredIncomingRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
         }
         assert_eq!((pending.len(), outstanding.load(Ordering::Relaxed)), (3, 1));
         pending.pop_if(|_| true).unwrap();
@@ -272,7 +272,7 @@ mod tests {
 
     #[test]
     fn requests_are_dispatched_in_order_up_to_the_last_queued_write() {
-        let mut pending = UnansweredRequestQueue::new(Arc::default());
+        let mut pending = ServerPendingRequestQueue::new(Arc::default());
         push_dispatched(&mut pending, 0, DispatchedWrite);
         pending.push(request(2, 0, QueuedRead));
         assert!(pending.next_to_dispatch().is_none(), "a read with no write behind it stays local");
@@ -288,7 +288,7 @@ mod tests {
 
     #[test]
     fn reads_are_dispatched_only_within_budget_and_without_large_requests() {
-        let mut pending = UnansweredRequestQueue::new(Arc::default());
+        let mut pending = ServerPendingRequestQueue::new(Arc::default());
         assert!(pending.dispatched_read_state(1).is_none(), "a read at the head stays local");
         push_dispatched(&mut pending, 0, DispatchedRead { charge_bytes: READ_BUDGET_BYTES - 100 });
         assert!(pending.dispatched_read_state(100).is_some() && pending.dispatched_read_state(101).is_none());

@@ -9,9 +9,9 @@ use crate::security::sasl::KerberosConfig;
 
 /// The environment variables that a process needs for Kerberos authentication. Empty if it does not use Kerberos.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct KerberosEnvironment(BTreeMap<&'static str, OsString>);
+pub struct KerberosEnvVars(BTreeMap<&'static str, OsString>);
 
-impl KerberosEnvironment {
+impl KerberosEnvVars {
     /// Re-executes the program with these variables set and the same arguments, unless they are already set. Safe Rust
     /// cannot set environment variables in a running process.
     ///
@@ -65,9 +65,9 @@ mod tests {
     /// silently use the system's keytab.
     #[test]
     fn keytab_missing_from_the_environment_is_an_error() {
-        assert_eq!(KerberosEnvironment::default().with_initiator(&KerberosConfig::default()).check(), Ok(()));
+        assert_eq!(KerberosEnvVars::default().with_initiator(&KerberosConfig::default()).check(), Ok(()));
         let settings = KerberosConfig { keytab: Some("/no/such.keytab".into()), ..KerberosConfig::default() };
-        let checked = KerberosEnvironment::default().with_acceptor(&settings).check();
+        let checked = KerberosEnvVars::default().with_acceptor(&settings).check();
         assert!(checked.is_err_and(|error| error.to_string().ends_with("KRB5_KTNAME=/no/such.keytab")));
     }
 }

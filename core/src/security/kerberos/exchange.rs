@@ -3,7 +3,7 @@
 
 use tokio::sync::Semaphore;
 
-use super::environment::KerberosEnvironment;
+use super::environment::KerberosEnvVars;
 use super::error::KerberosError;
 use super::{GssContext, GssTargetName};
 use crate::security::sasl::{KerberosConfig, SaslServiceKind};
@@ -36,7 +36,7 @@ impl GssInitiator {
         service: SaslServiceKind,
         host: &str,
     ) -> Result<(Self, Secret), KerberosError> {
-        KerberosEnvironment::default().with_initiator(settings).check()?;
+        KerberosEnvVars::default().with_initiator(settings).check()?;
         let (principal, name, host) = (settings.principal.clone(), &settings.server_principal, host.to_lowercase());
         // As in ZooKeeper, clients canonicalise the host name, and ensemble members use it as configured.
         let target = match (service, name.strip_suffix("/_HOST")) {
@@ -87,7 +87,7 @@ pub(crate) enum GssAcceptStep {
 impl GssAcceptor {
     /// Creates an acceptor. Reads the keytab each time, because it may have changed since the last authentication.
     pub(crate) async fn begin(settings: &KerberosConfig) -> Result<Self, KerberosError> {
-        KerberosEnvironment::default().with_acceptor(settings).check()?;
+        KerberosEnvVars::default().with_acceptor(settings).check()?;
         let principal = settings.principal.clone();
         let context = run_blocking(&ACCEPTOR_PERMITS, move || GssContext::accept(principal.as_deref())).await?;
         Ok(GssAcceptor { context, has_offered: false })

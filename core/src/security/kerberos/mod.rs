@@ -35,7 +35,7 @@ use gssapi::GssContext;
 use stub::GssContext;
 
 #[doc(hidden)]
-pub use environment::KerberosEnvironment;
+pub use environment::KerberosEnvVars;
 pub use error::KerberosError;
 pub(crate) use exchange::{GssAcceptStep, GssAcceptor, GssInitiator};
 

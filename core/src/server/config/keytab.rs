@@ -1,21 +1,17 @@
 //! Kerberos prerequisites of the server: environment variables and a startup check of the keytabs.
 
 use super::ServerConfig;
-use crate::security::kerberos::{GssAcceptor, KerberosEnvironment, KerberosError};
+use crate::security::kerberos::{GssAcceptor, KerberosEnvVars, KerberosError};
 use crate::security::sasl::KerberosConfig;
 use crate::server::config::QuorumAuthMechanism;
 
 impl ServerConfig {
     /// Returns the environment variables that the process needs for the Kerberos library to find the configured files.
     #[doc(hidden)]
-    pub fn kerberos_environment(&self) -> KerberosEnvironment {
-        let environment = acceptor_settings(self)
-            .into_iter()
-            .fold(KerberosEnvironment::default(), KerberosEnvironment::with_acceptor);
-        quorum_settings(self)
-            .map(|(_, learner)| learner)
-            .into_iter()
-            .fold(environment, KerberosEnvironment::with_initiator)
+    pub fn kerberos_environment(&self) -> KerberosEnvVars {
+        let environment =
+            acceptor_settings(self).into_iter().fold(KerberosEnvVars::default(), KerberosEnvVars::with_acceptor);
+        quorum_settings(self).map(|(_, learner)| learner).into_iter().fold(environment, KerberosEnvVars::with_initiator)
     }
 }
 

@@ -7,7 +7,7 @@ use std::time::Duration;
 use super::sasl::SaslConfig;
 use super::{
     ActivityTrackingConfig, AdminConfig, AuditConfig, AuthConfig, Compression, ConfigError, ConfigWarning,
-    DEFAULT_CLIENT_PORT, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumConfig, ServerTlsConfig,
+    DEFAULT_CLIENT_PORT, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumProtocolConfig, ServerTlsConfig,
     ThrottleConfig,
 };
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
@@ -159,7 +159,7 @@ pub struct ServerConfig {
     /// not set.
     pub sync_limit_ticks: Option<u32>,
     /// Settings for communication between ensemble members.
-    pub quorum: QuorumConfig,
+    pub quorum: QuorumProtocolConfig,
     /// `ssl.*`, `ssl.quorum.*` and the keys that enable TLS on each port.
     pub tls: ServerTlsConfig,
     /// `admin.*`, `metricsProvider.*`: the admin HTTP server and its optional separate metrics port.
@@ -233,7 +233,7 @@ impl Default for ServerConfig {
             ensemble: None,
             init_limit_ticks: None,
             sync_limit_ticks: None,
-            quorum: QuorumConfig::default(),
+            quorum: QuorumProtocolConfig::default(),
             tls: ServerTlsConfig::default(),
             admin: AdminConfig::default(),
             warnings: Vec::new(),

@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The results of the checks, shared between threads.
 #[derive(Default)]
-pub(crate) struct MissingFileStatus {
+pub(crate) struct MissingFileCheckState {
     /// The number of checks that found something missing.
     pub(super) found: AtomicU64,
     /// The value that `found` had at the start of the last scrub or final snapshot that ended with intact files.
@@ -39,7 +39,7 @@ pub(crate) struct MissingFileStatus {
     markers: Mutex<Vec<MemberMarkerFile>>,
 }
 
-impl MissingFileStatus {
+impl MissingFileCheckState {
     /// Returns whether something was missing since the last successful scrub or final snapshot.
     pub(crate) fn is_unrepaired(&self) -> bool {
         self.found.load(Ordering::Acquire) > self.scrubbed.load(Ordering::Acquire)
@@ -68,7 +68,7 @@ type DirId = (u64, u64);
 
 /// The disk thread's check for missing files.
 pub(crate) struct MissingFileCheck {
-    status: Arc<MissingFileStatus>,
+    status: Arc<MissingFileCheckState>,
     /// `dataDir` and `dataLogDir`.
     parents: [PathBuf; 2],
     /// The IDs of each parent and its `version-2` at startup. These directories stay locked until the server stops.
@@ -85,7 +85,7 @@ pub(crate) struct MissingFileCheck {
 }
 
 impl MissingFileCheck {
-    pub(crate) fn new(config: &ServerConfig, status: Arc<MissingFileStatus>) -> Self {
+    pub(crate) fn new(config: &ServerConfig, status: Arc<MissingFileCheckState>) -> Self {
         let parents = [config.data_dir.clone(), config.data_log_dir.clone()];
         let original = with_version_dirs(&parents).map(|dir| id_of(&dir).ok());
         let (snapshot_dir, id_file) = (version_dir(&config.data_dir), config.data_dir.join("myid"));

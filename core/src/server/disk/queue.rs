@@ -11,7 +11,7 @@ use tokio::sync::Notify;
 
 use super::fsync_time::TypicalFsyncTime;
 use crate::server::mailbox::{EventLoopStoppedError, LogRollRequest};
-use crate::state::tree::SnapshotLineage;
+use crate::state::tree::SnapshotLineageCheckResult;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
 use crate::zab::WriteSeq;
@@ -25,7 +25,7 @@ pub(crate) enum DiskTask {
     Operation {
         /// The write sequence number of the operation.
         seq: WriteSeq,
-        operation: DiskOperation,
+        operation: DiskWorkerOperation,
         /// Whether to reload the tree and sessions after the operation.
         reload: bool,
     },
@@ -45,12 +45,12 @@ pub(crate) struct TxnLogBatch {
 
 /// A disk operation other than a log append.
 #[derive(Debug)]
-pub(crate) enum DiskOperation {
+pub(crate) enum DiskWorkerOperation {
     AcceptedEpoch(u32),
     CurrentEpoch(u32),
     HistoryLost { reason: String },
     Truncate { to: Zxid },
-    Install(Box<ReceivedSnapshot>, SnapshotLineage),
+    Install(Box<ReceivedSnapshot>, SnapshotLineageCheckResult),
 }
 
 /// The pending disk tasks.

@@ -22,7 +22,7 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::storage::snapshot::Compression;
-use crate::storage::{self, FileDamage, ScrubPacer, ScrubTarget};
+use crate::storage::{self, FileDamage, ScrubDirectories, ScrubPacer};
 use crate::wire::Zxid;
 use crate::zab::ZabRole;
 
@@ -47,7 +47,7 @@ pub(crate) struct ScrubberContext {
 /// The state of the scrub thread.
 pub(crate) struct DiskScrubber {
     server: ScrubberContext,
-    files: ScrubTarget,
+    files: ScrubDirectories,
     space: FreeDiskSpaceProbe,
     /// The compression of new snapshots, which determines the suffix of their file names.
     compression: Option<Compression>,
@@ -72,7 +72,7 @@ impl DiskScrubber {
     /// Creates the scrubber. Returns `None` if scrubbing is off.
     pub(crate) fn new(config: &ServerConfig, server: ScrubberContext) -> Option<Self> {
         let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
-        let files = ScrubTarget { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
+        let files = ScrubDirectories { disk: disk(), snap_dir, log_dir, max_entry_bytes: config.max_entry_bytes() };
         let bytes_per_second = f64::from(config.scrub_rate_kb.max(1)) * 1024.0;
         let (space, compression) = (FreeDiskSpaceProbe::new(config), config.snapshot_compression);
         Some(DiskScrubber { server, files, space, compression, interval: config.scrub_interval?, bytes_per_second })

@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::missing::MissingFileStatus;
+use super::missing::MissingFileCheckState;
 use super::purge::PurgeSchedule;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
@@ -23,7 +23,7 @@ const ZNODE_OVERHEAD_BYTES: u64 = 76;
 
 /// Writes snapshots of the shared tree.
 pub(crate) struct Snapshotter {
-    pub(crate) missing: Arc<MissingFileStatus>,
+    pub(crate) missing: Arc<MissingFileCheckState>,
     shared: Arc<SharedReplicaState>,
     metrics: Arc<ServerMetrics>,
     snapshot_dir: PathBuf,

@@ -11,14 +11,14 @@ use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
 use super::missing::MissingFileCheck;
-use super::queue::{DiskOperation, DiskQueue, DiskTask, TxnLogBatch};
+use super::queue::{DiskQueue, DiskTask, DiskWorkerOperation, TxnLogBatch};
 use super::reclaim::SpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
 use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::state::tree::{DataTree, SnapshotLineage};
+use crate::state::tree::{DataTree, SnapshotLineageCheckResult};
 use crate::storage::{
     DirLock, DiscardedHistoryRetention, DurableStore, Error, RollOrSnapshotDecision, SnapshotTrigger,
 };
@@ -301,21 +301,21 @@ impl DiskWorker {
 
     /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
     /// would keep the leader waiting.
-    fn perform(&mut self, operation: DiskOperation) -> Result<Option<TreeAndSessions>, Error> {
+    fn perform(&mut self, operation: DiskWorkerOperation) -> Result<Option<TreeAndSessions>, Error> {
         self.check_files()?;
         self.prepare_for(&operation);
         match operation {
-            DiskOperation::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
-            DiskOperation::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
-            DiskOperation::HistoryLost { reason } => self.store.mark_history_lost(&reason)?,
-            DiskOperation::Truncate { to } => {
+            DiskWorkerOperation::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
+            DiskWorkerOperation::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
+            DiskWorkerOperation::HistoryLost { reason } => self.store.mark_history_lost(&reason)?,
+            DiskWorkerOperation::Truncate { to } => {
                 tracing::info!(%to, "truncating the transaction log to match the leader");
                 let snapshotter = Arc::clone(&self.snapshotter);
                 // Update the durable zxid under the lock, so that the scrub thread sees it together with the files.
                 snapshotter
                     .with_exclusive_files(|| self.store.truncate(to).inspect(|()| snapshotter.set_durable(to)))?;
             }
-            DiskOperation::Install(mut snapshot, _) => {
+            DiskWorkerOperation::Install(mut snapshot, _) => {
                 tracing::info!(zxid = %snapshot.zxid(), "installing the leader's snapshot");
                 let snapshotter = Arc::clone(&self.snapshotter);
                 snapshotter.with_exclusive_files(|| {
@@ -329,11 +329,12 @@ impl DiskWorker {
 
     /// Sets how long the data that `operation` removes is kept, and notifies `self.commits` if the operation loses,
     /// restores or replaces this member's history.
-    fn prepare_for(&mut self, operation: &DiskOperation) {
+    fn prepare_for(&mut self, operation: &DiskWorkerOperation) {
         let is_superseded = self.commits.knows_committed_end()
             && matches!(
                 operation,
-                DiskOperation::Truncate { .. } | DiskOperation::Install(_, SnapshotLineage::Descendant)
+                DiskWorkerOperation::Truncate { .. }
+                    | DiskWorkerOperation::Install(_, SnapshotLineageCheckResult::Descendant)
             );
         let may_purge = is_superseded && self.snapshotter.retained_snapshots().is_some();
         self.store.set_retention(if may_purge {
@@ -342,9 +343,9 @@ impl DiskWorker {
             DiscardedHistoryRetention::Permanent
         });
         match operation {
-            DiskOperation::CurrentEpoch(_) => self.commits.has_history = true,
-            DiskOperation::HistoryLost { .. } => self.commits.has_history = false,
-            DiskOperation::Install(..) => self.commits.on_install(),
+            DiskWorkerOperation::CurrentEpoch(_) => self.commits.has_history = true,
+            DiskWorkerOperation::HistoryLost { .. } => self.commits.has_history = false,
+            DiskWorkerOperation::Install(..) => self.commits.on_install(),
             _ => {}
         }
     }

@@ -19,7 +19,7 @@ use crate::server::disk::queue::{DiskTask, DiskTaskSender, TxnLogBatch};
 use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::mailbox::{EventLoopStoppedError, LoopEvent};
 use crate::server::telemetry::clock::UptimeClock;
-use crate::server::telemetry::metrics::{EnsembleMetricsRecorder, ServerMetrics, ZabProgress};
+use crate::server::telemetry::metrics::{ServerMetrics, ZabMetricsRecorder, ZabProgress};
 use crate::wire::quorum::ZabPacket;
 use crate::zab::{self, DiskWrite, WriteSeq, ZabRole};
 
@@ -30,7 +30,7 @@ pub(crate) struct EventLoop {
     pub(crate) clock: UptimeClock,
     pub(crate) registry: Arc<ConnectionRegistry>,
     pub(crate) metrics: Arc<ServerMetrics>,
-    pub(crate) meter: EnsembleMetricsRecorder,
+    pub(crate) meter: ZabMetricsRecorder,
     pub(crate) snapshotter: Arc<Snapshotter>,
     pub(crate) damage: DataLossReporter,
     /// Access to the other members. `None` for a standalone server.

@@ -14,11 +14,11 @@ use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
 use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
-use crate::server::disk::missing::MissingFileStatus;
-use crate::server::disk::queue::DiskOperation;
+use crate::server::disk::missing::MissingFileCheckState;
+use crate::server::disk::queue::DiskWorkerOperation;
 use crate::server::mailbox::{EventLoopStoppedError, LoopEvent, LoopEventSender};
 use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
-use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineage};
+use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineageCheckResult};
 use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
@@ -95,7 +95,7 @@ impl ZabNetworkDriver {
         &mut self,
         output: zab::ZabOutput,
         shared: &Arc<SharedReplicaState>,
-        missing: &MissingFileStatus,
+        missing: &MissingFileCheckState,
     ) -> Result<(), EventLoopStoppedError> {
         match output {
             zab::ZabOutput::Notify { to, notification } => self.quorum.notify(to, &notification),
@@ -196,24 +196,24 @@ impl ZabNetworkDriver {
     }
 
     /// Converts a Zab write, other than a log append, into a disk operation.
-    pub(crate) fn to_disk_operation(&self, write: &DiskWrite) -> Result<DiskOperation, EventLoopStoppedError> {
+    pub(crate) fn to_disk_operation(&self, write: &DiskWrite) -> Result<DiskWorkerOperation, EventLoopStoppedError> {
         match *write {
-            DiskWrite::AcceptedEpoch(epoch) => Ok(DiskOperation::AcceptedEpoch(epoch)),
-            DiskWrite::CurrentEpoch(epoch) => Ok(DiskOperation::CurrentEpoch(epoch)),
-            DiskWrite::HistoryLost { ref reason } => Ok(DiskOperation::HistoryLost { reason: reason.clone() }),
-            DiskWrite::Truncate { to } => Ok(DiskOperation::Truncate { to }),
+            DiskWrite::AcceptedEpoch(epoch) => Ok(DiskWorkerOperation::AcceptedEpoch(epoch)),
+            DiskWrite::CurrentEpoch(epoch) => Ok(DiskWorkerOperation::CurrentEpoch(epoch)),
+            DiskWrite::HistoryLost { ref reason } => Ok(DiskWorkerOperation::HistoryLost { reason: reason.clone() }),
+            DiskWrite::Truncate { to } => Ok(DiskWorkerOperation::Truncate { to }),
             DiskWrite::InstallSnapshot { link, zxid } => {
                 let received = self.received.take(link).filter(|(snapshot, _)| snapshot.zxid() == zxid);
-                received.map(|(snapshot, lineage)| DiskOperation::Install(Box::new(snapshot), lineage)).ok_or_else(
-                    || {
+                received
+                    .map(|(snapshot, lineage)| DiskWorkerOperation::Install(Box::new(snapshot), lineage))
+                    .ok_or_else(|| {
                         tracing::error!(
                             link,
                             %zxid,
                             "internal error: the snapshot to install is missing; stopping the server"
                         );
                         EventLoopStoppedError
-                    },
-                )
+                    })
             }
             DiskWrite::Append { .. } => {
                 tracing::error!("internal error: log append submitted as another disk operation; stopping the server");
@@ -261,7 +261,7 @@ pub(crate) struct ReceivedSnapshots {
 }
 
 /// A received snapshot, and how it relates to the state that it would replace.
-type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotLineage);
+type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotLineageCheckResult);
 
 impl ReceivedSnapshots {
     pub(crate) fn new(snapshot_dir: PathBuf, options: StorageRecoveryOptions, events: LoopEventSender) -> Self {
@@ -299,8 +299,9 @@ impl ReceivedSnapshotStore for ReceivedSnapshots {
             // The send fails only if the server is stopping.
             let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));
         }
-        let lineage = self.shared.get().map_or(SnapshotLineage::Unknown, |shared| shared.lineage(received.tree()));
-        if let SnapshotLineage::Conflict { path } = &lineage {
+        let lineage =
+            self.shared.get().map_or(SnapshotLineageCheckResult::Unknown, |shared| shared.lineage(received.tree()));
+        if let SnapshotLineageCheckResult::Conflict { path } = &lineage {
             tracing::warn!(
                 link,
                 path,

@@ -149,7 +149,7 @@ async fn serve(
     }
     context.registry.insert(conn, Arc::clone(&handle));
     context.shared.watches().register(conn, watch_budget_key(&context, conn, stream.tcp(), remote.ip()));
-    let handshake = SessionHandshake {
+    let handshake = PreSessionConnection {
         context: &context,
         conn,
         handle: &handle,
@@ -249,7 +249,7 @@ fn watch_budget_key(context: &ServerContext, conn: ConnId, stream: &TcpStream, a
 }
 
 /// A connection that has not established a session yet.
-struct SessionHandshake<'a> {
+struct PreSessionConnection<'a> {
     context: &'a ServerContext,
     conn: ConnId,
     handle: &'a Arc<ConnectionHandle>,
@@ -269,7 +269,7 @@ enum FirstMessage {
     Word([u8; 4], i64),
 }
 
-impl SessionHandshake<'_> {
+impl PreSessionConnection<'_> {
     /// Opens or resumes a session, including any login that must precede the resume, and returns its connection.
     async fn establish(mut self, context: Arc<ServerContext>) -> Result<Box<ClientConnection>, ClosedBy> {
         let session = self.open().await?;
@@ -540,7 +540,7 @@ mod tests {
         let admit = || ConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();
         let (permit, slot) = (admit(), ConnectionSlots::new("test", 8).acquire(remote.ip()).await.unwrap());
         let (_client, mut stream) = socket_pair().await;
-        let mut handshake = SessionHandshake {
+        let mut handshake = PreSessionConnection {
             context: &context,
             conn: 1,
             handle: &handle,

@@ -30,7 +30,7 @@ const WRITER_SEARCH_INTERVAL_MS: u64 = 3_000;
 /// Updates the member report once per second until the server stops. `failed` is cancelled when the event loop or the
 /// disk thread ends. That counts as an unrecoverable error, unless a restart is planned.
 pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) {
-    let mut aggregator = MemberReportAggregator::default();
+    let mut aggregator = ServerActivityAggregator::default();
     aggregator.readings.push_back(ActivityCounterValues::take(&context, context.clock.monotonic_ms()));
     loop {
         tokio::select! {
@@ -45,7 +45,7 @@ pub(crate) async fn run(context: Arc<ServerContext>, failed: CancellationToken) 
 }
 
 #[derive(Default)]
-struct MemberReportAggregator {
+struct ServerActivityAggregator {
     updates: usize,
     /// The last `SHORT_WINDOW_SECONDS + 1` readings of the counters, one per second, oldest first.
     readings: VecDeque<ActivityCounterValues>,
@@ -59,7 +59,7 @@ struct MemberReportAggregator {
     next_search_ms: u64,
 }
 
-impl MemberReportAggregator {
+impl ServerActivityAggregator {
     fn update(&mut self, context: &ServerContext) {
         let (tracker, now) = (&context.metrics.activity, context.clock.now());
         let mut samples = tracker.take_samples();

@@ -23,7 +23,7 @@ pub(super) struct ZnodeBodyCellId {
 /// The allocator that holds all bodies of a tree.
 #[derive(Debug, Default)]
 pub(super) struct ZnodeBodyAllocator {
-    pages: Vec<ZnodeBodyPage>,
+    pages: Vec<ZnodeBodySlabPage>,
     /// For each size class, the pages that have a free cell. The last one is used first.
     open_pages: Vec<Vec<u32>>,
     /// Indexes of freed single-body pages, available for reuse.
@@ -32,7 +32,7 @@ pub(super) struct ZnodeBodyAllocator {
 
 /// A page of equal-sized cells.
 #[derive(Debug)]
-struct ZnodeBodyPage {
+struct ZnodeBodySlabPage {
     /// The cells' memory. It is released when the page becomes empty, unless this page will serve the next allocation
     /// of its size class.
     bytes: Box<[u8]>,
@@ -59,7 +59,7 @@ impl ZnodeBodyAllocator {
             self.open_pages.resize_with(class + 1, Vec::new);
         }
         let index = self.open_pages[class].last().copied().unwrap_or_else(|| {
-            self.pages.push(ZnodeBodyPage::new(length));
+            self.pages.push(ZnodeBodySlabPage::new(length));
             let index = (self.pages.len() - 1) as u32;
             self.open_pages[class].push(index);
             index
@@ -118,7 +118,7 @@ impl ZnodeBodyAllocator {
 
     /// Allocates a page for a single large body.
     fn allocate_large(&mut self, length: usize) -> u32 {
-        let page = ZnodeBodyPage { bytes: vec![0; length].into(), used: 1, ..ZnodeBodyPage::new(length) };
+        let page = ZnodeBodySlabPage { bytes: vec![0; length].into(), used: 1, ..ZnodeBodySlabPage::new(length) };
         if let Some(index) = self.vacant.pop() {
             self.pages[index as usize] = page;
             return index;
@@ -128,9 +128,9 @@ impl ZnodeBodyAllocator {
     }
 }
 
-impl ZnodeBodyPage {
+impl ZnodeBodySlabPage {
     fn new(length: usize) -> Self {
-        ZnodeBodyPage {
+        ZnodeBodySlabPage {
             bytes: Box::default(),
             length,
             used: 0,
@@ -164,7 +164,7 @@ impl ZnodeBodyPage {
     }
 
     fn clear(&mut self) {
-        *self = ZnodeBodyPage::new(self.length);
+        *self = ZnodeBodySlabPage::new(self.length);
     }
 }
 

@@ -49,7 +49,7 @@ pub(super) struct NodeHandleWithPath<'a, P> {
 }
 
 /// The result of executing one operation.
-pub(super) enum OpEffect<'a, P> {
+pub(super) enum TreeOpEffect<'a, P> {
     Created {
         at: NodeHandleWithPath<'a, P>,
         parent: P,
@@ -70,14 +70,14 @@ pub(super) fn execute<'a, Z: TxnApplyTarget>(
     znodes: &mut Z,
     header: &TxnHeader,
     txn: &'a Txn,
-) -> Result<OpEffect<'a, Z::NodeHandle>, ErrorCode> {
+) -> Result<TreeOpEffect<'a, Z::NodeHandle>, ErrorCode> {
     match txn {
         Txn::Create(_, new) if new.ephemeral => create(znodes, header, new, NodeKind::Ephemeral(header.client_id)),
         Txn::Create(_, new) => create(znodes, header, new, NodeKind::Persistent),
         Txn::CreateContainer(new) => create(znodes, header, new, NodeKind::Container),
         Txn::CreateTtl(new, ms) => create(znodes, header, new, NodeKind::Ttl { ms: *ms }),
         Txn::Delete { path } | Txn::DeleteContainer { path } => {
-            delete(znodes, header.zxid, path).map(OpEffect::Deleted)
+            delete(znodes, header.zxid, path).map(TreeOpEffect::Deleted)
         }
         Txn::SetData { path, data, version } | Txn::Reconfig { path, data, version } => {
             let at = find(znodes, internal_path(path))?;
@@ -86,15 +86,15 @@ pub(super) fn execute<'a, Z: TxnApplyTarget>(
                 stat.mzxid = header.zxid;
                 stat.mtime = header.time_ms;
             });
-            Ok(OpEffect::DataSet(at))
+            Ok(TreeOpEffect::DataSet(at))
         }
         Txn::SetAcl { path, acl, version } => {
             let at = find(znodes, internal_path(path))?;
             znodes.set_acl(at, acl);
             znodes.update_stat(at, |stat| stat.aversion = *version);
-            Ok(OpEffect::AclSet(at))
+            Ok(TreeOpEffect::AclSet(at))
         }
-        Txn::Check { .. } => Ok(OpEffect::Checked),
+        Txn::Check { .. } => Ok(TreeOpEffect::Checked),
         Txn::Error { err } => Err(ErrorCode::from_i32(*err)),
         // The caller handles multis and session transactions itself, and the log decoder rejects them inside a multi.
         Txn::Multi(_) | Txn::CreateSession { .. } | Txn::CloseSession { .. } => Err(ErrorCode::Unimplemented),
@@ -110,7 +110,7 @@ fn create<'a, Z: TxnApplyTarget>(
     header: &TxnHeader,
     new: &'a CreateTxn,
     kind: NodeKind,
-) -> Result<OpEffect<'a, Z::NodeHandle>, ErrorCode> {
+) -> Result<TreeOpEffect<'a, Z::NodeHandle>, ErrorCode> {
     let zxid = header.zxid;
     let path = new.path.as_str();
     // Validation rejects a path with an empty name, so only corrupt input can fail here.
@@ -135,7 +135,7 @@ fn create<'a, Z: TxnApplyTarget>(
         ..StatPersisted::default()
     };
     let handle = znodes.insert(NewNode { path, parent: parent.handle, data: new.data.as_deref(), acl: &new.acl, stat });
-    Ok(OpEffect::Created { at: NodeHandleWithPath { handle, path }, parent: parent.handle })
+    Ok(TreeOpEffect::Created { at: NodeHandleWithPath { handle, path }, parent: parent.handle })
 }
 
 /// Updates the parent's `pzxid` for a deletion, and returns the znode for the caller to remove. If the znode is

@@ -44,7 +44,7 @@ const SHARDS: usize = 256;
 pub struct WatchTable {
     paths: Vec<WatchPathTable<PathWatchers>>,
     hasher: FixedState,
-    watchers: BTreeMap<WatcherId, WatcherState>,
+    watchers: BTreeMap<WatcherId, WatcherPathsAndUsage>,
     /// Closed connections, each with the paths that it still has watches on.
     detached: Vec<(WatcherId, WatchPathsIntoIter<()>)>,
     budget: WatchBudget,
@@ -54,7 +54,7 @@ pub struct WatchTable {
 }
 
 #[derive(Debug, Default)]
-struct WatcherState {
+struct WatcherPathsAndUsage {
     /// The client whose budget is charged, or `None` if this watcher has no limit.
     client: Option<WatchBudgetKey>,
     /// The watched paths, so that closing a connection does not need to scan all watches.
@@ -98,7 +98,7 @@ impl WatchTable {
             self.remove_watcher(watcher);
         }
         self.budget.add_connection(client);
-        self.watchers.insert(watcher, WatcherState { client: Some(client), ..WatcherState::default() });
+        self.watchers.insert(watcher, WatcherPathsAndUsage { client: Some(client), ..WatcherPathsAndUsage::default() });
     }
 
     /// Sets a one-shot watch. A watch that is set twice still fires only once.
@@ -149,7 +149,7 @@ impl WatchTable {
     /// Releases the budget of a closed connection, and leaves its watches to [`WatchTable::sweep`]. They can still fire
     /// until then, so the id must not be used for another connection.
     pub fn detach_watcher(&mut self, watcher: WatcherId) {
-        let Some(WatcherState { client, paths, bytes }) = self.watchers.remove(&watcher) else { return };
+        let Some(WatcherPathsAndUsage { client, paths, bytes }) = self.watchers.remove(&watcher) else { return };
         if let Some(client) = client {
             self.budget.remove_connection(client, bytes);
         }

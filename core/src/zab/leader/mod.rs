@@ -27,7 +27,7 @@ use super::core::ZabPeerCore;
 use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
-use digests::DigestComparisonState;
+use digests::LeaderDigestComparisonState;
 use feed::LearnerFeed;
 use read_index::{LearnerPingTracker, ReadIndexQueue};
 use transfer::LeadershipTransfer;
@@ -163,7 +163,7 @@ pub(super) struct Leader {
     /// Learners that could not be synced from the on-disk log and need a snapshot.
     needs_snapshot: BTreeSet<ServerId>,
     broadcast: ProposalTracker,
-    digests: DigestComparisonState,
+    digests: LeaderDigestComparisonState,
     /// The leader designated by each reconfiguration of this epoch, keyed by the reconfiguration's zxid.
     designated: BTreeMap<Zxid, ServerId>,
     /// The last time at which a quorum was synced.
@@ -207,7 +207,7 @@ impl Leader {
             defectors: BTreeSet::new(),
             needs_snapshot: BTreeSet::new(),
             broadcast: ProposalTracker::new(core.log.last()),
-            digests: DigestComparisonState::default(),
+            digests: LeaderDigestComparisonState::default(),
             designated: BTreeMap::new(),
             had_quorum_ms: now_ms,
             handover: None,

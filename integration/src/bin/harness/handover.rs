@@ -80,9 +80,9 @@ fn build_zookeeper_client() -> TestResult<PathBuf> {
     Ok(built.ok_or("`cargo build` produced no executable")?.path)
 }
 
-struct MenagerieLockBenchClient(Client);
+struct NativeLockBenchClient(Client);
 
-impl LockBenchClient for MenagerieLockBenchClient {
+impl LockBenchClient for NativeLockBenchClient {
     type Held = LockGuard;
 
     async fn acquire(&self, path: &str) -> TestResult<LockGuard> {
@@ -103,7 +103,7 @@ impl LockBenchClient for MenagerieLockBenchClient {
 pub(crate) async fn contend(hosts: &str, contenders: usize) -> TestResult {
     let mut sessions = Vec::new();
     for _ in 0..contenders {
-        sessions.push(MenagerieLockBenchClient(
+        sessions.push(NativeLockBenchClient(
             Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?,
         ));
     }

@@ -8,7 +8,7 @@ use menagerie_integration::TestResult;
 use menagerie_recipes::Lock;
 
 #[derive(clap::Subcommand)]
-pub(crate) enum LockWorkerCommand {
+pub(crate) enum LockWorkerSubcommand {
     /// Increment the number in a file under the lock, `rounds` times
     Count { hosts: String, lock: String, file: String, rounds: u32 },
     /// Acquire the lock and hold it until killed
@@ -16,10 +16,10 @@ pub(crate) enum LockWorkerCommand {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(command: &LockWorkerCommand) -> TestResult {
+pub(crate) async fn run(command: &LockWorkerSubcommand) -> TestResult {
     match command {
-        LockWorkerCommand::Count { hosts, lock, file, rounds } => count(hosts, lock, file, *rounds).await,
-        LockWorkerCommand::Hold { hosts, lock } => hold(hosts, lock).await,
+        LockWorkerSubcommand::Count { hosts, lock, file, rounds } => count(hosts, lock, file, *rounds).await,
+        LockWorkerSubcommand::Hold { hosts, lock } => hold(hosts, lock).await,
     }
 }
 

@@ -56,7 +56,7 @@ enum HarnessCommand {
     /// Migrate three ZooKeeper servers to Menagerie and back under load
     Migration(migration::RollingMigrationTestArgs),
     /// Measure queue throughput at several backlog sizes, for Menagerie, Curator and Kazoo
-    QueueRate(queue_rate::QueueRateArgs),
+    QueueRate(queue_rate::QueueThroughputBenchArgs),
     /// Let members rejoin by snapshot while the tree changes, and fail on any digest mismatch
     Rejoin(rejoin::RejoinSoakArgs),
     /// Increment a file under `menagerie-run lock` while servers and lock holders fail (needs network namespaces)
@@ -81,7 +81,7 @@ enum HarnessCommand {
     #[command(hide = true)]
     LockContenders { hosts: String, contenders: usize },
     #[command(hide = true, subcommand)]
-    LockWorker(lock_worker::LockWorkerCommand),
+    LockWorker(lock_worker::LockWorkerSubcommand),
     #[command(hide = true)]
     QueueConsumer { prefetch: usize, hosts: String },
     #[command(hide = true)]

@@ -34,7 +34,7 @@ struct QueueBenchConsumers {
 }
 
 #[derive(clap::Args)]
-pub(crate) struct QueueRateArgs {
+pub(crate) struct QueueThroughputBenchArgs {
     /// The number of items taken in each round
     #[arg(long, default_value_t = 4_000)]
     takes: usize,
@@ -44,7 +44,7 @@ pub(crate) struct QueueRateArgs {
 }
 
 #[tokio::main(worker_threads = 2)]
-pub(crate) async fn run(args: &QueueRateArgs) -> TestResult {
+pub(crate) async fn run(args: &QueueThroughputBenchArgs) -> TestResult {
     let takes = args.takes;
     // Build the server with the same profile as this program.
     let profile = if cfg!(debug_assertions) { CargoProfile::Dev } else { CargoProfile::Release };

@@ -13,7 +13,7 @@ use std::{fmt, thread};
 use menagerie_core::client::Client;
 
 use crate::TestResult;
-use crate::harness::healthy_client::{HealthyClient, HealthyClientReport, HealthyClientSessionPolicy};
+use crate::harness::healthy_client::{HealthyClient, HealthyClientReport, HealthyClientSessionReuse};
 use crate::harness::server::ServerProcess;
 use crate::harness::software::ServerSoftware;
 use crate::harness::tls_server::TlsTestServer;
@@ -85,7 +85,7 @@ impl HostileInputTest {
         let mut tls_server = TlsTestServer::start(software, &SETTINGS)?;
         let builder = Client::builder().hosts(tls_server.hosts()).tls(tls_server.client_config("healthy")?);
         let clients =
-            [("steady", HealthyClientSessionPolicy::Single), ("newcomer", HealthyClientSessionPolicy::PerWrite)];
+            [("steady", HealthyClientSessionReuse::Single), ("newcomer", HealthyClientSessionReuse::PerWrite)];
         let clients = clients.map(|(name, sessions)| HealthyClient::start_with(builder.clone(), name, sessions)).into();
         let target = handshakes::TlsAttackTarget::new(&tls_server)?;
         self.run_peers(&mut tls_server.server, clients, |number, stop| {

@@ -33,7 +33,7 @@ pub struct RollingMigrationHarness {
 
 /// The replacement of one member, as measured by the clients.
 #[derive(Clone, Debug)]
-pub struct MemberReplacementStats {
+pub struct RollingReplacementStats {
     /// The id of the replaced member.
     pub id: i64,
     /// The member's mode before the replacement, such as `leader`.
@@ -71,7 +71,7 @@ impl RollingMigrationHarness {
     ///
     /// # Errors
     /// Fails if an acknowledged write, a session or a lock is lost, or if a member does not rejoin.
-    pub async fn migrate_to(&mut self, software: &ServerSoftware) -> TestResult<Vec<MemberReplacementStats>> {
+    pub async fn migrate_to(&mut self, software: &ServerSoftware) -> TestResult<Vec<RollingReplacementStats>> {
         let mut steps = Vec::new();
         for id in self.ensemble.ids_with_leader_last()? {
             if self.ensemble.member(id).software().name() != software.name() {
@@ -97,7 +97,7 @@ impl RollingMigrationHarness {
     }
 
     /// Restarts server `id` as `software` while the writers run, then checks the writes and the locks.
-    async fn replace(&mut self, id: i64, software: &ServerSoftware) -> TestResult<MemberReplacementStats> {
+    async fn replace(&mut self, id: i64, software: &ServerSoftware) -> TestResult<RollingReplacementStats> {
         for meter in &self.meters {
             meter.reset_pause();
         }
@@ -107,7 +107,7 @@ impl RollingMigrationHarness {
         let (previous_mode, downtime) = restarted?;
         self.check().await?;
         let longest_pause = self.meters.iter().map(|meter| meter.longest_pause()).max().unwrap_or_default();
-        Ok(MemberReplacementStats {
+        Ok(RollingReplacementStats {
             id,
             previous_mode,
             software: software.name(),
@@ -162,9 +162,10 @@ impl RollingMigrationHarness {
     }
 }
 
-impl std::fmt::Display for MemberReplacementStats {
+impl std::fmt::Display for RollingReplacementStats {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        let MemberReplacementStats { id, previous_mode, software, longest_pause, downtime, acknowledged, locks } = self;
+        let RollingReplacementStats { id, previous_mode, software, longest_pause, downtime, acknowledged, locks } =
+            self;
         write!(
             f,
             "member {id}, was {previous_mode:<8}, now {software:<9}: longest pause {:>6.1} ms; \

@@ -4,14 +4,14 @@ use std::fmt::Write as _;
 use std::io;
 
 use super::intentional;
-use super::line::TranscriptLine;
+use super::line::DifferentialTranscriptLine;
 use super::player::ScriptPlayer;
 use super::step::{DifferentialScript, DifferentialScriptStep};
 use crate::harness::server::ServerProcess;
 use crate::harness::software::ServerSoftware;
 
 /// The output of one server: for each step, the lines that its clients received.
-pub type Transcript = Vec<Vec<TranscriptLine>>;
+pub type Transcript = Vec<Vec<DifferentialTranscriptLine>>;
 
 /// A step after which the output of two servers differs.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -19,7 +19,7 @@ pub struct StepMismatch {
     /// The index of the step, starting at 0.
     pub index: usize,
     /// Each server's output for the step.
-    pub output: [Vec<TranscriptLine>; 2],
+    pub output: [Vec<DifferentialTranscriptLine>; 2],
 }
 
 /// Starts a fresh server of each implementation with the script's settings, and plays the script on all of them.
@@ -58,7 +58,7 @@ pub fn play_on_ensembles(
     between: &mut dyn FnMut(&DifferentialScriptStep) -> io::Result<()>,
 ) -> io::Result<Vec<Transcript>> {
     let mut players = players(ports)?;
-    let needs_rebase = |step: &DifferentialScriptStep, output: &[TranscriptLine]| {
+    let needs_rebase = |step: &DifferentialScriptStep, output: &[DifferentialTranscriptLine]| {
         step.intentional_difference.is_some() || output.iter().any(rejects_invalid_request)
     };
     let transcripts = play_with(script, &mut players, between, &needs_rebase)?;
@@ -74,7 +74,7 @@ fn play_with(
     script: &DifferentialScript,
     players: &mut [ScriptPlayer],
     between: &mut dyn FnMut(&DifferentialScriptStep) -> io::Result<()>,
-    needs_rebase: &dyn Fn(&DifferentialScriptStep, &[TranscriptLine]) -> bool,
+    needs_rebase: &dyn Fn(&DifferentialScriptStep, &[DifferentialTranscriptLine]) -> bool,
 ) -> io::Result<Vec<Transcript>> {
     let mut transcripts = vec![Transcript::new(); players.len()];
     for (index, step) in script.steps.iter().enumerate() {
@@ -102,7 +102,7 @@ pub fn play_step(
     players: &mut [ScriptPlayer],
     step: &DifferentialScriptStep,
     listen: bool,
-) -> io::Result<Vec<Vec<TranscriptLine>>> {
+) -> io::Result<Vec<Vec<DifferentialTranscriptLine>>> {
     players.iter_mut().try_for_each(|player| player.begin(step))?;
     players.iter_mut().try_for_each(|player| player.finish(step))?;
     if step.pipelined || !listen {
@@ -125,8 +125,8 @@ pub fn mismatches(script: &DifferentialScript, zookeeper: &Transcript, menagerie
 pub fn mismatch(
     steps: &[DifferentialScriptStep],
     index: usize,
-    zookeeper: &[TranscriptLine],
-    menagerie: &[TranscriptLine],
+    zookeeper: &[DifferentialTranscriptLine],
+    menagerie: &[DifferentialTranscriptLine],
 ) -> Option<StepMismatch> {
     let pipeline = pipeline(steps, index);
     let differ = intentional::normalize(pipeline, zookeeper) != intentional::normalize(pipeline, menagerie);
@@ -141,7 +141,7 @@ pub fn differs_only_in_zxids_after_rejection(script: &DifferentialScript, mismat
     zookeeper == menagerie
 }
 
-fn strip_zxids_after_rejection(mut lines: Vec<TranscriptLine>) -> Vec<TranscriptLine> {
+fn strip_zxids_after_rejection(mut lines: Vec<DifferentialTranscriptLine>) -> Vec<DifferentialTranscriptLine> {
     for line in lines.iter_mut().skip_while(|line| !rejects_invalid_request(line)) {
         line.fields.retain(|(name, _)| !name.ends_with("zxid"));
     }
@@ -149,7 +149,7 @@ fn strip_zxids_after_rejection(mut lines: Vec<TranscriptLine>) -> Vec<Transcript
 }
 
 /// Returns whether the line rejects a request as invalid, regardless of the state of the tree.
-fn rejects_invalid_request(line: &TranscriptLine) -> bool {
+fn rejects_invalid_request(line: &DifferentialTranscriptLine) -> bool {
     matches!(line.get("err"), Some("MARSHALLINGERROR" | "BADARGUMENTS" | "UNIMPLEMENTED"))
 }
 
@@ -185,11 +185,11 @@ pub fn describe(file: &str, script: &DifferentialScript, mismatch: &StepMismatch
     text
 }
 
-fn differing_fields(zookeeper: &TranscriptLine, menagerie: &TranscriptLine) -> String {
+fn differing_fields(zookeeper: &DifferentialTranscriptLine, menagerie: &DifferentialTranscriptLine) -> String {
     if (&zookeeper.client, &zookeeper.kind) != (&menagerie.client, &menagerie.kind) {
         return format!("{} {} and {} {}", zookeeper.client, zookeeper.kind, menagerie.client, menagerie.kind);
     }
-    let missing = |one: &TranscriptLine, other: &TranscriptLine| -> Vec<String> {
+    let missing = |one: &DifferentialTranscriptLine, other: &DifferentialTranscriptLine| -> Vec<String> {
         one.fields.iter().filter(|field| !other.fields.contains(field)).map(|(name, _)| name.clone()).collect()
     };
     let mut names = missing(zookeeper, menagerie);

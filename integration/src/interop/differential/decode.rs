@@ -1,4 +1,4 @@
-//! Decodes a server's replies and events into a [`TranscriptLine`] each, with every field of the record.
+//! Decodes a server's replies and events into a [`DifferentialTranscriptLine`] each, with every field of the record.
 
 use bytes::Bytes;
 use menagerie_core::wire::jute::{Decode, DecodeError, JuteReader};
@@ -6,7 +6,7 @@ use menagerie_core::wire::proto::{ClientInfo, ConnectResponse, MultiHeader, Repl
 use menagerie_core::wire::{Acl, ErrorCode, Stat, WatchEventType};
 
 use super::canonical::ReplyCanonicalizer;
-use super::line::{TranscriptFieldValue, TranscriptLine};
+use super::line::{DifferentialTranscriptLine, TranscriptFieldValue};
 use super::schema::{self, OpWireFormat, ReplyFieldType};
 use super::text;
 
@@ -16,7 +16,7 @@ const NULL: &str = "(null)";
 /// Appends decoded fields to a transcript line.
 struct TranscriptLineBuilder<'a> {
     canonicalizer: &'a mut ReplyCanonicalizer,
-    line: TranscriptLine,
+    line: DifferentialTranscriptLine,
     /// The prefix of each field name, which numbers the results of a multi.
     prefix: String,
 }
@@ -27,7 +27,7 @@ pub fn reply(
     client: &str,
     spec: &OpWireFormat,
     frame: &Bytes,
-) -> TranscriptLine {
+) -> DifferentialTranscriptLine {
     let read = |reader: &mut JuteReader<'_>, writer: &mut TranscriptLineBuilder<'_>| {
         let header = ReplyHeader::decode(reader)?;
         writer.add("to", spec.name);
@@ -35,11 +35,11 @@ pub fn reply(
         writer.add("err", ErrorCode::from_i32(header.err));
         if header.err == 0 { spec.reply.iter().try_for_each(|part| writer.part(reader, *part)) } else { Ok(()) }
     };
-    decode_frame(canonicalizer, TranscriptLine::new(client, "reply"), frame, read)
+    decode_frame(canonicalizer, DifferentialTranscriptLine::new(client, "reply"), frame, read)
 }
 
 /// Decodes a watch event.
-pub fn event(canonicalizer: &mut ReplyCanonicalizer, client: &str, frame: &Bytes) -> TranscriptLine {
+pub fn event(canonicalizer: &mut ReplyCanonicalizer, client: &str, frame: &Bytes) -> DifferentialTranscriptLine {
     let read = |reader: &mut JuteReader<'_>, writer: &mut TranscriptLineBuilder<'_>| {
         let header = ReplyHeader::decode(reader)?;
         let event = WatcherEvent::decode(reader)?;
@@ -51,7 +51,7 @@ pub fn event(canonicalizer: &mut ReplyCanonicalizer, client: &str, frame: &Bytes
         writer.add("path", event.path);
         Ok(())
     };
-    decode_frame(canonicalizer, TranscriptLine::new(client, "event"), frame, read)
+    decode_frame(canonicalizer, DifferentialTranscriptLine::new(client, "event"), frame, read)
 }
 
 /// Decodes a connect response for the client named `client`. `previous` is that client's session id and password before
@@ -61,7 +61,7 @@ pub fn connected(
     client: &str,
     previous: (i64, &[u8]),
     frame: &Bytes,
-) -> Result<(ConnectResponse, TranscriptLine), DecodeError> {
+) -> Result<(ConnectResponse, DifferentialTranscriptLine), DecodeError> {
     let response = ConnectResponse::from_bytes(frame)?;
     let (id, password) = (response.session_id, response.password.clone());
     if id != 0 {
@@ -74,7 +74,7 @@ pub fn connected(
         Some(bytes) => format!("new{}", bytes.len()),
     };
     let read_only = response.read_only.map_or_else(|| "absent".to_owned(), |read_only| read_only.to_string());
-    let line = TranscriptLine::new(client, "connected")
+    let line = DifferentialTranscriptLine::new(client, "connected")
         .with("version", response.protocol_version)
         .with("timeout", response.timeout_ms)
         .with("session", canonicalizer.session(id))
@@ -85,10 +85,10 @@ pub fn connected(
 
 fn decode_frame(
     canonicalizer: &mut ReplyCanonicalizer,
-    line: TranscriptLine,
+    line: DifferentialTranscriptLine,
     frame: &Bytes,
     read: impl FnOnce(&mut JuteReader<'_>, &mut TranscriptLineBuilder<'_>) -> Result<(), DecodeError>,
-) -> TranscriptLine {
+) -> DifferentialTranscriptLine {
     let mut reader = JuteReader::new(frame);
     let mut writer = TranscriptLineBuilder { canonicalizer, line, prefix: String::new() };
     if let Err(error) = read(&mut reader, &mut writer) {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use super::compare::{self, StepMismatch};
-use super::line::TranscriptLine;
+use super::line::DifferentialTranscriptLine;
 use super::player::ScriptPlayer;
 use super::step::{DifferentialScript, DifferentialScriptStep};
 use super::{generate, intentional, parse, shrink};
@@ -127,7 +127,7 @@ fn attempt(
 }
 
 /// Returns the key under which a line is counted in the report.
-fn outcome_key(line: &TranscriptLine) -> String {
+fn outcome_key(line: &DifferentialTranscriptLine) -> String {
     line.get("type").or(line.get("err")).map_or_else(|| line.kind.clone(), str::to_owned)
 }
 

@@ -59,7 +59,7 @@ enum FuzzClientConnectionState {
 
 /// A kind of watch. Each client always uses the same kind on a given path.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum WatchMode {
+enum FuzzWatchMode {
     OneShot,
     Persistent,
     Recursive,
@@ -273,7 +273,7 @@ impl DifferentialStepGenerator {
             return ScriptOp::new(name, vec![path]);
         }
         let one_shot =
-            matches!(&path, DifferentialRequestArg::Str(Some(path)) if kind(client, path) == WatchMode::OneShot);
+            matches!(&path, DifferentialRequestArg::Str(Some(path)) if kind(client, path) == FuzzWatchMode::OneShot);
         let watch = one_shot && self.rng.bool();
         ScriptOp::new(name, vec![path, DifferentialRequestArg::Byte(u8::from(watch))])
     }
@@ -283,16 +283,16 @@ impl DifferentialStepGenerator {
         let DifferentialRequestArg::Str(Some(name)) = &path else { return ScriptOp::new("ping", Vec::new()) };
         let kind = kind(client, name);
         match (self.rng.u8(..6), kind) {
-            (0 | 1, WatchMode::Persistent) => ScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(0)]),
-            (0 | 1, WatchMode::Recursive) => ScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(1)]),
-            (0..=2, WatchMode::OneShot) if !self.restricts_reads => {
+            (0 | 1, FuzzWatchMode::Persistent) => ScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(0)]),
+            (0 | 1, FuzzWatchMode::Recursive) => ScriptOp::new("addWatch", vec![path, DifferentialRequestArg::Int(1)]),
+            (0..=2, FuzzWatchMode::OneShot) if !self.restricts_reads => {
                 ScriptOp::new("exists", vec![path, DifferentialRequestArg::Byte(1)])
             }
             (0..=2, _) => ScriptOp::new(
                 "getChildren",
-                vec![path, DifferentialRequestArg::Byte(u8::from(kind == WatchMode::OneShot))],
+                vec![path, DifferentialRequestArg::Byte(u8::from(kind == FuzzWatchMode::OneShot))],
             ),
-            (3, WatchMode::OneShot) => {
+            (3, FuzzWatchMode::OneShot) => {
                 ScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(self.rng.i32(1..=3))])
             }
             (3, _) => ScriptOp::new("removeWatches", vec![path, DifferentialRequestArg::Int(3)]),
@@ -302,7 +302,7 @@ impl DifferentialStepGenerator {
     }
 
     fn set_watches(&mut self, client: usize) -> ScriptOp {
-        let mut list = |wanted: WatchMode| {
+        let mut list = |wanted: FuzzWatchMode| {
             let count = self.rng.usize(0..4);
             let paths = (0..count).map(|_| self.episode_path()).filter_map(|path| match path {
                 DifferentialRequestArg::Str(Some(path)) if kind(client, &path) == wanted => Some(Some(path)),
@@ -310,8 +310,8 @@ impl DifferentialStepGenerator {
             });
             DifferentialRequestArg::Paths(Some(paths.collect()))
         };
-        let mut args = vec![list(WatchMode::OneShot), list(WatchMode::OneShot), list(WatchMode::OneShot)];
-        let persistent = [list(WatchMode::Persistent), list(WatchMode::Recursive)];
+        let mut args = vec![list(FuzzWatchMode::OneShot), list(FuzzWatchMode::OneShot), list(FuzzWatchMode::OneShot)];
+        let persistent = [list(FuzzWatchMode::Persistent), list(FuzzWatchMode::Recursive)];
         if self.rng.u8(..12) == 0 {
             // Put the null path first, because the watches before it would already have been set.
             args[0] = DifferentialRequestArg::Paths(Some(vec![None]));
@@ -436,11 +436,11 @@ fn auth(scheme: Option<&str>, credentials: Option<&str>) -> ScriptOp {
     )
 }
 
-fn kind(client: usize, path: &str) -> WatchMode {
+fn kind(client: usize, path: &str) -> FuzzWatchMode {
     let sum = path.bytes().skip_while(|byte| *byte != b'z').map(usize::from).sum::<usize>();
     match (client + sum) % 4 {
-        0 => WatchMode::Persistent,
-        1 => WatchMode::Recursive,
-        _ => WatchMode::OneShot,
+        0 => FuzzWatchMode::Persistent,
+        1 => FuzzWatchMode::Recursive,
+        _ => FuzzWatchMode::OneShot,
     }
 }

@@ -4,7 +4,7 @@
 //! Some can occur in any reply, and [`normalize`] removes them from both sides. The others only occur in steps that a
 //! script marks with their name, and a marked step must differ.
 
-use super::line::{TranscriptFieldValue, TranscriptLine};
+use super::line::{DifferentialTranscriptLine, TranscriptFieldValue};
 use super::step::{DifferentialScriptStep, DifferentialStepAction, ScriptOp};
 use crate::workspace;
 
@@ -48,12 +48,12 @@ pub fn list() -> std::io::Result<Vec<IntentionalDifference>> {
 /// because they carry no marks.
 pub fn is_tolerated(
     pipeline: &[DifferentialScriptStep],
-    zookeeper: &[TranscriptLine],
-    menagerie: &[TranscriptLine],
+    zookeeper: &[DifferentialTranscriptLine],
+    menagerie: &[DifferentialTranscriptLine],
 ) -> bool {
     let (zookeeper, menagerie) = (normalize(pipeline, zookeeper), normalize(pipeline, menagerie));
-    let tolerable = |zookeeper: &TranscriptLine, menagerie: &TranscriptLine| {
-        let field = |line: &TranscriptLine, name| line.get(name).unwrap_or_default().to_owned();
+    let tolerable = |zookeeper: &DifferentialTranscriptLine, menagerie: &DifferentialTranscriptLine| {
+        let field = |line: &DifferentialTranscriptLine, name| line.get(name).unwrap_or_default().to_owned();
         let both = |name| (field(zookeeper, name), field(menagerie, name));
         let (to, other_to) = both("to");
         let (err, other_err) = both("err");
@@ -76,7 +76,10 @@ pub fn is_tolerated(
 /// Removes from `output` the differences that can occur anywhere. `pipeline` is the step that produced the output,
 /// preceded by the steps that were pipelined with it.
 #[must_use]
-pub fn normalize(pipeline: &[DifferentialScriptStep], output: &[TranscriptLine]) -> Vec<TranscriptLine> {
+pub fn normalize(
+    pipeline: &[DifferentialScriptStep],
+    output: &[DifferentialTranscriptLine],
+) -> Vec<DifferentialTranscriptLine> {
     let mut multis = pipeline.iter().filter(|step| step.op_name() == Some("multi")).map(DifferentialScriptStep::ops);
     let mut lines = Vec::with_capacity(output.len());
     for line in output {
@@ -91,7 +94,7 @@ pub fn normalize(pipeline: &[DifferentialScriptStep], output: &[TranscriptLine])
 }
 
 /// Removes the parts of one line that may differ. For the reply to a multi, `ops` lists the multi's operations.
-fn normalize_line(ops: &[ScriptOp], mut line: TranscriptLine) -> TranscriptLine {
+fn normalize_line(ops: &[ScriptOp], mut line: DifferentialTranscriptLine) -> DifferentialTranscriptLine {
     if line.kind == "event" {
         // The `event-zxid` difference: ZooKeeper 3.8 sends -1 as the zxid of an event.
         line.fields.retain(|(name, _)| name != "zxid");
@@ -127,7 +130,7 @@ fn ends_a_session(step: &DifferentialScriptStep) -> bool {
 
 /// Sorts each client's consecutive events and leaves replies in place. This removes the `end-order` difference:
 /// ZooKeeper deletes a closed session's ephemeral znodes in hash table order.
-fn sort_events(lines: &mut [TranscriptLine]) {
+fn sort_events(lines: &mut [DifferentialTranscriptLine]) {
     for run in lines.chunk_by_mut(|one, next| one.client == next.client && one.kind == "event" && next.kind == "event")
     {
         run.sort_unstable();

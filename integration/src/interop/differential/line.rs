@@ -6,7 +6,7 @@ use super::text::{self, DifferentialScriptToken};
 
 /// One reply, event or connection change that a client observed.
 #[derive(Debug, Clone, PartialEq, Eq, PartialOrd, Ord)]
-pub struct TranscriptLine {
+pub struct DifferentialTranscriptLine {
     /// The name of the client.
     pub client: String,
     /// The kind of line, such as `reply`, `event`, `connected` or `closed`.
@@ -24,10 +24,10 @@ pub enum TranscriptFieldValue {
     List(Vec<String>),
 }
 
-impl TranscriptLine {
+impl DifferentialTranscriptLine {
     /// Creates a line without fields.
     pub fn new(client: &str, kind: &str) -> Self {
-        TranscriptLine { client: client.to_owned(), kind: kind.to_owned(), fields: Vec::new() }
+        DifferentialTranscriptLine { client: client.to_owned(), kind: kind.to_owned(), fields: Vec::new() }
     }
 
     /// Appends a field with a single value.
@@ -56,7 +56,7 @@ impl TranscriptLine {
         else {
             return Err(format!("expected a client name and a line kind: {text}"));
         };
-        let mut line = TranscriptLine::new(&client, &kind);
+        let mut line = DifferentialTranscriptLine::new(&client, &kind);
         while let Some(token) = tokens.next() {
             let DifferentialScriptToken::Word(word) = token else {
                 return Err(format!("expected name=value, found {token:?}: {text}"));
@@ -89,7 +89,7 @@ impl TranscriptLine {
     }
 }
 
-impl Display for TranscriptLine {
+impl Display for DifferentialTranscriptLine {
     fn fmt(&self, f: &mut Formatter<'_>) -> fmt::Result {
         write!(f, "{} {}", self.client, self.kind)?;
         for (name, value) in &self.fields {
@@ -112,14 +112,19 @@ mod tests {
 
     #[test]
     fn line_round_trips_through_text() {
-        let mut line = TranscriptLine::new("a", "reply").with("err", "OK").with("data", "\"a b\"").with("none", "null");
+        let mut line = DifferentialTranscriptLine::new("a", "reply")
+            .with("err", "OK")
+            .with("data", "\"a b\"")
+            .with("none", "null");
         line.fields.push((
             "children".to_owned(),
             TranscriptFieldValue::List(vec!["x".to_owned(), "y z".to_owned(), String::new()]),
         ));
         line.fields.push(("empty".to_owned(), TranscriptFieldValue::List(Vec::new())));
         let text = line.to_string();
-        assert_eq!(TranscriptLine::parse(&text).unwrap(), line, "{text}");
-        assert!(TranscriptLine::parse("a").is_err() && TranscriptLine::parse("a reply x").is_err());
+        assert_eq!(DifferentialTranscriptLine::parse(&text).unwrap(), line, "{text}");
+        assert!(
+            DifferentialTranscriptLine::parse("a").is_err() && DifferentialTranscriptLine::parse("a reply x").is_err()
+        );
     }
 }

@@ -15,7 +15,7 @@ use menagerie_core::wire::proto::{ReplyHeader, xid};
 use super::canonical::ReplyCanonicalizer;
 use super::decode;
 use super::encode::{self, SymbolicZxidContext};
-use super::line::TranscriptLine;
+use super::line::DifferentialTranscriptLine;
 use super::schema::{self, OpWireFormat};
 use super::step::{DifferentialScriptStep, DifferentialStepAction, ScriptConnectParams, ScriptOp, ScriptRequest};
 use crate::harness::four_letter::{self, SrvrStatus};
@@ -33,7 +33,7 @@ pub struct ScriptPlayer {
 #[derive(Debug)]
 struct TranscriptRecorder {
     canonicalizer: ReplyCanonicalizer,
-    output: Vec<TranscriptLine>,
+    output: Vec<DifferentialTranscriptLine>,
 }
 
 #[derive(Debug, Default)]
@@ -121,7 +121,7 @@ impl ScriptPlayer {
 
     /// Waits for the replies to the pings that `begin_collect` sent, and for the server to close connections whose
     /// session was resumed elsewhere. Returns all output that has not been taken yet.
-    pub fn finish_collect(&mut self) -> io::Result<Vec<TranscriptLine>> {
+    pub fn finish_collect(&mut self) -> io::Result<Vec<DifferentialTranscriptLine>> {
         let recorder = &mut self.recorder;
         for (name, client) in &mut self.clients {
             if client.is_idle() {
@@ -134,7 +134,7 @@ impl ScriptPlayer {
     }
 
     /// Returns the output received so far, without reading from any connection.
-    pub fn take_output(&mut self) -> Vec<TranscriptLine> {
+    pub fn take_output(&mut self) -> Vec<DifferentialTranscriptLine> {
         std::mem::take(&mut self.recorder.output)
     }
 
@@ -215,7 +215,7 @@ impl ScriptClient {
     /// Waits for the connect response.
     fn read_connect_response(&mut self, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         let Some(frame) = self.frame()? else {
-            recorder.output.push(TranscriptLine::new(name, "closed"));
+            recorder.output.push(DifferentialTranscriptLine::new(name, "closed"));
             return Ok(());
         };
         let previous = (self.session, self.password.as_ref());
@@ -247,9 +247,11 @@ impl ScriptClient {
                 self.read_until(recorder, name, |_| false)?;
             }
         }
-        recorder
-            .output
-            .extend(self.pending.drain(..).map(|(_, spec)| TranscriptLine::new(name, "silence").with("to", spec.name)));
+        recorder.output.extend(
+            self.pending
+                .drain(..)
+                .map(|(_, spec)| DifferentialTranscriptLine::new(name, "silence").with("to", spec.name)),
+        );
         Ok(())
     }
 
@@ -258,12 +260,12 @@ impl ScriptClient {
         &mut self,
         recorder: &mut TranscriptRecorder,
         name: &str,
-        is_last: impl Fn(&TranscriptLine) -> bool,
+        is_last: impl Fn(&DifferentialTranscriptLine) -> bool,
     ) -> io::Result<()> {
         loop {
             let Some(frame) = self.frame()? else {
                 if self.connection.is_some() {
-                    recorder.output.push(TranscriptLine::new(name, "closed"));
+                    recorder.output.push(DifferentialTranscriptLine::new(name, "closed"));
                 }
                 self.connection = None;
                 self.is_connected = false;
@@ -278,9 +280,9 @@ impl ScriptClient {
                 self.has_session &= spec.code != OpCode::CloseSession.code();
                 if overtaken > 0 { line.with("overtakes", overtaken) } else { line }
             } else if header.xid == xid::PING {
-                TranscriptLine::new(name, "ping")
+                DifferentialTranscriptLine::new(name, "ping")
             } else {
-                TranscriptLine::new(name, "stray").with("xid", header.xid)
+                DifferentialTranscriptLine::new(name, "stray").with("xid", header.xid)
             };
             let done = is_last(&line);
             recorder.output.push(line);
@@ -314,14 +316,14 @@ impl ScriptClient {
     fn await_old_disconnects(&mut self, recorder: &mut TranscriptRecorder, name: &str) -> io::Result<()> {
         for old in self.old_connections.drain(..) {
             old.wait_for_hang_up()?;
-            recorder.output.push(TranscriptLine::new(name, "old-closed"));
+            recorder.output.push(DifferentialTranscriptLine::new(name, "old-closed"));
         }
         Ok(())
     }
 }
 
 /// Returns whether the server closes the connection after this reply.
-fn closes_connection(line: &TranscriptLine) -> bool {
+fn closes_connection(line: &DifferentialTranscriptLine) -> bool {
     let field = |name| line.get(name).unwrap_or_default();
     match (field("to"), field("err")) {
         ("closeSession", "OK") | ("auth", "AUTHFAILED") => true,

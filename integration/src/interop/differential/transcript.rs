@@ -11,7 +11,7 @@
 use std::fmt::Write as _;
 
 use super::compare::Transcript;
-use super::line::TranscriptLine;
+use super::line::DifferentialTranscriptLine;
 use super::step::DifferentialScript;
 
 const MENAGERIE_MARKER: &str = "menagerie:";
@@ -40,7 +40,7 @@ pub fn print(script: &DifferentialScript, zookeeper: &Transcript, menagerie: &Tr
     text
 }
 
-fn push(text: &mut String, output: &[TranscriptLine]) {
+fn push(text: &mut String, output: &[DifferentialTranscriptLine]) {
     for line in output {
         let _ = writeln!(text, "{line}");
     }
@@ -57,10 +57,10 @@ pub fn parse(script: &DifferentialScript, text: &str) -> Result<RecordedTranscri
         if lines.next() != Some(format!("> {step}").as_str()) {
             return Err(format!("script line {} does not match the transcript; record it again: {step}", step.line));
         }
-        let output = |lines: &mut std::iter::Peekable<_>| -> Result<Vec<TranscriptLine>, String> {
+        let output = |lines: &mut std::iter::Peekable<_>| -> Result<Vec<DifferentialTranscriptLine>, String> {
             let mut output = Vec::new();
             while let Some(line) = lines.next_if(|line: &&str| !line.starts_with('>') && *line != MENAGERIE_MARKER) {
-                output.push(TranscriptLine::parse(line)?);
+                output.push(DifferentialTranscriptLine::parse(line)?);
             }
             Ok(output)
         };

@@ -38,30 +38,30 @@ a closeSession
 ";
 
 /// A mutation of server frames, and the script step at which it must be detected.
-struct PlantedMutation {
+struct PlantedFrameMutation {
     name: &'static str,
     step: &'static str,
     /// Mutates the frame in place. Returns `false` to drop the frame.
     mutate: fn(&mut Vec<u8>) -> bool,
 }
 
-const MUTATIONS: &[PlantedMutation] = &[
-    PlantedMutation {
+const MUTATIONS: &[PlantedFrameMutation] = &[
+    PlantedFrameMutation {
         name: "another error code",
         step: "a create /x \"data\" open persistent",
         mutate: |frame| replace_int(frame, ERR, ErrorCode::NodeExists.code(), ErrorCode::NoNode.code()),
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "no error",
         step: "b getACL /x",
         mutate: |frame| replace_int(frame, ERR, ErrorCode::NoNode.code(), 0),
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "a zxid that is one too high",
         step: "a setData /x \"more\" any",
         mutate: |frame| replace_int(frame, ZXID + 4, 5, 6),
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "one bit of the data",
         step: "a getData /x -",
         mutate: |frame| {
@@ -71,7 +71,7 @@ const MUTATIONS: &[PlantedMutation] = &[
             true
         },
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "a version in a Stat",
         step: "a setData /x \"more\" any",
         mutate: |frame| {
@@ -79,7 +79,7 @@ const MUTATIONS: &[PlantedMutation] = &[
             if frame.len() == BODY + 68 { replace_int(frame, BODY + 32, 1, 2) } else { true }
         },
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "an owner in a Stat",
         step: "b exists /x/c -",
         mutate: |frame| {
@@ -90,7 +90,7 @@ const MUTATIONS: &[PlantedMutation] = &[
             true
         },
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "a time in a Stat",
         step: "b getData /x watch",
         mutate: |frame| {
@@ -101,7 +101,7 @@ const MUTATIONS: &[PlantedMutation] = &[
             true
         },
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "a child",
         step: "b getChildren2 /x watch",
         mutate: |frame| {
@@ -111,14 +111,14 @@ const MUTATIONS: &[PlantedMutation] = &[
             true
         },
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "the kind of an event",
         step: "a setData /x \"more\" any",
         mutate: |frame| {
             if is_reply(frame) { true } else { replace_int(frame, BODY, 3, 2) }
         },
     },
-    PlantedMutation {
+    PlantedFrameMutation {
         name: "no event",
         step: "a delete /x/c any",
         mutate: |frame| is_reply(frame) || frame[BODY + 3] != 4,

@@ -20,7 +20,7 @@ use menagerie_core::wire::{Acl, CreateMode, Perms, Zxid};
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::ensemble::{MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, offline, process, wait};
@@ -165,7 +165,7 @@ fn acl_scheme_missing_from_the_config_blocks_migration() -> TestResult {
     let expected = "1 znode is protected by the ACL scheme `sasl`, which this zoo.cfg does not enable: \
                     clients would lose access to /digest/sasl\n";
     assert!(printed.stdout.contains(expected) && !printed.stdout.contains("x509"), "{printed:?}");
-    let jaas = JaasFile::new("bob", "secret")?;
+    let jaas = TempJaasFile::new("bob", "secret")?;
     let settings = format!("\n{}={}\n{JAAS_CONFIG_KEY}={}\n", SASL_PROVIDER.0, SASL_PROVIDER.1, jaas.path());
     fs::write(&file, fs::read_to_string(&file)? + &settings)?;
     let printed = offline::run(&["migrate"], &[&file])?;

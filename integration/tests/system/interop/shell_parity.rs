@@ -230,7 +230,7 @@ fn compare(zookeeper: &ZooKeeperInstall, software: &ServerSoftware) -> TestResul
 }
 
 /// The output of one shell for the whole script.
-struct ShellOutput {
+struct ShellScriptTranscript {
     /// The normalised output of each step.
     outputs: Vec<String>,
     /// Watch events, sorted and deduplicated.
@@ -240,7 +240,7 @@ struct ShellOutput {
 fn run_script(
     software: &ServerSoftware,
     shell: impl FnOnce(&str) -> std::io::Result<Command>,
-) -> TestResult<ShellOutput> {
+) -> TestResult<ShellScriptTranscript> {
     let server = ServerProcess::start_with(software.clone(), &[("extendedTypesEnabled", "true")])?;
     let mut process = InteractiveProcess::start(merge_stderr(&shell(&server.connect_string())?))?;
     let mut outputs = Vec::new();
@@ -262,7 +262,7 @@ fn run_script(
     events.sort();
     // ZooKeeper's shell prints one event per change. Menagerie's prints one for each command that set a watch.
     events.dedup();
-    Ok(ShellOutput { outputs, events })
+    Ok(ShellScriptTranscript { outputs, events })
 }
 
 /// Wraps `command` so that its stderr is redirected to its stdout.

@@ -8,7 +8,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, WAIT_TIMEOUT};
 use menagerie_integration::harness::http::{self, SUPER_USER};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::mixed::{MixedEnsembleLayout, ServerSoftwarePair};
 use menagerie_integration::harness::raw::{EmptyBody, RawConnection, request_frame};
 use menagerie_integration::harness::{process, wait};
@@ -300,7 +300,7 @@ fn refused_snapshots_and_restores_are_audited() -> TestResult {
 
 #[test]
 fn shell_logs_in_with_a_password_from_a_file_or_the_environment() -> TestResult {
-    let jaas = JaasFile::new("ann", "ann-secret")?;
+    let jaas = TempJaasFile::new("ann", "ann-secret")?;
     let (server, _) = http::server(&[SASL_PROVIDER, (JAAS_CONFIG_KEY, jaas.path()), ("superUser", "ann")])?;
     let directory = tempfile::tempdir()?;
     std::fs::write(directory.path().join("password"), "open sesame\n")?;

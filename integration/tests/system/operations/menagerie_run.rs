@@ -6,7 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::process::KillOnDrop;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -419,7 +419,7 @@ fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
     let script = format!("menagerie-run --client-configuration '{}' lock /x -- echo tls", properties.display());
     check_script(&secured.hosts(), &script, "tls\n")?;
 
-    let (right, wrong) = (JaasFile::new("bob", "bob-secret")?, JaasFile::new("bob", "wrong")?);
+    let (right, wrong) = (TempJaasFile::new("bob", "bob-secret")?, TempJaasFile::new("bob", "wrong")?);
     let settings = [(JAAS_CONFIG_KEY, right.path()), SASL_PROVIDER];
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
     let script =

@@ -9,7 +9,7 @@ use menagerie_core::security::tls::TlsConfig;
 use menagerie_core::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest};
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::probe::ReplyComparisonScript;
 use menagerie_integration::harness::raw::{EmptyBody, create_request};
 use menagerie_integration::harness::server::ServerProcess;
@@ -120,7 +120,7 @@ async fn present_and_missing_certificates_are_audited_as_logins() -> TestResult 
 
 #[tokio::test(flavor = "multi_thread")]
 async fn json_audit_file_records_logins_and_failures() -> TestResult {
-    let (jaas, folder) = (JaasFile::new("bob", "")?, tempfile::tempdir()?);
+    let (jaas, folder) = (TempJaasFile::new("bob", "")?, tempfile::tempdir()?);
     let file = folder.path().join("audit.log");
     let name = file.display().to_string();
     let settings = [

@@ -14,7 +14,7 @@ use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::http::AdminHttpClient;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, QUORUM_SASL, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::raw::{RawConnection, connect_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -62,7 +62,7 @@ async fn tls_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sasl_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
-    let jaas = JaasFile::new("bob", "bob-secret")?;
+    let jaas = TempJaasFile::new("bob", "bob-secret")?;
     let builder = ProcessEnsembleBuilder::three(&limited_server(OPEN_FILES, OPEN_FILES)?)?.set_all(QUORUM_SASL);
     let builder =
         builder.set_all(&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")]);
@@ -114,7 +114,7 @@ fn idle_connections_give_way_at_the_configured_limits() -> TestResult {
 
 #[test]
 fn large_frame_is_refused_before_a_required_login() -> TestResult {
-    let jaas = JaasFile::new("bob", "bob-secret")?;
+    let jaas = TempJaasFile::new("bob", "bob-secret")?;
     let server = ServerProcess::start_with(
         ServerSoftware::menagerie()?,
         &[

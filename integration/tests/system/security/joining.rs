@@ -10,7 +10,7 @@ use menagerie_core::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, QUORUM_SASL};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, TempJaasFile};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 use rcgen::SanType;
@@ -29,7 +29,7 @@ async fn tls_observer_replicates_only_while_it_is_listed() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sasl_observer_replicates_only_while_it_is_listed() -> TestResult {
-    let jaas = JaasFile::new("bob", "bob-secret")?;
+    let jaas = TempJaasFile::new("bob", "bob-secret")?;
     let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(QUORUM_SASL);
     let builder = builder.set(JAAS_CONFIG_KEY, jaas.path());
     observer_replicates_only_while_listed(builder).await

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::kdc::Kdc;
 use menagerie_integration::harness::process::combined_output;
 use menagerie_integration::harness::server::ServerProcess;
@@ -131,8 +131,10 @@ fn client_waits_for_the_kdc_and_reconnects_without_it() -> TestResult {
 fn rejection_names_the_setting_on_both_ends() -> TestResult {
     let Some(kdc) = Kdc::find()? else { return Ok(()) };
     let server = server(&kdc, menagerie_with_kerberos(&kdc), &[])?;
-    let (ticket, password) =
-        (kdc.jaas_section("Client", "alice", "alice"), std::fs::read_to_string(JaasFile::new("alice", "x")?.path())?);
+    let (ticket, password) = (
+        kdc.jaas_section("Client", "alice", "alice"),
+        std::fs::read_to_string(TempJaasFile::new("alice", "x")?.path())?,
+    );
     for (jaas, more, client_message, server_message) in [
         (&ticket, "zookeeper.sasl.client.username=nobody", "zookeeper.server.principal", ""),
         // The server's keytab also has this principal's key, but the server is configured as a different principal.

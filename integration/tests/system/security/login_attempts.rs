@@ -13,7 +13,7 @@ use menagerie_core::wire::{Acl, OpCode, Perms, Secret};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::http;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, QUORUM_SASL, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::probe::ReplyComparisonScript;
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::server::ServerProcess;
@@ -84,7 +84,7 @@ fn wrong_passwords_on_the_http_port_are_slowed_and_logged() -> TestResult {
 /// Regression test: SASL passwords could be guessed at full speed.
 #[test]
 fn wrong_sasl_passwords_are_slowed_without_locking_the_user_out() -> TestResult {
-    let jaas = JaasFile::new("bob", "")?;
+    let jaas = TempJaasFile::new("bob", "")?;
     let server =
         ServerProcess::start_with(ServerSoftware::menagerie()?, &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER])?;
     let mut steps = ReplyComparisonScript::new(&server)?;
@@ -110,7 +110,7 @@ fn exchange(stream: &mut TcpStream, token: Secret) -> TestResult<QuorumAuthPacke
 /// Regression test: the members' password could be guessed at full speed.
 #[test]
 fn wrong_member_passwords_are_slowed() -> TestResult {
-    let jaas = JaasFile::new("bob", "")?;
+    let jaas = TempJaasFile::new("bob", "")?;
     let builder = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.set_all(QUORUM_SASL);
     let builder = builder.set(JAAS_CONFIG_KEY, jaas.path());
     let mut ensemble = builder.start()?;

@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, CreateOptions, SessionState, Version};
 use menagerie_core::wire::proto::{CreateRequest, PathWatchRequest};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, ServerSoftwarePair};
 use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
 use menagerie_integration::harness::process::combined_output;
@@ -29,7 +29,7 @@ fn compare_with(
     settings: &[(&str, &str)],
     script: impl Fn(&mut ReplyComparisonScript) -> TestResult,
 ) -> TestResult<Vec<String>> {
-    let jaas = JaasFile::new(BOB.0, BOB.1)?;
+    let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     // Turn `session.bindIdentity` off: it adds a transaction, so the zxids would differ from ZooKeeper's.
     compare(
         &[&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("session.bindIdentity", "false")], settings].concat(),
@@ -121,7 +121,7 @@ fn failed_logins_can_be_allowed_and_the_super_user_bypasses_acls() -> TestResult
 /// Without a limit, `allowSaslFailedClients` would let a client guess passwords indefinitely on one connection.
 #[test]
 fn failed_logins_per_connection_are_limited() -> TestResult {
-    let jaas = JaasFile::new(BOB.0, BOB.1)?;
+    let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("allowSaslFailedClients", "true")];
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
     let mut steps = ReplyComparisonScript::new(&server)?;
@@ -151,7 +151,7 @@ fn wrong_ensemble_name_closes_the_connection() -> TestResult {
 fn java_shell(
     zookeeper: &ZooKeeperInstall,
     server: &ServerProcess,
-    jaas: &JaasFile,
+    jaas: &TempJaasFile,
     command: &str,
 ) -> TestResult<String> {
     let mut shell = zookeeper.java_shell_command(&server.connect_string());
@@ -162,7 +162,7 @@ fn java_shell(
 #[test]
 fn java_client_logs_in_with_its_jaas_file() -> TestResult {
     let Some(zookeeper) = ZooKeeperInstall::find()? else { return Ok(()) };
-    let (jaas, wrong) = (JaasFile::new(BOB.0, BOB.1)?, JaasFile::new(BOB.0, "wrong")?);
+    let (jaas, wrong) = (TempJaasFile::new(BOB.0, BOB.1)?, TempJaasFile::new(BOB.0, "wrong")?);
     for software in [ServerSoftware::menagerie()?, ServerSoftware::ZooKeeper(zookeeper.clone())] {
         let server = ServerProcess::start_with(software.clone(), &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER])?;
         let printed = java_shell(&zookeeper, &server, &jaas, "whoami")?;
@@ -179,7 +179,7 @@ fn java_client_logs_in_with_its_jaas_file() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn client_logs_in_again_after_reconnecting() -> TestResult {
-    let jaas = JaasFile::new(BOB.0, BOB.1)?;
+    let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     for software in [Some(ServerSoftware::menagerie()?), ServerSoftware::zookeeper()?].into_iter().flatten() {
         let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")];
         let mut server = block_in_place(|| ServerProcess::start_with(software, &settings))?;
@@ -214,7 +214,7 @@ const QUORUM_SASL_STEPS: [&str; 3] =
 #[tokio::test(flavor = "multi_thread")]
 async fn mixed_members_authenticate_each_other() -> TestResult {
     let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
-    let jaas = JaasFile::new(BOB.0, BOB.1)?;
+    let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     for layout in &MIXED_LAYOUTS[..4] {
         let builder = QUORUM_SASL_STEPS.iter().fold(layout.builder(&pair)?, |builder, key| builder.set(key, "true"));
         let builder = builder.set(JAAS_CONFIG_KEY, jaas.path()).set(SASL_PROVIDER.0, SASL_PROVIDER.1);
@@ -298,7 +298,7 @@ async fn rolling_sasl_upgrade_from_the_book_works() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn rejection_names_the_setting_on_both_ends() -> TestResult {
-    let jaas = JaasFile::new(BOB.0, BOB.1)?;
+    let jaas = TempJaasFile::new(BOB.0, BOB.1)?;
     let server = ServerProcess::start_with(
         ServerSoftware::menagerie()?,
         &[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")],

@@ -8,7 +8,7 @@ use menagerie_core::wire::proto::{AuthPacket, ConnectRequest, ConnectResponse, C
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode, frame};
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::raw::{EmptyBody, RawConnection, connect_request, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -158,7 +158,7 @@ async fn session_of_a_certificate_cannot_be_resumed_without_it() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn sasl_client_keeps_its_session_across_a_restart() -> TestResult {
-    let jaas = JaasFile::new("bob", "")?;
+    let jaas = TempJaasFile::new("bob", "")?;
     let settings =
         [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true"), LONG_SESSIONS];
     let mut server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;

@@ -12,7 +12,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::faults::hostile::HostileInputTest;
 use menagerie_integration::harness::certificates::CertificateAuthority;
 use menagerie_integration::harness::four_letter;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::interop::frameworks::KazooInstall;
@@ -100,7 +100,7 @@ async fn client_certificate_is_optional_unless_required() -> TestResult {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn lock_works_with_tls_and_sasl() -> TestResult {
-    let jaas = JaasFile::new("bob", "")?;
+    let jaas = TempJaasFile::new("bob", "")?;
     let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")];
     let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &settings)?;
     let builder = Client::builder().hosts(secured.hosts()).tls(secured.client_config("alice")?);

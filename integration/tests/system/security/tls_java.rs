@@ -3,7 +3,7 @@
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::interactive::InteractiveProcess;
-use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, JaasFile, SASL_PROVIDER};
+use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
@@ -20,7 +20,7 @@ fn java_3_9_client_has_all_its_identities() -> TestResult {
 }
 
 fn check_identities(java: &ZooKeeperInstall, version: &str) -> TestResult {
-    let jaas = JaasFile::new("bob", "bob-secret")?;
+    let jaas = TempJaasFile::new("bob", "bob-secret")?;
     let path = jaas.path();
     let secured = TlsTestServer::start(
         ServerSoftware::menagerie()?,

@@ -105,7 +105,7 @@ impl TaskCleanupWrite {
 }
 
 /// A task as read from the server.
-pub(super) struct FetchedTask {
+pub(super) struct MasterFetchedTask {
     pub(super) data: Bytes,
     pub(super) stat: Stat,
     pub(super) status: Option<Stat>,
@@ -239,7 +239,7 @@ impl MasterSchedulingState {
     pub(super) fn on_task_read(
         &mut self,
         task: &SharedTaskName,
-        read: Option<FetchedTask>,
+        read: Option<MasterFetchedTask>,
         now: Instant,
         server_ms: Option<u64>,
     ) {
@@ -247,7 +247,7 @@ impl MasterSchedulingState {
         self.risks.remove(task);
         self.unverified_tasks.remove(task);
         let holders = self.holders.get(task).cloned().unwrap_or_default();
-        let Some(FetchedTask { data, stat, status }) = read else {
+        let Some(MasterFetchedTask { data, stat, status }) = read else {
             self.tasks.remove(task);
             return self.unassign(task, &holders);
         };
@@ -443,7 +443,8 @@ mod tests {
         let mut cluster = MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO);
         let task = SharedTaskName::from("task");
         let mut read = |version, now| {
-            let read = FetchedTask { data: "kind".into(), stat: Stat { version, ..Stat::default() }, status: None };
+            let read =
+                MasterFetchedTask { data: "kind".into(), stat: Stat { version, ..Stat::default() }, status: None };
             cluster.on_task_read(&task, Some(read), now, None);
             cluster.tasks[&task].ready_since
         };

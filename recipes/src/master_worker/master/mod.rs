@@ -29,11 +29,11 @@ use crate::common::retry::{Backoff, RETRY_DELAY, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::flush;
-use crate::guard::held::HoldOptions;
+use crate::guard::held::HeldResourceOptions;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::next_session;
-use crate::wait_queue::exclusive::{AcquiredEphemeralNode, EphemeralNodeClaim};
+use crate::wait_queue::exclusive::{AcquiredEphemeralNode, EphemeralNodeClaimParams};
 
 /// A candidate for master. While elected, it assigns tasks, takes them back from dead workers and expires results.
 ///
@@ -164,7 +164,7 @@ impl Master {
         paths: &Arc<MasterWorkerPaths>,
         shutdown: &ShutdownSignal,
     ) -> Result<(), Error> {
-        let claim = EphemeralNodeClaim {
+        let claim = EphemeralNodeClaimParams {
             client: client.clone(),
             path: paths.master.clone(),
             payload: self.name.clone().into(),
@@ -173,7 +173,7 @@ impl Master {
         };
         let election = async {
             paths.ensure(client).await?;
-            claim.acquire(HoldOptions::until_expiry("master")).await
+            claim.acquire(HeldResourceOptions::until_expiry("master")).await
         };
         let Some(won) = shutdown.run_until_requested(election).await.transpose()? else { return Ok(()) };
         let end = self.act_as_master(client, paths, &won, shutdown).await;

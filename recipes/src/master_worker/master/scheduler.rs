@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
 use super::cluster::{
-    FetchedTask, MasterSchedulingState, TaskAssignmentState, TaskCleanupWrite, WorkerSchedulingState,
+    MasterFetchedTask, MasterSchedulingState, TaskAssignmentState, TaskCleanupWrite, WorkerSchedulingState,
 };
 use super::dispatch::AssignmentPlan;
 use super::feed::MasterWatchFeed;
@@ -281,7 +281,7 @@ impl<'a> MasterTaskScheduler<'a> {
                 match (read, status) {
                     (Ok(read), Ok(status)) => {
                         let status = status.map(|(_, stat)| stat);
-                        let read = read.map(|(data, stat)| FetchedTask { data, stat, status });
+                        let read = read.map(|(data, stat)| MasterFetchedTask { data, stat, status });
                         self.cluster.on_task_read(task, read, now, server_ms);
                     }
                     (Err(error), _) | (_, Err(error)) => self.defer(task, &error),

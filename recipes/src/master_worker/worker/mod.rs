@@ -31,11 +31,11 @@ use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, flush, run_and_drain};
 use crate::execution::error::HandlerError;
 use crate::execution::slots::TaskHandlerLimiter;
-use crate::guard::held::{HeldResource, HoldOptions};
+use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::next_session;
-use crate::wait_queue::exclusive::EphemeralNodeClaim;
+use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
 
 /// A worker that executes the tasks assigned by a [`Master`](super::Master), using one handler per task kind.
 ///
@@ -296,7 +296,7 @@ impl Worker {
         paths: &MasterWorkerPaths,
         record: &WorkerRecord,
     ) -> Result<HeldResource, Error> {
-        let claim = EphemeralNodeClaim {
+        let claim = EphemeralNodeClaimParams {
             client: client.clone(),
             path: paths.worker(&self.name),
             payload: record.encode(),
@@ -306,7 +306,7 @@ impl Worker {
         let mut backoff = Backoff::new();
         loop {
             paths.ensure(client).await?;
-            match claim.acquire(HoldOptions::until_expiry("worker")).await {
+            match claim.acquire(HeldResourceOptions::until_expiry("worker")).await {
                 Err(Error::Client(error)) if error.is_no_node() => {
                     warn!(worker = self.name, %error, "master-worker directories were deleted; recreating them");
                     backoff.pause().await;

@@ -23,7 +23,7 @@ use change_log::MirrorChangeLog;
 use updater::MirrorUpdater;
 
 pub use events::{CacheEvent, CacheEventStream};
-pub(crate) use scope::{MirrorScope, PathFilter};
+pub(crate) use scope::{CacheMirrorScope, PathFilter};
 pub use snapshot::{CacheSnapshot, CachedNode};
 
 /// A function that decodes a znode's data.
@@ -53,7 +53,7 @@ struct MirrorState<T> {
 impl<T: Send + Sync + 'static> TreeMirror<T> {
     /// Spawns the updater task with `Client::spawn`. After a session expiry, the task continues in a new session,
     /// unless `client` is bound or single-session.
-    pub(crate) fn start(client: &Client, scope: MirrorScope, decode: DecodeFn<T>) -> Self {
+    pub(crate) fn start(client: &Client, scope: CacheMirrorScope, decode: DecodeFn<T>) -> Self {
         let (sender, view) = watch::channel(MirrorState::default());
         client.spawn(MirrorUpdater::new(scope, decode, sender).run(client.clone()));
         TreeMirror { view }

@@ -8,21 +8,21 @@ pub(crate) type PathFilter = Arc<dyn Fn(&str) -> bool + Send + Sync>;
 
 /// The set of mirrored znodes: a root, a maximum depth and an optional filter.
 #[derive(Clone)]
-pub(crate) struct MirrorScope {
+pub(crate) struct CacheMirrorScope {
     root: Arc<str>,
     max_depth: usize,
     filter: Option<PathFilter>,
     has_root: bool,
 }
 
-impl MirrorScope {
+impl CacheMirrorScope {
     pub(crate) fn new(root: &str, max_depth: usize, filter: Option<PathFilter>) -> Self {
-        MirrorScope { root: root.into(), max_depth, filter, has_root: true }
+        CacheMirrorScope { root: root.into(), max_depth, filter, has_root: true }
     }
 
     /// Excludes the root znode from snapshots, but keeps its descendants.
     pub(crate) fn without_root(self) -> Self {
-        MirrorScope { has_root: false, ..self }
+        CacheMirrorScope { has_root: false, ..self }
     }
 
     pub(super) fn root(&self) -> &Arc<str> {
@@ -80,10 +80,10 @@ impl MirrorScope {
     }
 }
 
-impl fmt::Debug for MirrorScope {
+impl fmt::Debug for CacheMirrorScope {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let MirrorScope { root, max_depth, filter, has_root } = self;
-        f.debug_struct("MirrorScope")
+        let CacheMirrorScope { root, max_depth, filter, has_root } = self;
+        f.debug_struct("CacheMirrorScope")
             .field("root", root)
             .field("max_depth", max_depth)
             .field("filtered", &filter.is_some())
@@ -98,16 +98,16 @@ mod tests {
 
     #[test]
     fn scope_is_limited_by_root_and_depth() {
-        let all = MirrorScope::new("/a", usize::MAX, None);
+        let all = CacheMirrorScope::new("/a", usize::MAX, None);
         for (path, expected) in
             [("/a", true), ("/a/b", true), ("/a/b/c", true), ("/ab", false), ("/", false), ("/b/a", false)]
         {
             assert_eq!(all.covers(path), expected, "{path}");
         }
-        let children = MirrorScope::new("/a", 1, None);
+        let children = CacheMirrorScope::new("/a", 1, None);
         assert!(children.covers("/a/b") && !children.covers("/a/b/c") && !children.covers("/a/b/c/d"));
         assert!(children.includes_children_of("/a") && !children.includes_children_of("/a/b"));
-        let whole = MirrorScope::new("/", 2, None);
+        let whole = CacheMirrorScope::new("/", 2, None);
         assert!(whole.covers("/") && whole.covers("/a") && whole.covers("/a/b") && !whole.covers("/a/b/c"));
     }
 
@@ -115,7 +115,7 @@ mod tests {
     fn filter_excludes_the_whole_subtree() {
         let filter: PathFilter = Arc::new(|path| !path.ends_with("/tmp"));
         for root in ["/", "/tmp"] {
-            let scope = MirrorScope::new(root, usize::MAX, Some(Arc::clone(&filter)));
+            let scope = CacheMirrorScope::new(root, usize::MAX, Some(Arc::clone(&filter)));
             let below = |name: &str| menagerie_core::wire::path::join(root, name);
             assert!(scope.covers(root), "the filter does not apply to the root");
             assert!(scope.covers(&below("x")) && scope.covers(&below("tmpx")) && scope.covers(&below("x/y")));
@@ -127,7 +127,7 @@ mod tests {
     #[test]
     fn filter_is_not_applied_to_a_root_of_slash() {
         let filter: PathFilter = Arc::new(|path| path.starts_with("/app"));
-        let scope = MirrorScope::new("/", usize::MAX, Some(filter));
+        let scope = CacheMirrorScope::new("/", usize::MAX, Some(filter));
         assert!(scope.covers("/") && scope.covers("/app") && !scope.covers("/other"));
     }
 }

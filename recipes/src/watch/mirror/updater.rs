@@ -13,7 +13,7 @@ use menagerie_core::wire::{AddWatchMode, Stat, path};
 use tokio::sync::watch;
 use tracing::{debug, debug_span};
 
-use super::scope::MirrorScope;
+use super::scope::CacheMirrorScope;
 use super::snapshot::{CacheEntry, CacheSnapshot, descendants};
 use super::{DecodeFn, MirrorState};
 use crate::common::error::{Error, is_session_over};
@@ -27,7 +27,7 @@ const MAX_CONCURRENT_READS: usize = 128;
 const MAX_BATCH_PATHS: usize = 1024;
 
 pub(super) struct MirrorUpdater<T> {
-    scope: MirrorScope,
+    scope: CacheMirrorScope,
     decode: DecodeFn<T>,
     view: watch::Sender<MirrorState<T>>,
 }
@@ -46,7 +46,7 @@ struct PendingMirrorEvents {
 }
 
 impl<T: Send + Sync + 'static> MirrorUpdater<T> {
-    pub(super) fn new(scope: MirrorScope, decode: DecodeFn<T>, view: watch::Sender<MirrorState<T>>) -> Self {
+    pub(super) fn new(scope: CacheMirrorScope, decode: DecodeFn<T>, view: watch::Sender<MirrorState<T>>) -> Self {
         MirrorUpdater { scope, decode, view }
     }
 

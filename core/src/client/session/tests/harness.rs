@@ -14,8 +14,8 @@ use crate::client::net::four_letter::ServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::{
-    CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand, UnsentRequest, WatchId,
-    WatchKind, WatchRequest, WatchSink,
+    CallResponder, ClientSessionElapsedTime, ClientWatchSink, EmptyRecord, RawCallResult, SessionCommand,
+    UnsentRequest, WatchId, WatchKind, WatchRequest,
 };
 use crate::client::{HostConnectFailure, SessionCredentials, SessionState};
 use crate::wire::jute::{Decode, Encode, JuteReader};
@@ -86,7 +86,7 @@ impl TestWatch {
     }
 }
 
-impl WatchSink for TestWatch {
+impl ClientWatchSink for TestWatch {
     fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }

@@ -107,7 +107,7 @@ impl TrustStore {
             &self.authorities,
             intermediates,
             now,
-            UsageOrAny(usage),
+            AnyExtendedKeyUsageValidator(usage),
             revocation,
             None,
         );
@@ -116,9 +116,9 @@ impl TrustStore {
 }
 
 /// Accepts `anyExtendedKeyUsage` (OID 2.5.29.37.0) in place of the required usage, as Java does.
-struct UsageOrAny(KeyUsage);
+struct AnyExtendedKeyUsageValidator(KeyUsage);
 
-impl ExtendedKeyUsageValidator for UsageOrAny {
+impl ExtendedKeyUsageValidator for AnyExtendedKeyUsageValidator {
     fn validate(&self, iter: KeyPurposeIdIter<'_, '_>) -> Result<(), webpki::Error> {
         match self.0.validate(iter) {
             Err(webpki::Error::RequiredEkuNotFoundContext(usages))

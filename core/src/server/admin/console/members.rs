@@ -39,7 +39,7 @@ const CONNECTIONS_TOPIC: &str = "connections";
 
 /// The result of querying a member.
 #[derive(Clone)]
-pub(super) enum MemberStatus {
+pub(super) enum MemberStatusQueryResult {
     Report(Box<MemberReport>),
     /// The output of `srvr`.
     Srvr(String),
@@ -68,7 +68,7 @@ pub(super) struct SessionPacketRateSample {
     pub(super) per_second: Option<f64>,
 }
 
-type MemberStatuses = BTreeMap<ServerId, MemberStatus>;
+type MemberStatuses = BTreeMap<ServerId, MemberStatusQueryResult>;
 
 /// Queries the members and caches their answers. The methods block while they query.
 pub(super) struct MemberQueryCache {
@@ -118,17 +118,19 @@ impl MemberQueryCache {
             let own = own_report(context, true);
             let status = |answer: io::Result<RawMemberStatusReply>| match answer {
                 Ok(RawMemberStatusReply::Report(json)) => MemberReport::from_json(&json).map_or_else(
-                    |_| MemberStatus::NoAnswer("malformed report".to_owned()),
-                    |report| MemberStatus::Report(Box::new(report)),
+                    |_| MemberStatusQueryResult::NoAnswer("malformed report".to_owned()),
+                    |report| MemberStatusQueryResult::Report(Box::new(report)),
                 ),
-                Ok(RawMemberStatusReply::Word(srvr)) => MemberStatus::Srvr(srvr),
-                Err(error) if error.kind() == io::ErrorKind::Unsupported => MemberStatus::NotAsked,
-                Err(error) if error.raw_os_error().is_some() => MemberStatus::NoAnswer(error.kind().to_string()),
-                Err(error) => MemberStatus::NoAnswer(error.to_string()),
+                Ok(RawMemberStatusReply::Word(srvr)) => MemberStatusQueryResult::Srvr(srvr),
+                Err(error) if error.kind() == io::ErrorKind::Unsupported => MemberStatusQueryResult::NotAsked,
+                Err(error) if error.raw_os_error().is_some() => {
+                    MemberStatusQueryResult::NoAnswer(error.kind().to_string())
+                }
+                Err(error) => MemberStatusQueryResult::NoAnswer(error.to_string()),
             };
             let answers = self.query_others(&own, ACTIVITY_TOPIC, "srvr");
             let mut statuses: MemberStatuses = answers.into_iter().map(|(id, answer)| (id, status(answer))).collect();
-            statuses.insert(own.id.unwrap_or(0), MemberStatus::Report(Box::new(own)));
+            statuses.insert(own.id.unwrap_or(0), MemberStatusQueryResult::Report(Box::new(own)));
             *cache = (statuses, context.clock.monotonic_ms() + STATUS_MAX_AGE_MS);
         }
         cache.0.clone()

@@ -6,8 +6,8 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use super::params::MAX_PATH_BYTES;
 use crate::inspect::recipes::{
-    InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeLibrary, detect_by_contents, detect_by_names,
-    is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
+    DetectedRecipeLibrary, InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, detect_by_contents,
+    detect_by_names, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
 };
 use crate::server::ServerContext;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotTraversalStatus};
@@ -121,7 +121,7 @@ impl ConsoleTreeScanner {
                 | (Some(RecipeKind::Schedule), _, "runners") => {
                     recipe = None;
                 }
-                (_, RecipeKind::Queue(RecipeLibrary::Menagerie), _) => parent.recipe = recipe.take(),
+                (_, RecipeKind::Queue(DetectedRecipeLibrary::Menagerie), _) => parent.recipe = recipe.take(),
                 (_, RecipeKind::Queue(_), name) if name.ends_with("-locks") => recipe = None,
                 _ => {}
             }

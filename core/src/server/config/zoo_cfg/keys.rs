@@ -16,7 +16,9 @@ use super::values::{
     words,
 };
 use crate::properties::PropertyEntry;
-use crate::server::config::{AuditFormat, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumConfig};
+use crate::server::config::{
+    AuditFormat, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumProtocolConfig,
+};
 use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
 use crate::storage::snapshot::Compression;
 use crate::wire::ensemble::MemberRole;
@@ -297,7 +299,7 @@ fn refuse_if(is_refused: bool, allowed: &str) -> Result<(), InvalidConfigValue> 
 
 /// Parses `electionPortBindRetry`, where a negative number selects the default.
 fn bind_attempts(value: RawConfigValue<'_>) -> Result<u32, InvalidConfigValue> {
-    if value.long()? < 0 { Ok(QuorumConfig::default().bind_attempts) } else { value.int(0, MAX_INT) }
+    if value.long()? < 0 { Ok(QuorumProtocolConfig::default().bind_attempts) } else { value.int(0, MAX_INT) }
 }
 
 fn proxy_addresses(value: RawConfigValue<'_>) -> Result<KnownProxiesConfig, InvalidConfigValue> {

@@ -22,7 +22,7 @@ struct GroupCommitWorkload {
     period_us: Option<u64>,
 }
 
-struct GroupCommitMeasurements {
+struct GroupCommitSimResult {
     writes_per_second: f64,
     mean_latency_us: f64,
     /// The share of the writes that were held.
@@ -31,7 +31,7 @@ struct GroupCommitMeasurements {
 }
 
 /// A write's arrival time, and its client if that waits for the reply.
-type SimulatedWrite = (u64, Option<usize>);
+type GroupCommitSimWrite = (u64, Option<usize>);
 
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 enum GroupCommitSimEvent {
@@ -48,14 +48,14 @@ impl GroupCommitWorkload {
         GroupCommitWorkload { fsync_us, network_us: 0, turnaround_us, open_loop_us: None, period_us: None }
     }
 
-    fn run(&self, is_enabled: bool) -> GroupCommitMeasurements {
+    fn run(&self, is_enabled: bool) -> GroupCommitSimResult {
         let (start, mut rng) = (Instant::now(), fastrand::Rng::with_seed(1));
         let (mut policy, fsync) = (GroupCommitPolicy::new(start), Duration::from_micros(self.fsync_us));
         let clients =
             self.turnaround_us.iter().enumerate().map(|(client, at)| (*at, GroupCommitSimEvent::Arrival(Some(client))));
         let mut events: BinaryHeap<_> =
             clients.chain(self.open_loop_us.map(|at| (at, GroupCommitSimEvent::Arrival(None)))).map(Reverse).collect();
-        let (mut held, mut in_flight) = (Vec::<SimulatedWrite>::new(), VecDeque::<SimulatedWrite>::new());
+        let (mut held, mut in_flight) = (Vec::<GroupCommitSimWrite>::new(), VecDeque::<GroupCommitSimWrite>::new());
         let (mut queued, mut syncing, mut latencies, mut delays, mut now) = (0, 0, Vec::new(), Vec::new(), 0);
         while latencies.len() < WRITES
             && let Some(Reverse((at, event))) = events.pop()
@@ -107,7 +107,7 @@ impl GroupCommitWorkload {
             }
         }
         assert!(latencies.len() >= WRITES, "the writes stopped");
-        GroupCommitMeasurements {
+        GroupCommitSimResult {
             writes_per_second: WRITES as f64 * 1e6 / now as f64,
             mean_latency_us: latencies.iter().sum::<u64>() as f64 / WRITES as f64,
             delayed_share: delays.len() as f64 / WRITES as f64,

@@ -9,7 +9,7 @@ use super::scheduler::{RequestScheduler, RequestSchedulingContext};
 use super::{LENGTH_BYTES, buffers};
 use crate::replica::fairness::InFlightWriteWindow;
 use crate::replica::pipeline::{
-    REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, UnansweredClientRequest, WriteAdmission,
+    REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, UnansweredIncomingRequest, WriteAdmission,
 };
 use crate::replica::read::ReadRequestCaller;
 use crate::replica::{ConnId, RequestRoute, route};
@@ -170,7 +170,7 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn count_reply(&mut self, request: &UnansweredClientRequest<PendingRequestState>, frame: &[u8]) {
+    fn count_reply(&mut self, request: &UnansweredIncomingRequest<PendingRequestState>, frame: &[u8]) {
         let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
         self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
         let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
@@ -353,7 +353,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         self.count_packet();
     }
 
-    fn on_reply(&mut self, request: UnansweredClientRequest<PendingRequestState>, frame: &[u8]) {
+    fn on_reply(&mut self, request: UnansweredIncomingRequest<PendingRequestState>, frame: &[u8]) {
         self.count_reply(&request, frame);
         if let Some(write) = &request.tag.audit {
             let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());

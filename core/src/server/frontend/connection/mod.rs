@@ -27,7 +27,7 @@ use crate::server::context::throttle::MemoryReservation;
 use crate::server::mailbox::LoopEvent;
 use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
-use gate::ConnectionRateLimitGate;
+use gate::RequestRateLimitGate;
 use host::{ConnectionPipelineHost, PendingRequestState};
 use login::SaslLoginState;
 pub(super) use resume::{ResumeIdentityDecision, catch_up_for_resume, check_resume};
@@ -43,7 +43,7 @@ pub(super) struct ClientConnection {
     pipeline: RequestPipeline<PendingRequestState>,
     host: ConnectionPipelineHost,
     login: SaslLoginState,
-    gate: ConnectionRateLimitGate,
+    gate: RequestRateLimitGate,
     /// True once the client has stopped sending. Its earlier requests are still served.
     is_eof: bool,
     /// This connection's share of the server-wide limit on received bytes: its pending requests and its input buffer.
@@ -93,7 +93,7 @@ impl ClientConnection {
             memory: context.registry.received.reservation(),
             host: ConnectionPipelineHost::new(context, conn, session, handle, input),
             login: SaslLoginState::default(),
-            gate: ConnectionRateLimitGate::default(),
+            gate: RequestRateLimitGate::default(),
             is_eof: false,
         }
     }

@@ -37,7 +37,7 @@ const MAX_NAME_CHARS: usize = 128;
 /// The server-wide counters and samples from which heavy clients, hot paths and slow requests are found. The default
 /// value has tracking disabled.
 #[derive(Debug, Default)]
-pub(crate) struct ActivityTracker {
+pub(crate) struct RequestActivityMetrics {
     settings: ActivitySamplingSettings,
     buffer: Mutex<ActivitySampleBuffer>,
     counts: [CounterMetric; OPERATIONS],
@@ -63,7 +63,7 @@ struct ActivitySamplingSettings {
     slowest_ms: AtomicU64,
 }
 
-/// The samples since the last call to [`ActivityTracker::take_samples`].
+/// The samples since the last call to [`RequestActivityMetrics::take_samples`].
 #[derive(Debug, Default)]
 pub(crate) struct ActivitySampleBuffer {
     pub(crate) messages: Vec<SampledClientMessage>,
@@ -125,13 +125,13 @@ impl SampledClientIdentity {
     }
 }
 
-impl ActivityTracker {
+impl RequestActivityMetrics {
     /// Creates a tracker. A `slow_threshold_ms` of 0 turns off the slow-request log.
     pub(crate) fn new(is_enabled: bool, slow_threshold_ms: u32) -> Self {
         let slow_threshold_ms = if slow_threshold_ms == 0 { u64::MAX } else { slow_threshold_ms.into() };
-        ActivityTracker {
+        RequestActivityMetrics {
             settings: ActivitySamplingSettings { is_enabled, slow_threshold_ms, ..ActivitySamplingSettings::default() },
-            ..ActivityTracker::default()
+            ..RequestActivityMetrics::default()
         }
     }
 
@@ -276,7 +276,7 @@ impl ClientTrafficEvent<'_> {
     }
 }
 
-/// The message counts of one connection since the last `flush`, which adds them to the [`ActivityTracker`].
+/// The message counts of one connection since the last `flush`, which adds them to the [`RequestActivityMetrics`].
 ///
 /// Each message is sampled independently of earlier ones, so an idle connection can drop its flushed batch without
 /// biasing the samples.
@@ -297,7 +297,7 @@ impl ConnectionActivityCounts {
     #[inline]
     pub(crate) fn record(
         &mut self,
-        tracker: &ActivityTracker,
+        tracker: &RequestActivityMetrics,
         message: &ClientTrafficEvent<'_>,
         client: impl Fn() -> SampledClientIdentity,
     ) {
@@ -319,7 +319,7 @@ impl ConnectionActivityCounts {
     }
 
     /// Adds the counts to `tracker` and resets them.
-    pub(crate) fn flush(&mut self, tracker: &ActivityTracker) {
+    pub(crate) fn flush(&mut self, tracker: &RequestActivityMetrics) {
         while self.used != 0 {
             let index = self.used.trailing_zeros() as usize;
             self.used &= self.used - 1;
@@ -359,7 +359,7 @@ mod tests {
 
     #[test]
     fn sampling_follows_the_rate_and_is_exact_for_rare_and_large_messages() {
-        let (tracker, mut batch) = (ActivityTracker::new(true, 0), seeded());
+        let (tracker, mut batch) = (RequestActivityMetrics::new(true, 0), seeded());
         for max_samples in [4 * BURST_SAMPLES, 600, 600] {
             for read in 0..200_000 {
                 batch.record(&tracker, &message(OpCodeMetricGroup::GetData, 100, 0), client);
@@ -393,7 +393,7 @@ mod tests {
 
     #[test]
     fn a_new_batch_for_each_message_does_not_bias_the_estimate() {
-        let tracker = ActivityTracker::new(true, 0);
+        let tracker = RequestActivityMetrics::new(true, 0);
         tracker.settings.shifts[ActivitySamplingClass::Read as usize].store(7, Ordering::Relaxed);
         for _ in 0..100_000 {
             ConnectionActivityCounts::default().record(&tracker, &message(OpCodeMetricGroup::Exists, 10, 0), client);
@@ -405,7 +405,7 @@ mod tests {
 
     #[test]
     fn all_slow_requests_are_counted_and_the_slowest_is_kept() {
-        let (tracker, mut batch) = (ActivityTracker::new(true, 100), seeded());
+        let (tracker, mut batch) = (RequestActivityMetrics::new(true, 100), seeded());
         for (op, latency_ms) in [
             (OpCodeMetricGroup::Create, 99),
             (OpCodeMetricGroup::Delete, 300),

@@ -89,7 +89,7 @@ impl ZabProgress {
 }
 
 /// Derives [`EnsembleMetrics`] from successive [`ZabProgress`] samples.
-pub(crate) struct EnsembleMetricsRecorder {
+pub(crate) struct ZabMetricsRecorder {
     last: ZabProgress,
     /// The time at which the last election started or ended.
     phase_since_ms: u64,
@@ -98,7 +98,7 @@ pub(crate) struct EnsembleMetricsRecorder {
     in_flight: VecDeque<(Zxid, u64)>,
 }
 
-impl EnsembleMetricsRecorder {
+impl ZabMetricsRecorder {
     pub(crate) fn new(now_ms: u64) -> Self {
         let last = ZabProgress {
             is_electing: false,
@@ -107,7 +107,7 @@ impl EnsembleMetricsRecorder {
             proposed: Zxid::ZERO,
             committed: Zxid::ZERO,
         };
-        EnsembleMetricsRecorder { last, phase_since_ms: now_ms, role_since_ms: now_ms, in_flight: VecDeque::new() }
+        ZabMetricsRecorder { last, phase_since_ms: now_ms, role_since_ms: now_ms, in_flight: VecDeque::new() }
     }
 
     /// Records the progress after the iteration that started at monotonic time `now_ms`.
@@ -188,7 +188,7 @@ mod tests {
 
     #[test]
     fn elections_and_commits_are_timed_from_per_iteration_samples() {
-        let (metrics, mut meter) = (EnsembleMetrics::default(), EnsembleMetricsRecorder::new(0));
+        let (metrics, mut meter) = (EnsembleMetrics::default(), ZabMetricsRecorder::new(0));
         let (leading, following) = (ZabRole::Leading { epoch: 2 }, ZabRole::Following { leader: 3, epoch: 3 });
         for (now_ms, is_electing, elections_ended, role, proposed, committed) in [
             (0, true, 0, ZabRole::Looking, 0x1_0000_0009, 0),

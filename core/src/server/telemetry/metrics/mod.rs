@@ -13,16 +13,18 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ActivitySampleBuffer, ActivityTracker, ClientTrafficEvent, ConnectionActivityCounts, SampledClientIdentity,
+    ActivitySampleBuffer, ClientTrafficEvent, ConnectionActivityCounts, RequestActivityMetrics, SampledClientIdentity,
     SampledClientMessage, SlowRequestSample,
 };
 pub(crate) use batch::MetricsBatch;
-pub(crate) use ensemble::{EnsembleMetrics, EnsembleMetricsRecorder, ZabProgress};
+pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabProgress};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
 pub(crate) use operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
-pub(crate) use values::{AtomicSummary, BusyTimer, CounterMetric, Histogram, MetricSummaryValues, nth_sample};
+pub(crate) use values::{
+    AtomicSummary, CounterMetric, Histogram, MetricSummaryValues, StallDetectionTimer, nth_sample,
+};
 
 /// The server's counters, measurements and gauges. `srst` resets them, with the exceptions listed at `reset`.
 ///
@@ -96,7 +98,7 @@ pub(crate) struct ServerMetrics {
     pub(crate) slow_syncs: CounterMetric,
     /// 1 once a failure of the disk or of a thread is stopping the server. Never reset.
     pub(crate) unrecoverable_errors: CounterMetric,
-    pub(crate) activity: ActivityTracker,
+    pub(crate) activity: RequestActivityMetrics,
     pub(crate) ensemble: EnsembleMetrics,
     pub(crate) backups: BackupMetrics,
     pub(crate) scrub: ScrubMetrics,
@@ -120,8 +122,8 @@ pub(crate) struct ServerMetrics {
     /// Gauge of the log entries queued for the disk thread.
     pub(crate) disk_queue: AtomicUsize,
     /// Stall timers for the current event-loop iteration and the current log write.
-    pub(crate) in_iteration: BusyTimer,
-    pub(crate) in_log_write: BusyTimer,
+    pub(crate) in_iteration: StallDetectionTimer,
+    pub(crate) in_log_write: StallDetectionTimer,
 }
 
 /// The results of scrubbing (the periodic verification of the data files) since startup. `srst` does not reset them.

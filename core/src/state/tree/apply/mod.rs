@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::effect::{self, NewNode, NodeHandleWithPath, OpEffect, TxnApplyTarget};
+use super::effect::{self, NewNode, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget};
 use super::{DataTree, NodeRef, TreeChange, TxnOutcome};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, ErrorCode, Stat, StatPersisted, Zxid};
@@ -40,7 +40,7 @@ impl DataTree {
             Err(code) => return TxnOutcome::Failed(code),
         };
         match effect {
-            OpEffect::Created { at: NodeHandleWithPath { handle, path }, parent } => {
+            TreeOpEffect::Created { at: NodeHandleWithPath { handle, path }, parent } => {
                 let path = client_path(path);
                 let (acl, parent_acl) = (self.acl(handle), self.acl(parent));
                 changes.push(TreeChange::Created { path: path.clone(), acl, parent_acl });
@@ -49,19 +49,19 @@ impl DataTree {
                 let data_length = create_data_len(txn);
                 TxnOutcome::Created { path, stat: Stat { data_length, ..self.stat(handle) } }
             }
-            OpEffect::Deleted(at) => {
+            TreeOpEffect::Deleted(at) => {
                 self.remove_and_record(at.handle, changes);
                 TxnOutcome::Deleted
             }
-            OpEffect::DataSet(NodeHandleWithPath { handle, path }) => {
+            TreeOpEffect::DataSet(NodeHandleWithPath { handle, path }) => {
                 changes.push(TreeChange::DataChanged { path: client_path(path), acl: self.acl(handle) });
                 TxnOutcome::DataSet { stat: self.stat(handle) }
             }
-            OpEffect::AclSet(NodeHandleWithPath { handle, path }) => {
+            TreeOpEffect::AclSet(NodeHandleWithPath { handle, path }) => {
                 changes.push(TreeChange::AclChanged { path: client_path(path) });
                 TxnOutcome::AclSet { stat: self.stat(handle) }
             }
-            OpEffect::Checked => TxnOutcome::Checked,
+            TreeOpEffect::Checked => TxnOutcome::Checked,
         }
     }
 

@@ -14,7 +14,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use super::acl_table::AclTableIndex;
-use super::effect::{self, NewNode, NodeHandleWithPath, OpEffect, TxnApplyTarget, internal_path};
+use super::effect::{self, NewNode, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget, internal_path};
 use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
@@ -193,7 +193,7 @@ impl PendingTree {
     pub fn stage(&mut self, tree: &DataTree, header: &TxnHeader, txn: &Txn) {
         let mut writer = PendingTreeWriter { pending: self, tree, zxid: header.zxid };
         // Errors can be ignored, because validation has already rejected invalid transactions.
-        if let Ok(OpEffect::Deleted(at)) = effect::execute(&mut writer, header, txn) {
+        if let Ok(TreeOpEffect::Deleted(at)) = effect::execute(&mut writer, header, txn) {
             writer.remove(at);
         }
     }

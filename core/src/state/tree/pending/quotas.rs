@@ -9,7 +9,7 @@ use super::{PendingTree, PendingTreeWriter};
 use crate::state::tree::quota::nearest_subject;
 use crate::state::tree::{DataTree, QuotaLimitsAndUsage};
 use crate::wire::Zxid;
-use crate::wire::quota::{self, Quota, QuotaError, QuotaNode};
+use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNode};
 
 /// The quotas that pending proposals change. A *subject* is the path that a quota applies to.
 #[derive(Debug, Default)]
@@ -26,7 +26,7 @@ pub(super) struct PendingQuotas {
 #[derive(Debug, Clone)]
 struct QuotaState {
     /// `None` if the limits znode does not exist.
-    limits: Option<Arc<Result<Quota, QuotaError>>>,
+    limits: Option<Arc<Result<Quota, ParseQuotaError>>>,
     stats: QuotaStats,
 }
 
@@ -111,8 +111,8 @@ impl PendingTree {
     /// Returns the value of [`DataTree::quota`] once all proposals are applied.
     ///
     /// # Errors
-    /// [`QuotaError`] if the limits znode cannot be parsed.
-    pub fn quota(&self, tree: &DataTree, path: &str) -> Result<Option<QuotaLimitsAndUsage>, QuotaError> {
+    /// [`ParseQuotaError`] if the limits znode cannot be parsed.
+    pub fn quota(&self, tree: &DataTree, path: &str) -> Result<Option<QuotaLimitsAndUsage>, ParseQuotaError> {
         let Some(subject) = self.quotas.nearest(tree, path) else { return Ok(None) };
         let state = self.quotas.state(tree, subject);
         let Some(limits) = state.limits.map(Arc::unwrap_or_clone).transpose()? else { return Ok(None) };

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::DataTree;
 use super::effect::NodeHandleWithPath;
-use crate::wire::quota::{self, Quota, QuotaError, QuotaNode};
+use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNode};
 
 /// The set of paths that have a quota. The root is stored as the empty path.
 #[derive(Debug, Default)]
@@ -54,8 +54,8 @@ impl DataTree {
     /// not exist.
     ///
     /// # Errors
-    /// [`QuotaError`] if the limits znode cannot be parsed.
-    pub fn quota(&self, path: &str) -> Result<Option<QuotaLimitsAndUsage>, QuotaError> {
+    /// [`ParseQuotaError`] if the limits znode cannot be parsed.
+    pub fn quota(&self, path: &str) -> Result<Option<QuotaLimitsAndUsage>, ParseQuotaError> {
         let Some(subject) = self.quotas.nearest(path) else {
             return Ok(None);
         };

@@ -8,9 +8,9 @@ use super::operator::button;
 use crate::inspect::diagnosis::{
     DiagnosticFinding, DiagnosticFindingKind, MemberDiagnosisInput, MemberQueryOutcome, diagnose,
 };
-use crate::inspect::split::ComparedServer;
+use crate::inspect::split::SplitBrainCheckInput;
 use crate::server::admin::console::context::ConsoleRequest;
-use crate::server::admin::console::members::MemberStatus;
+use crate::server::admin::console::members::MemberStatusQueryResult;
 use crate::server::admin::console::params::link;
 
 pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
@@ -42,7 +42,7 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
 
 /// Returns one sentence that shows that two members are not in the same ensemble, if there are such members.
 fn conflict(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Option<String> {
-    let servers: Vec<ComparedServer<'_>> = members.iter().filter_map(compared).collect();
+    let servers: Vec<SplitBrainCheckInput<'_>> = members.iter().filter_map(compared).collect();
     let pairs = || (0..servers.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
     let disagreement = pairs().find_map(|(a, b)| servers[a].disagreement(&servers[b]));
     let confirmed = request.console.members.confirm_disagreement(&request.context, disagreement);
@@ -50,26 +50,28 @@ fn conflict(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Option
 }
 
 /// Returns `None` for a member that neither sent a report nor is serving.
-fn compared(member: &MemberDisplayStatus) -> Option<ComparedServer<'_>> {
+fn compared(member: &MemberDisplayStatus) -> Option<SplitBrainCheckInput<'_>> {
     let report = member.report();
     let role = report.map(|report| report.role.as_str()).or(member.mode())?;
     // A member's listed client address can be a loopback address, at which this server would query itself.
-    Some(ComparedServer { name: member.label(), id: Some(member.id), role, report, has_listed_address: false })
+    Some(SplitBrainCheckInput { name: member.label(), id: Some(member.id), role, report, has_listed_address: false })
 }
 
 fn observation(member: &MemberDisplayStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {
     let state = match &member.status {
-        MemberStatus::Report(report) => {
+        MemberStatusQueryResult::Report(report) => {
             return Some(MemberDiagnosisInput {
                 id: report.id,
                 state: MemberQueryOutcome::Reported(report),
                 reports_damage,
             });
         }
-        MemberStatus::Srvr(_) if member.mode().is_some_and(|mode| mode != "read-only") => MemberQueryOutcome::Serving,
-        MemberStatus::Srvr(_) => MemberQueryOutcome::NotServing,
-        MemberStatus::NoAnswer(reason) => MemberQueryOutcome::Unreachable(reason),
-        MemberStatus::NotAsked => return None,
+        MemberStatusQueryResult::Srvr(_) if member.mode().is_some_and(|mode| mode != "read-only") => {
+            MemberQueryOutcome::Serving
+        }
+        MemberStatusQueryResult::Srvr(_) => MemberQueryOutcome::NotServing,
+        MemberStatusQueryResult::NoAnswer(reason) => MemberQueryOutcome::Unreachable(reason),
+        MemberStatusQueryResult::NotAsked => return None,
     };
     Some(MemberDiagnosisInput { id: Some(member.id), state, reports_damage })
 }

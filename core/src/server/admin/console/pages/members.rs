@@ -6,7 +6,7 @@ use super::components::{badge, shorten};
 use crate::inspect::activity::{LearnerLag, MemberReport};
 use crate::server::ServerId;
 use crate::server::admin::console::context::ConsoleRequest;
-use crate::server::admin::console::members::MemberStatus;
+use crate::server::admin::console::members::MemberStatusQueryResult;
 use crate::server::monitor::report::restrict;
 use crate::wire::Zxid;
 
@@ -15,7 +15,7 @@ pub(super) struct MemberDisplayStatus {
     /// The position in the member list, which selects the member's colour.
     pub(super) position: usize,
     pub(super) is_this: bool,
-    pub(super) status: MemberStatus,
+    pub(super) status: MemberStatusQueryResult,
     /// The number of transactions by which the member is behind the leader. `None` if no leader answered, or if the
     /// member's progress is unknown.
     pub(super) lag_txns: Option<u64>,
@@ -25,8 +25,8 @@ pub(super) struct MemberDisplayStatus {
 pub(super) fn all(request: &ConsoleRequest) -> Vec<MemberDisplayStatus> {
     let context = &request.context;
     let own_id = context.config.server_id.filter(|_| context.config.is_distributed()).unwrap_or(0);
-    let view = |(position, (id, mut status)): (usize, (ServerId, MemberStatus))| {
-        if let MemberStatus::Report(report) = &mut status {
+    let view = |(position, (id, mut status)): (usize, (ServerId, MemberStatusQueryResult))| {
+        if let MemberStatusQueryResult::Report(report) = &mut status {
             restrict(report, context, &context.shared.tree(), &request.ids);
         }
         MemberDisplayStatus { id, position, is_this: id == own_id, status, lag_txns: None }
@@ -48,7 +48,7 @@ pub(super) fn all(request: &ConsoleRequest) -> Vec<MemberDisplayStatus> {
 
 impl MemberDisplayStatus {
     pub(super) fn report(&self) -> Option<&MemberReport> {
-        if let MemberStatus::Report(report) = &self.status { Some(&**report) } else { None }
+        if let MemberStatusQueryResult::Report(report) = &self.status { Some(&**report) } else { None }
     }
 
     /// Returns the server mode, or `None` if the member is not serving or did not answer.
@@ -86,15 +86,15 @@ impl MemberDisplayStatus {
 
     pub(super) fn role(&self) -> Markup {
         match &self.status {
-            MemberStatus::NoAnswer(reason) => html! { (badge("bad", "no answer")) " " small { (reason) } },
-            MemberStatus::NotAsked => html! { small { "ZooKeeper; no plaintext client port known" } },
+            MemberStatusQueryResult::NoAnswer(reason) => html! { (badge("bad", "no answer")) " " small { (reason) } },
+            MemberStatusQueryResult::NotAsked => html! { small { "ZooKeeper; no plaintext client port known" } },
             _ => role(self.mode()),
         }
     }
 
     /// Returns the value of the field `name` in the member's `srvr` output.
     pub(super) fn srvr(&self, name: &str) -> Option<&str> {
-        let MemberStatus::Srvr(srvr) = &self.status else { return None };
+        let MemberStatusQueryResult::Srvr(srvr) = &self.status else { return None };
         srvr.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "))
     }
 }
