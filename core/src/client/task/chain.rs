@@ -20,7 +20,7 @@ use crate::client::settings::SessionConfigTemplate;
 use crate::client::state::SessionStateSender;
 use crate::wire::{HostPort, Secret, Zxid};
 
-/// A session that expires sooner than this after its start makes the client back off.
+/// A session, other than the first, that expires sooner than this after its start makes the client back off.
 const MIN_STABLE_LIFETIME: Duration = Duration::from_secs(1);
 /// Bounds on the delay before the next session, while sessions keep expiring within `MIN_STABLE_LIFETIME`.
 const MIN_RENEWAL_DELAY: Duration = Duration::from_millis(20);

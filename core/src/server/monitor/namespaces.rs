@@ -39,7 +39,7 @@ pub(super) fn record(context: &ServerContext, samples: &[SampledClientMessage], 
     }
 }
 
-/// Returns the sums of the quotas in each namespace, in the order of `QUOTA_GAUGES`. As in ZooKeeper, a hard limit
+/// Returns each namespace's total quota limits and usage, in the order of `QUOTA_GAUGES`. As in ZooKeeper, a hard limit
 /// replaces a soft one, and a missing limit counts as -1. Unless `tracking.nameAllNamespaces` is on, quotas that a
 /// client without a login cannot read are left out.
 pub(crate) fn quotas(context: &ServerContext) -> BTreeMap<String, [i64; 4]> {
