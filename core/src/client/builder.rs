@@ -120,11 +120,11 @@ impl ClientBuilder {
     /// Allows connecting to a read-only server (one without a quorum) while no read-write server is available. Off by
     /// default.
     ///
-    /// The session is then in [`SessionState::ConnectedReadOnly`](super::SessionState::ConnectedReadOnly): reads may return stale
-    /// data, and writes fail with [`Error::is_read_only`](super::Error::is_read_only). The client probes the hosts in
-    /// turn, at an interval that grows from a second to a minute, and moves to the first read-write server it finds. A
-    /// session created on a read-only server exists only there, so the client gets a new session when it moves. It
-    /// keeps its watches.
+    /// The session is then in [`SessionState::ConnectedReadOnly`](super::SessionState::ConnectedReadOnly): reads may
+    /// return stale data, and writes fail with [`Error::is_read_only`](super::Error::is_read_only). The client probes
+    /// the hosts in turn, at an interval that grows from a second to a minute, and moves to the first read-write server
+    /// it finds. A session created on a read-only server exists only there, so the client gets a new session when it
+    /// moves. It keeps its watches.
     pub fn allow_read_only(mut self, allow: bool) -> Self {
         self.read_only = allow;
         self
@@ -140,8 +140,8 @@ impl ClientBuilder {
         self
     }
 
-    /// Makes the client end in [`SessionState::Expired`](super::SessionState::Expired) when its session expires, instead of starting
-    /// a new session. All later calls then fail, as with ZooKeeper's Java client.
+    /// Makes the client end in [`SessionState::Expired`](super::SessionState::Expired) when its session expires,
+    /// instead of starting a new session. All later calls then fail, as with ZooKeeper's Java client.
     pub fn single_session(mut self) -> Self {
         self.single_session = true;
         self

@@ -99,9 +99,9 @@ impl Client {
 
     /// Returns a handle that is bound to the current session. On a bound handle, returns a clone.
     ///
-    /// A bound handle never moves to a new session. After an expiry its state stays [`SessionState::Expired`] and all its
-    /// calls fail. Use one for calls that depend on an ephemeral znode, and pass one to a recipe that must stop when
-    /// the session ends. Like any handle, it keeps the client open.
+    /// A bound handle never moves to a new session. After an expiry its state stays [`SessionState::Expired`] and all
+    /// its calls fail. Use one for calls that depend on an ephemeral znode, and pass one to a recipe that must stop
+    /// when the session ends. Like any handle, it keeps the client open.
     ///
     /// ```
     /// # use menagerie_core::client::{Client, Error, Version};
@@ -233,8 +233,8 @@ impl Client {
     /// On Linux and Android, the returned instant moves earlier by the time the machine has slept, because the
     /// monotonic clock stops during sleep.
     ///
-    /// Replies from a read-only server ([`SessionState::ConnectedReadOnly`]) do not extend this time, because that server
-    /// cannot know whether the quorum has expired the session.
+    /// Replies from a read-only server ([`SessionState::ConnectedReadOnly`]) do not extend this time, because that
+    /// server cannot know whether the quorum has expired the session.
     pub fn valid_until(&self) -> Option<Instant> {
         self.shared().published().valid_until.and_then(|until| self.inner.chain.clock.instant(until))
     }

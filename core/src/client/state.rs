@@ -9,9 +9,9 @@ use crate::wire::proto::PASSWORD_LENGTH;
 
 /// The state of a session.
 ///
-/// Only a server can declare a session expired. A disconnected client stays [`SessionState::Suspended`] until it reaches a
-/// server, however long that takes. Use [`Client::valid_until`](super::Client::valid_until) to stop acting as a lock
-/// holder or leader in time.
+/// Only a server can declare a session expired. A disconnected client stays [`SessionState::Suspended`] until it
+/// reaches a server, however long that takes. Use [`Client::valid_until`](super::Client::valid_until) to stop acting as
+/// a lock holder or leader in time.
 ///
 /// After `Expired`, the client starts a new session, and its state continues with `Connecting` and `Connected`. Only a
 /// [bound](super::Client::bind_session) handle and a [single-session](super::ClientBuilder::single_session) client stay

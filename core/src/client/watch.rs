@@ -85,8 +85,8 @@ impl OneshotWatch {
 /// A stream of all changes to a znode or a subtree, depending on the [`AddWatchMode`](crate::wire::AddWatchMode). It
 /// lasts until it is dropped or the session ends.
 ///
-/// Servers do not replay events that a persistent watch missed, so the stream yields [`WatchedEventKind::Resynced`] after
-/// every reconnect. Read the watched znodes again when it does.
+/// Servers do not replay events that a persistent watch missed, so the stream yields [`WatchedEventKind::Resynced`]
+/// after every reconnect. Read the watched znodes again when it does.
 ///
 /// Up to 4096 events are buffered. On overflow they are replaced by one `Resynced` event, so a slow consumer uses
 /// bounded memory and learns that it missed events.

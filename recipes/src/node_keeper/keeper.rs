@@ -139,9 +139,9 @@ impl NodeKeeper {
     }
 
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
-    /// written. It fails if no server responds for a session timeout ([`OutageTimeout`]), because applications call this
-    /// during shutdown, for example to disable a service instance. If the server rejects the data, the future fails
-    /// and the task continues with the previous data.
+    /// written. It fails if no server responds for a session timeout ([`OutageTimeout`]), because applications call
+    /// this during shutdown, for example to disable a service instance. If the server rejects the data, the future
+    /// fails and the task continues with the previous data.
     ///
     /// # Errors
     /// Fails without queuing the update if `data` is too large for the request that would recreate the znode.

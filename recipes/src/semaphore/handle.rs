@@ -70,7 +70,8 @@ impl Semaphore {
     /// call. Returns `false` if that permit was already released.
     ///
     /// The holder receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation), and may
-    /// ignore it unless it set [`SemaphoreAcquireBuilder::revoke_after`]. The request does not overwrite the holder's payload.
+    /// ignore it unless it set [`SemaphoreAcquireBuilder::revoke_after`]. The request does not overwrite the holder's
+    /// payload.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {

@@ -35,8 +35,8 @@
 //! # Failure handling
 //!
 //! - If the coordinator dies, its transaction is unchanged. [`TwoPhaseTxn::unfinished`] lists it, and
-//!   [`TwoPhaseTxn::resume`] takes it over. With a [timeout](TwoPhaseCoordinatorBuilder::timeout), the participants decide it
-//!   without a coordinator.
+//!   [`TwoPhaseTxn::resume`] takes it over. With a [timeout](TwoPhaseCoordinatorBuilder::timeout), the participants
+//!   decide it without a coordinator.
 //! - If a participant dies before voting, the transaction aborts when the timeout elapses, if it has one.
 //! - If a participant dies after voting, it can recover its vote, the payload and the decision. They are stored until
 //!   it [acknowledges](TwoPhaseParticipant::done) the decision.

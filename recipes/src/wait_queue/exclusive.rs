@@ -38,7 +38,8 @@ pub(crate) struct AcquiredEphemeralNode {
 }
 
 impl EphemeralNodeClaimParams {
-    /// Like [`EphemeralNodeClaimParams::acquire`], but accepts an unbound client, and waits again after a session expiry.
+    /// Like [`EphemeralNodeClaimParams::acquire`], but accepts an unbound client, and waits again after a session
+    /// expiry.
     pub(crate) async fn acquire_across_sessions(
         &self,
         hold_options: HeldResourceOptions,

@@ -102,8 +102,9 @@ impl Client {
     /// Adds credentials to the client, such as `user:password` for the `digest` scheme.
     ///
     /// The credentials are resent after every reconnect, so this call waits through a connection loss instead of
-    /// failing. If the server rejects them, the client ends in [`SessionState::AuthFailed`](crate::client::SessionState::AuthFailed).
-    /// Later sessions use them too, even if the current session expires before this call completes.
+    /// failing. If the server rejects them, the client ends in
+    /// [`SessionState::AuthFailed`](crate::client::SessionState::AuthFailed). Later sessions use them too, even if the
+    /// current session expires before this call completes.
     pub fn add_auth(&self, scheme: &str, credentials: impl Into<Secret>) -> Call<()> {
         let credentials = credentials.into();
         let record = AuthPacket { kind: 0, scheme: scheme.to_owned(), auth: Some(credentials.clone()) };

@@ -157,7 +157,10 @@ impl DiskScrubber {
             if self.space.measure(&self.files.snap_dir).is_none_or(|space| space.usable() / 2 > bytes) {
                 directories.push(self.files.copy_aside(file, &name)?);
             } else {
-                tracing::warn!(file = %file.path.display(), "not enough disk space to keep a copy of the damaged snapshot");
+                tracing::warn!(
+                    file = %file.path.display(),
+                    "not enough disk space to keep a copy of the damaged snapshot"
+                );
             }
         }
         self.checkpoint(true)?;

@@ -176,7 +176,11 @@ impl Leader {
         // The learner votes again once it has the committed history. If its old ACKs still counted, a proposal could
         // commit that the next quorum does not have.
         if self.broadcast.withdraw_acks_after(learner.id, last) {
-            tracing::warn!(learner = learner.id, %last, "learner no longer reports transactions that it acknowledged; it has lost data or is asking for a snapshot");
+            tracing::warn!(
+                learner = learner.id,
+                %last,
+                "learner no longer reports transactions that it acknowledged; it has lost data or wants a snapshot"
+            );
         }
         if last == NO_HISTORY {
             // The learner asks for a snapshot, so its old tree no longer counts as evidence against the leader's.
