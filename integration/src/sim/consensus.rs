@@ -83,7 +83,7 @@ pub enum ConsensusSimEvent {
 
 /// The volatile state of a running member.
 #[derive(Debug)]
-pub struct SimZabMemberState {
+pub struct SimZabVolatileState {
     peer: ZabPeer,
     role: ZabRole,
     applied: Vec<EncodedTxn>,
@@ -102,7 +102,7 @@ pub struct SimZabMemberState {
 impl SimSpecificState for ConsensusSimState {
     type Bug = ConsensusBug;
     type Event = ConsensusSimEvent;
-    type Process = SimZabMemberState;
+    type Process = SimZabVolatileState;
     type Machine = ();
     type Oracle = ConsensusOracle;
     type Report = ConsensusSimReport;
@@ -153,7 +153,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         }
         let (applied, recovered) = member.disk.recover(RECENT_LOG_ENTRIES)?;
         member.config.next_ensemble = reconfig::last_config(&applied);
-        member.running = Some(SimZabMemberState {
+        member.running = Some(SimZabVolatileState {
             peer: ZabPeer::new(member.config.clone(), recovered, self.now_ms).map_err(|error| error.to_string())?,
             role: ZabRole::Looking,
             applied,
@@ -287,7 +287,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
 }
 
 impl SimWorld<ConsensusSimState> {
-    fn process(&mut self, at: SimMemberIndex) -> Option<&mut SimZabMemberState> {
+    fn process(&mut self, at: SimMemberIndex) -> Option<&mut SimZabVolatileState> {
         self.members[at].running.as_mut()
     }
 

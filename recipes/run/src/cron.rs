@@ -13,7 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::{RunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
 use crate::session::RunCliSession;
-use crate::signals::{Signals, is_shutdown};
+use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
 /// The number of signals that can wait to be forwarded to a run.
@@ -85,7 +85,11 @@ impl CronCliOptions {
     }
 }
 
-pub(crate) async fn cron(options: &CronCliOptions, session: &RunCliSession, signals: &mut Signals) -> SubcommandResult {
+pub(crate) async fn cron(
+    options: &CronCliOptions,
+    session: &RunCliSession,
+    signals: &mut ForwardedSignals,
+) -> SubcommandResult {
     let schedule = options.schedule()?.on(&session.client);
     let forwarded = broadcast::Sender::new(MAX_PENDING_SIGNALS);
     let (shutdown, mut requested) = watch::channel(());

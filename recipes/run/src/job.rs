@@ -17,7 +17,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::error::RunCliError;
 use crate::processes::ProcfsProcessList;
 use crate::session::CommandStopDeadline;
-use crate::signals::{Signals, is_shutdown};
+use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::watchdog::{ProcessGroupWatchdog, pid_of};
 
 /// The time between SIGTERM and SIGKILL for a command that is replaced, is cancelled or has timed out.
@@ -196,7 +196,7 @@ impl RunningCommand {
     }
 
     /// Forwards signals until the command exits. Cancel safe.
-    pub(crate) async fn forward_signals(&mut self, signals: &mut Signals) -> Result<ExitStatus, RunCliError> {
+    pub(crate) async fn forward_signals(&mut self, signals: &mut ForwardedSignals) -> Result<ExitStatus, RunCliError> {
         loop {
             tokio::select! {
                 biased;
@@ -210,7 +210,7 @@ impl RunningCommand {
     /// session may be about to expire or the lock is lost.
     pub(crate) async fn supervise(
         &mut self,
-        signals: &mut Signals,
+        signals: &mut ForwardedSignals,
         doubt: impl Future<Output = CommandStopDeadline>,
     ) -> Result<ChildCommandOutcome, RunCliError> {
         let doubt = tokio::select! {

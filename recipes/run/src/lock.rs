@@ -10,7 +10,7 @@ use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy,
 use crate::error::{EXIT_NOT_ACQUIRED, RunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
 use crate::session::RunCliSession;
-use crate::signals::Signals;
+use crate::signals::ForwardedSignals;
 use crate::values;
 
 /// The guard of any kind of lock.
@@ -98,7 +98,11 @@ impl LockCliOptions {
     }
 }
 
-pub(crate) async fn lock(options: &LockCliOptions, session: &RunCliSession, signals: &mut Signals) -> SubcommandResult {
+pub(crate) async fn lock(
+    options: &LockCliOptions,
+    session: &RunCliSession,
+    signals: &mut ForwardedSignals,
+) -> SubcommandResult {
     let guard = match signals.unless_interrupted(Box::pin(options.acquire(&session.client))).await? {
         Ok(Some(guard)) => guard,
         Ok(None) => return Ok(options.give_up(&format!("{} is held by another process", options.path))),
@@ -118,7 +122,7 @@ pub(crate) async fn lock(options: &LockCliOptions, session: &RunCliSession, sign
 pub(crate) async fn leader(
     options: &LeaderCliOptions,
     session: &RunCliSession,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let id = options.id.clone().unwrap_or_else(values::process_name);
     loop {
@@ -142,7 +146,7 @@ async fn run_holding(
     path: &str,
     command: &ChildCommandLine,
     session: &RunCliSession,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> Result<ChildCommandOutcome, RunCliError> {
     let confirmed = async {
         tokio::select! {

@@ -10,7 +10,7 @@ use tracing_subscriber::EnvFilter;
 
 use crate::error::{RunCliError, SubcommandResult};
 use crate::session::{ConnectCliOptions, RunCliSession};
-use crate::signals::Signals;
+use crate::signals::ForwardedSignals;
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
 
 const LOG_VARIABLE: &str = "MENAGERIE_LOG";
@@ -179,7 +179,7 @@ fn try_run() -> SubcommandResult {
 }
 
 async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
-    let mut signals = Signals::install()?;
+    let mut signals = ForwardedSignals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
     signals.reraise_sigint(outcome.as_ref().map_or_else(RunCliError::exit_code, |code| *code));
     outcome
@@ -188,7 +188,7 @@ async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOption
 async fn connect_and_serve(
     command: &LongRunningSubcommand,
     connect: &ConnectCliOptions,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     // These subcommands may not start their command for days, so report a mistyped one now.
     match command {

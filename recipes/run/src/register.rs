@@ -11,7 +11,7 @@ use tokio::time::{sleep, timeout};
 use crate::error::{SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, RunningCommand};
 use crate::session::RunCliSession;
-use crate::signals::{Signals, is_shutdown};
+use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
@@ -86,7 +86,7 @@ async fn wait_for_port(address: &str, port: u16) {
 pub(crate) async fn register(
     options: &RegisterServiceOptions,
     session: &RunCliSession,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut job = RunningCommand::start(options.command.build()).await?;
     let (mut registering, mut registration) = (Box::pin(options.register(session)), None);

@@ -20,12 +20,12 @@ pub(crate) fn is_shutdown(signal: Signal) -> bool {
     [Signal::INT, Signal::QUIT, Signal::TERM].contains(&signal)
 }
 
-pub(crate) struct Signals {
+pub(crate) struct ForwardedSignals {
     receivers: Vec<(Signal, unix::Signal)>,
     has_received_sigint: bool,
 }
 
-impl Signals {
+impl ForwardedSignals {
     /// Installs the handlers, for the rest of the process's life.
     ///
     /// On Linux, a signal that this process inherited as ignored, as under `nohup`, gets no handler, so it stays
@@ -37,7 +37,7 @@ impl Signals {
             drop(catch(signal)?);
         }
         let receivers = FORWARDED.into_iter().filter(is_handled).map(|signal| Ok((signal, catch(signal)?)));
-        Ok(Signals { receivers: receivers.collect::<Result<_, RunCliError>>()?, has_received_sigint: false })
+        Ok(ForwardedSignals { receivers: receivers.collect::<Result<_, RunCliError>>()?, has_received_sigint: false })
     }
 
     /// Waits for the next signal. Cancel safe.
@@ -74,7 +74,7 @@ impl Signals {
         }
     }
 
-    /// Runs `work`, and cancels it if an [interrupt](Signals::interrupt) arrives first.
+    /// Runs `work`, and cancels it if an [interrupt](ForwardedSignals::interrupt) arrives first.
     pub(crate) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Result<T, RunCliError> {
         tokio::select! {
             biased;

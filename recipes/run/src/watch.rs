@@ -11,7 +11,7 @@ use menagerie_recipes::{Bytes, Error};
 use crate::error::{RunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, feed_until};
 use crate::session::RunCliSession;
-use crate::signals::Signals;
+use crate::signals::ForwardedSignals;
 use crate::values;
 
 /// The options of `watch`.
@@ -32,7 +32,7 @@ pub(crate) struct WatchCliOptions {
 pub(crate) async fn watch(
     options: &WatchCliOptions,
     session: &RunCliSession,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let builder = CacheBuilder::<Bytes>::new(&options.path, Raw).on(&session.client);
     let builder = if options.recursive { builder } else { builder.depth(0) };
@@ -76,7 +76,7 @@ fn check_event(event: Result<CacheEvent<Bytes>, Error>, root: &str) -> Result<()
 async fn run_once(
     options: &WatchCliOptions,
     snapshot: &CacheSnapshot<Bytes>,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> Result<Option<u8>, RunCliError> {
     let node = snapshot.get(&options.path);
     let version = node.map(|node| node.stat.version.to_string()).unwrap_or_default();

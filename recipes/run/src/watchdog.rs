@@ -14,7 +14,7 @@ use tokio::process::{Child, Command};
 
 use crate::error::{RunCliError, SubcommandResult};
 use crate::processes::ProcfsProcessList;
-use crate::signals::Signals;
+use crate::signals::ForwardedSignals;
 
 /// The first argument of a watchdog process.
 pub(crate) const ARGUMENT: &str = "--watchdog";
@@ -60,7 +60,7 @@ pub(crate) fn run() -> SubcommandResult {
     if process::getpgrp() != process::getpid() {
         return Err(RunCliError::usage(format_args!("{ARGUMENT} is for internal use")));
     }
-    let _forwarded = Signals::install()?;
+    let _forwarded = ForwardedSignals::install()?;
     io::stdout().write_all(b"\n").map_err(RunCliError::io("notify the runner"))?;
     let mut command = String::new();
     // Block until the runner closes the pipe or dies. A read error is treated in the same way.

@@ -18,7 +18,7 @@ use tokio::time::{Instant, sleep};
 use crate::error::{RunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
 use crate::session::RunCliSession;
-use crate::signals::Signals;
+use crate::signals::ForwardedSignals;
 use crate::tasks::JobQueueCliOptions;
 use crate::values;
 
@@ -56,7 +56,7 @@ pub(crate) struct WorkerCliOptions {
 pub(crate) async fn master(
     cluster: &JobQueueCliOptions,
     session: &RunCliSession,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let (shutdown, requested) = oneshot::channel();
     let master = Master::new().on(&session.client).root(&cluster.root);
@@ -66,7 +66,7 @@ pub(crate) async fn master(
 pub(crate) async fn worker(
     options: &WorkerCliOptions,
     session: &RunCliSession,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
     if let Some(name) = &options.name {
@@ -105,7 +105,7 @@ pub(crate) async fn worker(
 async fn run_until_signal(
     mut service: LocalBoxFuture<'_, Result<(), Error>>,
     shutdown: oneshot::Sender<()>,
-    signals: &mut Signals,
+    signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     if let Ok(ended) = signals.unless_interrupted(&mut service).await {
         ended?;

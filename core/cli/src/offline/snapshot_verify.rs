@@ -7,7 +7,7 @@ use menagerie_core::storage::{Error, RecoveredData, StorageRecoveryOptions, log_
 use serde_json::json;
 
 use super::options::SnapshotVerifyOptions;
-use super::source::{self, SelectedSnapshot};
+use super::source::{self, CliSelectedSnapshotFile};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render};
 use crate::text::hex;
 
@@ -25,7 +25,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotVerifyOpt
 fn verify(
     tool: &mut OfflineToolContext<'_>,
     options: &SnapshotVerifyOptions,
-    snapshot: &SelectedSnapshot,
+    snapshot: &CliSelectedSnapshotFile,
 ) -> OfflineToolResult {
     let path = &snapshot.file.path;
     let log_dir = match (options.replay, &options.logs) {
@@ -71,7 +71,7 @@ fn verify(
     Ok(is_intact)
 }
 
-fn print_damage(out: &mut dyn Write, snapshot: &SelectedSnapshot, error: &Error, json: bool) -> io::Result<()> {
+fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: &Error, json: bool) -> io::Result<()> {
     if json {
         let object = json!({
             "file": snapshot.name(),
@@ -87,7 +87,7 @@ fn print_damage(out: &mut dyn Write, snapshot: &SelectedSnapshot, error: &Error,
 
 fn print_text(
     out: &mut dyn Write,
-    snapshot: &SelectedSnapshot,
+    snapshot: &CliSelectedSnapshotFile,
     recovered: &RecoveredData,
     is_intact: bool,
 ) -> io::Result<()> {
@@ -155,7 +155,7 @@ fn print_text(
 
 fn print_json(
     out: &mut dyn Write,
-    snapshot: &SelectedSnapshot,
+    snapshot: &CliSelectedSnapshotFile,
     recovered: &RecoveredData,
     is_intact: bool,
 ) -> io::Result<()> {

@@ -41,19 +41,19 @@ fn first_zxid(path: &Path) -> Option<u64> {
 }
 
 /// Returns the snapshot file `argument`, or all snapshots in that directory, oldest first.
-pub(super) fn snapshots(disk: &dyn Disk, argument: &Path) -> Result<Vec<SelectedSnapshot>, OfflineToolError> {
+pub(super) fn snapshots(disk: &dyn Disk, argument: &Path) -> Result<Vec<CliSelectedSnapshotFile>, OfflineToolError> {
     let Some(dir) = directory(disk, argument)? else {
-        return Ok(vec![SelectedSnapshot::of_path(argument)]);
+        return Ok(vec![CliSelectedSnapshotFile::of_path(argument)]);
     };
     let found = storage::snapshot_files(disk, &dir)?;
     if found.is_empty() {
         return Err(no_files_error(&dir, "snapshot.<zxid>"));
     }
-    Ok(found.into_iter().map(|file| SelectedSnapshot { file, name_has_zxid: true }).collect())
+    Ok(found.into_iter().map(|file| CliSelectedSnapshotFile { file, name_has_zxid: true }).collect())
 }
 
 /// Returns the snapshot file `argument`, or the newest snapshot in that directory.
-pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<SelectedSnapshot, OfflineToolError> {
+pub(super) fn snapshot(disk: &dyn Disk, argument: &Path) -> Result<CliSelectedSnapshotFile, OfflineToolError> {
     snapshots(disk, argument)?.pop().ok_or_else(|| no_files_error(argument, "snapshot.<zxid>"))
 }
 
@@ -88,17 +88,17 @@ pub(super) fn parent_dir(file: &Path) -> &Path {
 /// A snapshot file that a command-line argument selects. If the file was named directly, its name need not contain a
 /// zxid.
 #[derive(Debug)]
-pub(super) struct SelectedSnapshot {
+pub(super) struct CliSelectedSnapshotFile {
     pub(super) file: SnapshotFile,
     pub(super) name_has_zxid: bool,
 }
 
-impl SelectedSnapshot {
+impl CliSelectedSnapshotFile {
     fn of_path(path: &Path) -> Self {
         let file = SnapshotFile::from_path(path);
         let name_has_zxid = file.is_some();
         let unnamed = || SnapshotFile { zxid: Zxid::ZERO, path: path.to_owned(), compression: None };
-        SelectedSnapshot { file: file.unwrap_or_else(unnamed), name_has_zxid }
+        CliSelectedSnapshotFile { file: file.unwrap_or_else(unnamed), name_has_zxid }
     }
 
     /// Returns the snapshot's file name.

@@ -10,7 +10,8 @@
 use bytes::{Bytes, BytesMut};
 
 use super::request::{
-    CallResponder, ClientSessionElapsedTime, ClientWatchSink, EmptyRecord, SessionControlRequestKind, UnsentRequest,
+    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind,
+    UnsentRequest,
 };
 use super::{ClientSession, ConnectionState, SessionOrigin};
 use crate::client::SessionState;
@@ -34,7 +35,7 @@ impl<T> SessionClosingState<T> {
     }
 }
 
-impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     pub(super) fn close(&mut self, now: ClientSessionElapsedTime, responder: Option<T>) {
         if self.state.is_session_over() {
             return self.complete(responder, Ok(Bytes::new()));

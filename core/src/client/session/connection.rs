@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::closing::close_request;
 use super::outage::OutageState;
-use super::request::{CallResponder, ClientSessionElapsedTime, ClientWatchSink, SessionControlRequestKind};
+use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, SessionControlRequestKind};
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
@@ -38,7 +38,7 @@ const NEW_SESSION_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// minority of the hosts to give the handshake timeout per host.
 const RECONNECT_HANDSHAKE_BUDGET: Duration = Duration::from_millis(800);
 
-impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Sends the connect request on the first connection that opens. The SASL exchange, if any, runs after the
     /// handshake.
     pub(in crate::client) fn on_connected(

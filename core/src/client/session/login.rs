@@ -1,6 +1,6 @@
 //! SASL authentication, which runs on every connection before any other request. Tokens are opaque to the session.
 
-use super::request::{CallResponder, ClientSessionElapsedTime, ClientWatchSink, encode_frame};
+use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, encode_frame};
 use super::{ClientSession, ConnectionState};
 use crate::client::SessionState;
 use crate::client::net::login::SaslExchange;
@@ -18,7 +18,7 @@ pub(super) struct SaslLoginState {
     read_only: bool,
 }
 
-impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Starts SASL authentication if it is configured. Otherwise marks the session as connected.
     pub(super) fn log_in(
         &mut self,

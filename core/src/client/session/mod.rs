@@ -54,7 +54,7 @@ use closing::SessionClosingState;
 use login::SaslLoginState;
 use pending::ClientRequestQueue;
 use request::{
-    CallResponder, ClientSessionElapsedTime, ClientWatchSink, EmptyRecord, RawCallResult, SessionCommand,
+    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand,
     SessionControlRequestKind, UnsentRequest, WatchRequest, append_frame, encode_frame,
 };
 use watch_table::{ClientWatchTable, UnneededServerWatch, WatchRegistrationOutcome};
@@ -252,7 +252,7 @@ struct PendingReservedXidRequests {
     auths: VecDeque<(ClientSessionElapsedTime, usize)>,
 }
 
-impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Creates a session and starts connecting to the first host, after the configured delay.
     pub(super) fn new(config: SessionConfig, now: ClientSessionElapsedTime) -> Self {
         let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed, last_zxid, delay } = config;
@@ -447,7 +447,7 @@ impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
     }
 }
 
-impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     fn submit(&mut self, request: UnsentRequest<T, W>) {
         if self.is_ended() || self.closing.is_some() {
             let cause =

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use super::request::{CallResponder, ClientSessionElapsedTime, ClientWatchSink};
+use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
 use super::warning_schedule::WarningBackoff;
 use super::{ClientSession, SessionOutput};
 use crate::client::net::four_letter::ServingState;
@@ -40,7 +40,7 @@ impl OutageState {
     }
 }
 
-impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Starts `srvr` probes and emits an outage warning, if either is due.
     pub(super) fn check_outage(&mut self, now: ClientSessionElapsedTime) {
         let Some(outage) = &mut self.outage else { return };

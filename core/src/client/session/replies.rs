@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 
 use super::pending::OutstandingRequest;
 use super::request::{
-    CallResponder, ClientSessionElapsedTime, ClientWatchSink, RawCallResult, SessionControlRequestKind, WatchKind,
+    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, RawCallResult, SessionControlRequestKind, WatchKind,
 };
 use super::watch_table::WatchRegistrationOutcome;
 use super::{ClientSession, ConnectionState};
@@ -19,7 +19,7 @@ use crate::wire::{ErrorCode, Zxid, frame};
 /// children.
 const MAX_REPLY_BYTES: usize = 256 * 1024 * 1024;
 
-impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Processes all complete frames in `input` and leaves any partial frame there.
     pub(in crate::client) fn on_data(&mut self, now: ClientSessionElapsedTime, input: &mut BytesMut) {
         if let ConnectionState::Up { last_received, .. } = &mut self.connection_state {

@@ -34,7 +34,7 @@ pub(crate) trait CallResponder {
 }
 
 /// The destination of a watch's events. Clones deliver to the same destination.
-pub(crate) trait ClientWatchSink: Clone {
+pub(crate) trait ApplicationWatchSink: Clone {
     /// Returns whether the application has dropped the watch.
     fn is_abandoned(&self) -> bool;
     /// Delivers an event.

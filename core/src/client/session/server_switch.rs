@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use super::request::{CallResponder, ClientSessionElapsedTime, ClientWatchSink};
+use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
 use super::{ClientSession, ConnectionState, SessionOutput};
 use crate::wire::HostPort;
 
@@ -56,7 +56,7 @@ impl ReadWriteServerSearch {
     }
 }
 
-impl<T: CallResponder, W: ClientWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Handles the result of the last [`SessionOutput::ProbeWritable`].
     pub(in crate::client) fn on_writable_probe(&mut self, now: ClientSessionElapsedTime, is_writable: bool) {
         let hosts = self.hosts.len();

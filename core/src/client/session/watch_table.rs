@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::request::{ClientWatchSink, WatchId, WatchKind, WatchRequest};
+use super::request::{ApplicationWatchSink, WatchId, WatchKind, WatchRequest};
 use crate::client::event::WatchedEventKind;
 use crate::wire::{WatcherKind, path};
 
@@ -73,7 +73,7 @@ pub(crate) enum SetWatchesList {
     PersistentRecursive,
 }
 
-impl<W: ClientWatchSink> ClientWatchTable<W> {
+impl<W: ApplicationWatchSink> ClientWatchTable<W> {
     pub(crate) fn new() -> Self {
         ClientWatchTable { nodes: BTreeMap::new(), recursive: 0 }
     }
@@ -288,7 +288,7 @@ mod tests {
     #[derive(Debug, Clone, PartialEq, Eq)]
     struct NumberedWatchSink(u64);
 
-    impl ClientWatchSink for NumberedWatchSink {
+    impl ApplicationWatchSink for NumberedWatchSink {
         fn is_abandoned(&self) -> bool {
             self.0 % 2 == 1
         }

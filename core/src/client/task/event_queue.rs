@@ -5,7 +5,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Waker};
 
 use crate::client::event::{WatchedEvent, WatchedEventKind};
-use crate::client::session::request::ClientWatchSink;
+use crate::client::session::request::ApplicationWatchSink;
 
 /// Maximum number of buffered events per persistent watch. On overflow, the buffer is replaced by one
 /// [`WatchedEventKind::Resynced`], so a slow consumer uses bounded memory and learns that it missed events.
@@ -61,7 +61,7 @@ impl WatchEventQueue {
     }
 }
 
-impl ClientWatchSink for std::sync::Arc<WatchEventQueue> {
+impl ApplicationWatchSink for std::sync::Arc<WatchEventQueue> {
     fn is_abandoned(&self) -> bool {
         self.lock().abandoned
     }

@@ -22,7 +22,7 @@ use crate::client::SessionState;
 use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
-use crate::client::session::request::{CallResponder, ClientSessionElapsedTime, ClientWatchSink};
+use crate::client::session::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
 use crate::client::session::{ClientSession, SessionOutput, SessionStateSnapshot};
 use crate::wire::HostPort;
 

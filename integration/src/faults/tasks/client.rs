@@ -17,7 +17,7 @@ use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{TaskClient, TaskHandle, TaskResults, TaskStatus};
 use tokio::time::{interval, sleep};
 
-use super::check::{ChaosTask, ChaosTaskBehavior, ChaosTaskHistory, MAX_ATTEMPTS, TaskChaosLedger};
+use super::check::{ChaosTask, ChaosTaskBehavior, MAX_ATTEMPTS, SingleTaskChaosHistory, TaskChaosLedger};
 use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
 
@@ -127,7 +127,7 @@ impl TaskChaosClient {
         self.collect(&tasks, results, false).await
     }
 
-    async fn run_one(&self, task: ChaosTask, log: ChaosTaskHistory) -> TestResult {
+    async fn run_one(&self, task: ChaosTask, log: SingleTaskChaosHistory) -> TestResult {
         let handle = match log.name {
             Some(name) => self.tasks.attach::<ChaosTask>(name).await?,
             None => self.submit(task).await?,

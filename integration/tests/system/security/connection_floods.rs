@@ -51,7 +51,7 @@ async fn tls_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
         builder = builder.set_for(id, "secureClientPort", &port.to_string());
     }
     let tls = TlsConfig::trusting(&trust).identity(authority.key_store("alice")?);
-    let mut flooded = FloodedEnsemble::start(builder)?;
+    let mut flooded = ConnectionFloodFixture::start(builder)?;
     for id in flooded.survivors.clone() {
         // The first byte of a TLS handshake.
         flooded.flood(secure_ports[id as usize - 1], &Bytes::from_static(&[0x16]));
@@ -66,7 +66,7 @@ async fn sasl_ensemble_fails_over_while_every_port_is_flooded() -> TestResult {
     let builder = ProcessEnsembleBuilder::three(&limited_server(OPEN_FILES, OPEN_FILES)?)?.set_all(QUORUM_SASL);
     let builder =
         builder.set_all(&[(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER, ("sessionRequireClientSASLAuth", "true")]);
-    let flooded = FloodedEnsemble::start(builder)?;
+    let flooded = ConnectionFloodFixture::start(builder)?;
     let client = Client::builder().hosts(flooded.ensemble.connect_string_of(&flooded.survivors));
     // Half of the connections to the client port open a session, and never log in.
     flooded.fail_over("SASL", &frame::encode(&connect_request(60_000)), client.sasl("bob", "bob-secret")).await
@@ -137,7 +137,7 @@ fn limited_server(soft: u64, hard: u64) -> io::Result<ServerSoftware> {
 }
 
 /// Three members, and an anonymous peer that holds connections to the two followers.
-struct FloodedEnsemble {
+struct ConnectionFloodFixture {
     ensemble: ProcessEnsemble,
     leader: i64,
     survivors: Vec<i64>,
@@ -149,7 +149,7 @@ struct FloodedEnsemble {
     connected: Arc<AtomicUsize>,
 }
 
-impl FloodedEnsemble {
+impl ConnectionFloodFixture {
     fn start(builder: ProcessEnsembleBuilder) -> TestResult<Self> {
         let mut limit = rustix::process::getrlimit(rustix::process::Resource::Nofile);
         limit.current = limit.maximum;
@@ -175,7 +175,7 @@ impl FloodedEnsemble {
         let leader = block_in_place(|| ensemble.wait_for_leader())?;
         let survivors = ensemble.ids().into_iter().filter(|id| *id != leader).collect();
         let (flood, connected) = (JoinSet::new(), Arc::default());
-        Ok(FloodedEnsemble { ensemble, leader, survivors, http_ports, flood, connected })
+        Ok(ConnectionFloodFixture { ensemble, leader, survivors, http_ports, flood, connected })
     }
 
     /// Opens `FLOOD_CONNECTIONS` connections to `port`. Every second one sends `first_bytes`, and then all are silent.

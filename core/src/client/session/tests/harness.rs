@@ -14,7 +14,7 @@ use crate::client::net::four_letter::ServingState;
 use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::{
-    CallResponder, ClientSessionElapsedTime, ClientWatchSink, EmptyRecord, RawCallResult, SessionCommand,
+    ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand,
     UnsentRequest, WatchId, WatchKind, WatchRequest,
 };
 use crate::client::{HostConnectFailure, SessionCredentials, SessionState};
@@ -86,7 +86,7 @@ impl TestWatch {
     }
 }
 
-impl ClientWatchSink for TestWatch {
+impl ApplicationWatchSink for TestWatch {
     fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }

@@ -17,7 +17,7 @@ use serde_json::json;
 
 use super::access;
 use super::output::{AdminError, block_on, blocking, success};
-use super::transfers::{BackupTransferGuard, BackupTransferLock, SnapshotTransferTempDir, failed_at, parameter};
+use super::transfers::{BackupRestoreTempDir, BackupTransferGuard, BackupTransferLock, failed_at, parameter};
 use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
@@ -159,7 +159,7 @@ fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup
 
 fn receive_backup(context: &ServerContext, request: &mut HttpRequest) -> Result<Backup, AdminError> {
     let allow_fuzzy = parameter(request, "allow_fuzzy", false)?;
-    let scratch = SnapshotTransferTempDir::new(context)?;
+    let scratch = BackupRestoreTempDir::new(context)?;
     let path = scratch.0.join("upload");
     save_upload(request, &path)?;
     let read = Backup::read(disk().as_ref(), &path, context.config.max_entry_bytes(), fastrand::u64(..), allow_fuzzy);

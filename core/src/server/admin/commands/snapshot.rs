@@ -16,7 +16,7 @@ use tokio::sync::mpsc;
 
 use super::access;
 use super::output::{AdminError, blocking, success};
-use super::transfers::{BackupTransferGuard, BackupTransferLock, SnapshotTransferTempDir, failed_at, parameter};
+use super::transfers::{BackupRestoreTempDir, BackupTransferGuard, BackupTransferLock, failed_at, parameter};
 use crate::server::admin::request::HttpRequest;
 use crate::server::admin::response::{HttpResponse, HttpResponseBody, response};
 use crate::server::config::directories::disk;
@@ -98,7 +98,7 @@ fn take_snapshot(
     mut guard: BackupTransferGuard,
     is_streamed: bool,
 ) -> Result<HttpResponse, AdminError> {
-    let scratch = SnapshotTransferTempDir::new(context)?;
+    let scratch = BackupRestoreTempDir::new(context)?;
     let written = exact_state(context)?.write(disk().as_ref(), &scratch.0, true).map_err(AdminError::failed)?;
     guard.last_snapshot_ms = Some(context.clock.monotonic_ms());
     tracing::info!(zxid = %written.zxid, bytes = written.bytes, "backup taken");

@@ -32,14 +32,14 @@ impl BackupTransferLock {
 }
 
 /// Temporary directory for one transfer, removed on drop. The next transfer removes any files left by a crash.
-pub(super) struct SnapshotTransferTempDir(pub(super) PathBuf);
+pub(super) struct BackupRestoreTempDir(pub(super) PathBuf);
 
-impl SnapshotTransferTempDir {
+impl BackupRestoreTempDir {
     /// Creates the empty scratch directory, removing any leftover one. Blocks on file I/O.
     pub(super) fn new(context: &ServerContext) -> Result<Self, AdminError> {
         let dir = context.snapshot_dir.join("transfer");
         remove(&dir).and_then(|()| disk().create_dir_all(&dir)).map_err(failed_at(&dir))?;
-        Ok(SnapshotTransferTempDir(dir))
+        Ok(BackupRestoreTempDir(dir))
     }
 
     /// Renames the directory to `dir`, replacing any existing one.
@@ -48,7 +48,7 @@ impl SnapshotTransferTempDir {
     }
 }
 
-impl Drop for SnapshotTransferTempDir {
+impl Drop for BackupRestoreTempDir {
     fn drop(&mut self) {
         // If the removal fails, the next transfer retries it and reports the error.
         let _ = remove(&self.0);

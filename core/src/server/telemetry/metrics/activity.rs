@@ -67,7 +67,7 @@ struct ActivitySamplingSettings {
 #[derive(Debug, Default)]
 pub(crate) struct ActivitySampleBuffer {
     pub(crate) messages: Vec<SampledClientMessage>,
-    pub(crate) triggers: Vec<WatchTriggerSample>,
+    pub(crate) triggers: Vec<SampledWatchTriggeringChange>,
     pub(crate) slowest: Option<SlowRequestSample>,
     /// For each class, the number of samples, and an estimate of their number if every message were sampled.
     taken: [(usize, u64); CLASSES],
@@ -86,7 +86,7 @@ pub(crate) struct SampledClientMessage {
 
 /// A sampled change that fired watches on this member.
 #[derive(Debug)]
-pub(crate) struct WatchTriggerSample {
+pub(crate) struct SampledWatchTriggeringChange {
     /// The session that made the change. It may be connected to another member.
     pub(crate) session: i64,
     pub(crate) path: BoundedZnodePath,
@@ -158,7 +158,7 @@ impl RequestActivityMetrics {
         if let Some(weight) = self.draw(ActivitySamplingClass::Trigger, watchers / 2, fastrand::u32(..)) {
             let path = BoundedZnodePath::new(path.as_bytes());
             if let Some(mut buffer) = self.admit(ActivitySamplingClass::Trigger) {
-                buffer.triggers.push(WatchTriggerSample { session, path, weight: weight * watchers as u64 });
+                buffer.triggers.push(SampledWatchTriggeringChange { session, path, weight: weight * watchers as u64 });
             }
         }
     }
