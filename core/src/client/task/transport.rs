@@ -302,6 +302,8 @@ impl SessionDriver {
         {
             let now = self.now();
             self.session.transmit(now, &mut self.out);
+            // Publish before writing, so that a request that the server has received is never reported as queued.
+            self.publish();
         }
     }
 
