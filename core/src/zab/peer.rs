@@ -417,7 +417,7 @@ impl ZabPeer {
                 leader.record_activity(&self.core, now_ms, link);
             }
             (ZabRoleState::Leading(leader), ZabInput::Flushed { link }) => {
-                leader.on_flushed(&mut self.core, now_ms, link)
+                leader.on_flushed(&mut self.core, now_ms, link);
             }
             (ZabRoleState::Learning(learner), ZabInput::SnapshotReceived { link }) => {
                 learner.snapshot_received(&mut self.core, link)?;
@@ -451,7 +451,7 @@ impl ZabPeer {
                 leader.request_read(&mut self.core, ReadIndexRequest::Probe(None));
             }
             (ZabRoleState::Leading(leader), ZabInput::TransferLeadership { to }) => {
-                leader.begin_transfer(&self.core, to)
+                leader.begin_transfer(&self.core, to);
             }
             (ZabRoleState::Learning(learner), ZabInput::Probe) => learner.probe(&mut self.core),
             (ZabRoleState::Learning(_), ZabInput::FallenBehind) => return Err(RoleExitReason::FallenBehind),
@@ -508,7 +508,7 @@ impl ZabPeer {
             ZabRoleState::Looking => {}
             ZabRoleState::Leading(leader) => leader.on_digest_vote(&mut self.core, None, zxid, vote),
             ZabRoleState::Learning(learner) => {
-                learner.send_digest(&mut self.core, zxid, TreeDigestMessage::Report(vote))
+                learner.send_digest(&mut self.core, zxid, TreeDigestMessage::Report(vote));
             }
         }
     }

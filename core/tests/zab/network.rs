@@ -216,7 +216,7 @@ impl TestNetwork {
                 }
             }
             ZabOutput::Connect { leader } => {
-                self.enqueue(TestFifoChannelId::Dial(id, leader), TestNetworkEvent::Dialled)
+                self.enqueue(TestFifoChannelId::Dial(id, leader), TestNetworkEvent::Dialled);
             }
             ZabOutput::Send { link, packet } => {
                 self.enqueue(

@@ -196,7 +196,7 @@ impl<'a> AssignmentInbox<'a> {
             (WatchedEventKind::NodeDeleted, Some(task)) if !self.entries.contains_key(task) => {}
             // The event may be older than the last read, so read again to get the current state.
             (WatchedEventKind::NodeCreated | WatchedEventKind::NodeDeleted, Some(task)) => {
-                self.stale.extend([task.to_owned()])
+                self.stale.extend([task.to_owned()]);
             }
             // The inbox was deleted, events were missed, or the session has ended, which the listing then reports.
             _ => self.needs_listing = true,

@@ -93,7 +93,7 @@ impl GroupCommitWorkload {
             match asks.then(|| policy.hold_until(counts, fsync, start + Duration::from_micros(now))).flatten() {
                 Some(_) if event == GroupCommitSimEvent::Deadline => {}
                 Some(deadline) => {
-                    events.push(Reverse(((deadline - start).as_micros() as u64, GroupCommitSimEvent::Deadline)))
+                    events.push(Reverse(((deadline - start).as_micros() as u64, GroupCommitSimEvent::Deadline)));
                 }
                 None => {
                     queued += held.len();
