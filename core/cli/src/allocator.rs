@@ -11,9 +11,12 @@ use std::time::{Duration, Instant};
 
 /// The shortest interval between two trims.
 const MIN_TRIM_INTERVAL: Duration = Duration::from_secs(5);
-/// The minimum ratio of the pause after a trim to the trim's duration. A trim locks each arena in turn, which can delay
+/// The longest interval between two trims. A trim's duration includes any time in which its thread was not scheduled,
+/// so without this limit a short stall of the machine would suspend trimming for a long time.
+const MAX_TRIM_INTERVAL: Duration = Duration::from_secs(30);
+/// The ratio of the pause after a trim to the trim's duration. A trim locks each arena in turn, which can delay
 /// requests, and takes longer if the heap is fragmented.
-const MIN_PAUSE_RATIO: u32 = 200;
+const PAUSE_RATIO: u32 = 200;
 /// The value of both `mallopt` thresholds: the free space at the end of an arena above which `free` shrinks the arena,
 /// and the size from which an allocation gets its own mapping. It exceeds the default `jute.maxbuffer`, so a large
 /// request needs no system call for its buffer.
@@ -47,6 +50,6 @@ fn trim_forever() {
     loop {
         let started = Instant::now();
         malloc_trim(0);
-        thread::sleep(MIN_TRIM_INTERVAL.max(started.elapsed() * MIN_PAUSE_RATIO));
+        thread::sleep((started.elapsed() * PAUSE_RATIO).clamp(MIN_TRIM_INTERVAL, MAX_TRIM_INTERVAL));
     }
 }
