@@ -1,9 +1,8 @@
 //! The `config` and `reconfig` commands, which read and change the ensemble's membership.
 
-use std::net::IpAddr;
-
-use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig};
-use menagerie_core::wire::{HostPort, Stat};
+use menagerie_core::inspect::activity::MemberClientAddresses;
+use menagerie_core::wire::Stat;
+use menagerie_core::wire::ensemble::EnsembleConfig;
 use serde_json::json;
 
 use super::super::command::ReconfigArgs;
@@ -71,20 +70,13 @@ fn config_json(text: &str, stat: bool, node: &Stat, out: OutputWriter<'_>) -> Re
     let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));
     let members: serde_json::Map<_, _> = members.collect();
     let version = format!("{:x}", ensemble.version);
-    let hosts: Vec<_> = ensemble.members.values().filter_map(connectable_client_address).collect();
+    let addresses = MemberClientAddresses::list(&ensemble, None, None, None);
+    let hosts: Vec<_> = addresses.into_iter().filter_map(|member| member.client).collect();
     let mut config = json!({ "version": version, "servers": members, "clientHosts": hosts });
     if stat {
         config["stat"] = json!(StatJson::from(node));
     }
     Ok(ShellOutputSettings::json(out, &config)?)
-}
-
-/// Returns the member's client address, with the member's own host in place of a wildcard address.
-fn connectable_client_address(member: &ConfiguredMember) -> Option<String> {
-    let client = member.client.as_ref()?;
-    let is_wildcard = client.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
-    let host = if is_wildcard { &member.addresses.first()?.host } else { &client.host };
-    Some(HostPort { host: host.clone(), port: client.port }.to_string())
 }
 
 fn parse(text: &str) -> Result<EnsembleConfig, ShellExecutionError> {
