@@ -285,18 +285,6 @@ fn rollback_reports_settings_that_zookeeper_does_not_read() {
         ("tickTime=0x7d0", 1, "tickTime=0x7d0: "),
         ("jute.maxbuffer=4000000", 0, "-Djute.maxbuffer=4000000"),
         ("autopurge.purgeInterval=1d\nautopurge.purgeInterval=24", 0, "No blockers"),
-    ] {
-        let home = tempfile::tempdir().unwrap();
-        let file = stub_ensemble(home.path(), &format!("4lw.commands.whitelist=*\n{setting}"), |_, text| text);
-        let (code, output) = run_migrate(&file, &["--back"]);
-        assert!(code == Some(expected_code) && output.contains(expected), "{setting}: {output}");
-    }
-}
-
-/// Regression test: Menagerie ignores `jvm.pause.*`, so `--back` accepted values with which ZooKeeper does not start.
-#[test]
-fn rollback_checks_the_values_of_the_pause_monitor() {
-    for (setting, expected_code, expected) in [
         ("jvm.pause.sleep.time.ms=0x1f4", 1, "jvm.pause.sleep.time.ms=0x1f4: "),
         ("jvm.pause.monitor=yes", 1, "jvm.pause.monitor=yes: "),
         ("jvm.pause.monitor=TRUE\njvm.pause.warn-threshold.ms=3000000000", 0, "No blockers"),
