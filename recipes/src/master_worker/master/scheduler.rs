@@ -293,7 +293,7 @@ impl<'a> MasterTaskScheduler<'a> {
 
     fn defer(&mut self, task: &SharedTaskName, error: &Error) {
         if !self.retried.contains(task) {
-            warn!(%task, %error, "server rejected a request for a task; skipping the task and retrying every second");
+            warn!(%task, %error, "server rejected a request for a task; skipping the task and retrying it later");
         }
         self.deferred.insert(Arc::clone(task));
     }
