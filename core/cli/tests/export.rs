@@ -306,3 +306,25 @@ async fn import_and_copy_explain_a_missing_permission() {
         assert!(message.contains(expected) && message.contains("`addauth` adds credentials"), "{args}: {message}");
     }
 }
+
+/// Regression test: `import` mistook an existing ACL for its own temporary one, and replaced it without `-o`.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_keeps_an_existing_acl_for_its_own_address() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for args in [
+        "create /a",
+        "create /a/open",
+        "create /a/changed old world:anyone:rwa",
+        "export /a a.jsonl",
+        "set /a/changed new",
+        "setAcl /a/open ip:127.0.0.1:cdrwa",
+        "setAcl /a/changed ip:127.0.0.1:cdrwa",
+    ] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    assert_exit_code(&server, home.path(), "import a.jsonl", 1);
+    for args in ["getAcl /a/open", "getAcl /a/changed"] {
+        let output = checked_output(&server, home.path(), args, 0);
+        assert!(String::from_utf8_lossy(&output.stdout).contains("127.0.0.1"), "{args}: {output:?}");
+    }
+}

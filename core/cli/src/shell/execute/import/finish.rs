@@ -72,7 +72,10 @@ impl ImportJob<'_> {
             self.unverified_acls += 1;
             return Ok(());
         }
-        let is_interim = self.interim_acl.as_deref().is_some_and(|interim| is_same_acl(interim, &existing));
+        // A user may have set the same ACL. An import sets it only on a protected znode that has the exported data.
+        let is_interim = self.interim_acl.as_deref().is_some_and(|interim| is_same_acl(interim, &existing))
+            && wanted != Acl::open()
+            && self.outcomes.get(index) != Some(&Some(ZnodeImportOutcome::Conflict));
         if !is_interim && !self.options.overwrite {
             self.record_conflict(index, &path, "ACL");
             return Ok(());
