@@ -328,3 +328,19 @@ async fn import_keeps_an_existing_acl_for_its_own_address() {
         assert!(String::from_utf8_lossy(&output.stdout).contains("127.0.0.1"), "{args}: {output:?}");
     }
 }
+
+/// Regression test: an unreadable `/zookeeper` made commands fail although they skip that subtree.
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_system_znodes_are_skipped() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for (args, code) in [
+        ("setAcl /zookeeper world:anyone:a", 0),
+        ("export / all.jsonl", 0),
+        ("export -f / all.jsonl", 0),
+        ("diff / /", 0),
+        ("find -contains text /", 0),
+        ("export /zookeeper", 1),
+    ] {
+        assert_exit_code(&server, home.path(), args, code);
+    }
+}

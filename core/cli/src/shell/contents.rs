@@ -104,7 +104,12 @@ impl ZnodeContentsWalk {
                     let (data, acl) = (self.client.get_data(&node.path), self.client.get_acl(&node.path));
                     self.inflight.push_back(PendingWalkItem::Znode(Box::new(PendingZnodeRead { node, data, acl })));
                 }
-                Some(Err(error)) => self.inflight.push_back(PendingWalkItem::Denied(denied_path(error)?)),
+                Some(Err(error)) => {
+                    let path = denied_path(error)?;
+                    if !(self.skips_system && is_system(&self.client, &path)) {
+                        self.inflight.push_back(PendingWalkItem::Denied(path));
+                    }
+                }
             }
         }
         Ok(())
