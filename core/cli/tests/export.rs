@@ -1,4 +1,4 @@
-//! Tests `export`, `import` and `diff` when the connection is lost or the session lacks permissions.
+//! Tests `export`, `import` and other multi-step commands when the connection is lost or the session lacks permissions.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::path::Path;
@@ -15,9 +15,9 @@ use crate::program::{menagerie, stderr};
 /// More znodes than `export` prefetches before it opens the file.
 const ZNODES: usize = 40;
 
-/// Proxies connections to `server`, and drops the connection instead of forwarding `getACL` request number `ZNODES`.
-async fn proxy(listener: TcpListener, server: String) {
-    let mut acl_reads = 0;
+/// Proxies connections to `server`, and drops the connection instead of forwarding `op` request number `nth`.
+async fn proxy(listener: TcpListener, server: String, op: OpCode, nth: usize) {
+    let mut requests = 0;
     while let Ok((client, _)) = listener.accept().await {
         let (mut from_client, mut to_client) = client.into_split();
         let (mut from_server, mut to_server) = TcpStream::connect(&server).await.unwrap().into_split();
@@ -25,9 +25,9 @@ async fn proxy(listener: TcpListener, server: String) {
         while let Ok(length) = from_client.read_u32().await {
             let mut frame = vec![0; length as usize];
             from_client.read_exact(&mut frame).await.unwrap();
-            if frame[4..8] == OpCode::GetAcl.code().to_be_bytes() {
-                acl_reads += 1;
-                if acl_reads == ZNODES {
+            if frame[4..8] == op.code().to_be_bytes() {
+                requests += 1;
+                if requests == nth {
                     break;
                 }
             }
@@ -35,6 +35,16 @@ async fn proxy(listener: TcpListener, server: String) {
         }
         replies.abort();
     }
+}
+
+/// Runs `menagerie cli` with `args` in `directory`, and drops its connection at `op` request number `nth`.
+async fn interrupted_output(server: &Server, directory: &Path, args: &str, op: OpCode, nth: usize) -> Output {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(proxy(listener, server.connect_string(), op, nth));
+    let mut command = menagerie();
+    command.current_dir(directory).args(["cli", "--server", &address]).args(args.split(' '));
+    tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap()
 }
 
 /// Runs `menagerie cli` with `args` in `directory`, and checks its exit code.
@@ -70,12 +80,7 @@ async fn failed_export_keeps_the_previous_file() {
     }
     let file = home.path().join("all.jsonl");
     std::fs::write(&file, "previous").unwrap();
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap().to_string();
-    tokio::spawn(proxy(listener, server.connect_string()));
-    let mut command = menagerie();
-    command.current_dir(home.path()).args(["cli", "--server", &address, "export", "-f", "/", "all.jsonl"]);
-    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
+    let output = interrupted_output(&server, home.path(), "export -f / all.jsonl", OpCode::GetAcl, ZNODES).await;
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert_eq!(std::fs::read_to_string(&file).unwrap(), "previous");
     assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 1, "the temporary file must be removed");
@@ -343,4 +348,15 @@ async fn unreadable_system_znodes_are_skipped() {
     ] {
         assert_exit_code(&server, home.path(), args, code);
     }
+}
+
+/// Regression test: `cp` and `mv` exited with 1 if the connection was lost while they checked the source again.
+#[tokio::test(flavor = "multi_thread")]
+async fn move_reports_a_connection_loss_in_its_exit_code() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    assert_exit_code(&server, home.path(), "create /a", 0);
+    // The first two requests check the new path and its parent.
+    let output = interrupted_output(&server, home.path(), "mv /a /b", OpCode::Exists, 3).await;
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    assert!(stderr(&output).contains("nothing was changed"), "{output:?}");
 }

@@ -130,7 +130,8 @@ impl From<CommandParseError> for ShellError {
     }
 }
 
-fn is_session_gone(error: &Error) -> bool {
+/// Returns whether the call failed for lack of a connection or a session, rather than because it was rejected.
+pub(super) fn is_session_gone(error: &Error) -> bool {
     error.is_connection_loss()
         || error.is_session_expired()
         || error.is_closed()

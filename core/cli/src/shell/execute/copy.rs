@@ -12,7 +12,7 @@ use super::super::contents::{
     ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest, is_denied, is_system,
 };
 use super::ShellExecutionError;
-use crate::shell::error::{PERMISSION_HINT, ShellError, describe};
+use crate::shell::error::{PERMISSION_HINT, ShellError, describe, is_session_gone};
 
 /// Maximum request size of one transaction, in bytes. Well below the default `jute.maxbuffer`. A larger znode is
 /// created in a transaction of its own.
@@ -181,6 +181,10 @@ impl CopyJob<'_> {
                 "{}\n  the last transaction may or may not have been applied; before it, {progress}",
                 error.reason()
             )));
+        }
+        if is_session_gone(error) {
+            let cause = describe(error, self.from);
+            return ShellExecutionError::Other(ShellError::no_connection(format_args!("{cause}\n  {progress}")));
         }
         let cause = match error.multi_failure().and_then(|(index, code)| Some((batch.get(index)?, code))) {
             Some((ZnodeCopyOp::Create(znode), ErrorCode::NoAuth)) => {
