@@ -360,3 +360,17 @@ async fn move_reports_a_connection_loss_in_its_exit_code() {
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert!(stderr(&output).contains("nothing was changed"), "{output:?}");
 }
+
+/// Regression test: an interrupted `delquota` could not be repeated, and a later quota started with the stale usage.
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_delquota_can_be_repeated() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for args in ["create /a", "setquota -n 5 /a"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let output = interrupted_output(&server, home.path(), "delquota /a", OpCode::Delete, 2).await;
+    assert_eq!(output.status.code(), Some(3), "{output:?}");
+    for (args, code) in [("create /a/b", 0), ("delquota /a", 0), ("stat /zookeeper/quota/a", 1)] {
+        assert_exit_code(&server, home.path(), args, code);
+    }
+}

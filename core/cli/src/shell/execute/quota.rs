@@ -70,9 +70,10 @@ impl ShellCommandRunner<'_> {
                 changed => changed.map(|_| ()),
             };
         }
-        tree.delete(&limits_path, Version::Any).await.map_err(missing)?;
+        // Delete the usage first. Without the limits, the server stops updating it, and a later quota would reuse it.
         let stats = tree.delete(&path::join(&quota_path, STATS), Version::Any).await;
         stats.or_else(|error| if error.is_no_node() { Ok(()) } else { Err(error) })?;
+        tree.delete(&limits_path, Version::Any).await.map_err(missing)?;
         // Delete the empty quota znode and its ancestors, stopping at the first one that another quota still uses.
         let mut above = quota_path;
         while above != ROOT && tree.delete(&above, Version::Any).await.is_ok() {
