@@ -41,6 +41,12 @@ pub struct BackupOptions {
 
 pub(super) async fn run(options: &BackupOptions) -> Result<String, BackupCommandError> {
     let (path, idle_timeout) = (&options.file, Duration::from_secs(options.timeout));
+    // The rename would replace a link or a device, such as `/dev/stdout`, instead of writing to it.
+    if path.symlink_metadata().is_ok_and(|metadata| !metadata.is_file()) {
+        return Err(BackupCommandError::Usage(
+            "the backup must be a regular file, not a symbolic link, device, pipe or directory; give another path",
+        ));
+    }
     let dir = path.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."));
     // `NamedTempFile` creates the file readable by its owner only.
     let mut file = NamedTempFile::new_in(dir).map_err(BackupCommandError::file(dir))?;
