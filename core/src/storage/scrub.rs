@@ -38,9 +38,11 @@ pub trait ScrubPacer {
 /// A reason why a restart could not recover the state from the newest snapshot.
 #[derive(Debug)]
 pub struct FileDamage {
-    /// The newest snapshot, if it is the damaged file. `None` if the log is damaged or a file is missing.
+    /// The newest snapshot, if it is damaged.
     pub snapshot: Option<SnapshotFile>,
-    /// The error that reading produced.
+    /// Whether the log is damaged or a file is missing. The snapshot may be damaged as well.
+    pub is_log_damaged: bool,
+    /// The first error that reading produced.
     pub error: Error,
 }
 
@@ -58,10 +60,21 @@ impl ScrubDirectories {
     /// purged, truncated or replaced meanwhile, the result is meaningless.
     ///
     /// # Errors
-    /// Returns the first damage found.
+    /// Returns the damage. The log is verified even if the snapshot is damaged, because a restart reads the last log
+    /// file even if a new snapshot covers it.
     pub fn scrub(&self, durable: &[Zxid], pacer: &mut impl ScrubPacer) -> Result<(), Box<FileDamage>> {
-        let Some(base) = self.scrub_snapshot(|mut all| all.pop(), pacer)? else { return Ok(()) };
-        self.scrub_log(base.zxid, durable, pacer).map_err(|error| Box::new(FileDamage { snapshot: None, error }))
+        match self.scrub_snapshot(|mut all| all.pop(), pacer) {
+            Ok(None) => Ok(()),
+            Ok(Some(base)) => self
+                .scrub_log(base.zxid, durable, pacer)
+                .map_err(|error| Box::new(FileDamage { snapshot: None, is_log_damaged: true, error })),
+            Err(mut damage) => {
+                if let Some(base) = &damage.snapshot {
+                    damage.is_log_damaged = self.scrub_log(base.zxid, durable, pacer).is_err();
+                }
+                Err(damage)
+            }
+        }
     }
 
     /// Verifies the checksums of the newest snapshot, which a repair has just written with `compression`. Returns the
@@ -91,7 +104,7 @@ impl ScrubDirectories {
     ) -> Result<Option<SnapshotFile>, Box<FileDamage>> {
         let none = || Error::SnapshotsGone { dir: self.snap_dir.clone() };
         let newest = snapshot_files(self.disk.as_ref(), &self.snap_dir).and_then(|all| select(all).ok_or_else(none));
-        let file = newest.map_err(|error| Box::new(FileDamage { snapshot: None, error }))?;
+        let file = newest.map_err(|error| Box::new(FileDamage { snapshot: None, is_log_damaged: true, error }))?;
         pacer.before_file(&file.path);
         let mut read = || -> Result<Option<SnapshotFile>, Error> {
             let (mut reader, mut offset) = (SnapshotReader::open(self.disk.as_ref(), &file, self.max_entry_bytes)?, 0);
@@ -103,7 +116,7 @@ impl ScrubDirectories {
             }
             Ok(Some(file.clone()))
         };
-        read().map_err(|error| Box::new(FileDamage { snapshot: Some(file.clone()), error }))
+        read().map_err(|error| Box::new(FileDamage { snapshot: Some(file.clone()), is_log_damaged: false, error }))
     }
 
     fn scrub_log(&self, base: Zxid, durable: &[Zxid], pacer: &mut impl ScrubPacer) -> Result<(), Error> {
@@ -175,15 +188,18 @@ impl ScrubDirectories {
         let disk = self.disk.as_ref();
         let (mut snapshots, mut logs) = (Vec::new(), Vec::new());
         let is_superseded = |file: &SnapshotFile| file.zxid <= fresh.zxid && file.path != fresh.path;
-        match &damage.snapshot {
-            Some(file) if is_superseded(file) && exists(disk, &file.path)? => snapshots.push(file.path.clone()),
-            Some(_) => {}
-            None => {
-                let old = snapshot_files(disk, &self.snap_dir)?.into_iter().filter(|file| file.zxid < rolled);
-                snapshots.extend(old.map(|file| file.path));
-                let old = log_files(disk, &self.log_dir)?.into_iter().filter(|(first, _)| *first <= rolled);
-                logs.extend(old.map(|(_, path)| path));
-            }
+        if damage.is_log_damaged {
+            let old = snapshot_files(disk, &self.snap_dir)?.into_iter().filter(|file| file.zxid < rolled);
+            snapshots.extend(old.map(|file| file.path));
+            let old = log_files(disk, &self.log_dir)?.into_iter().filter(|(first, _)| *first <= rolled);
+            logs.extend(old.map(|(_, path)| path));
+        }
+        if let Some(file) = &damage.snapshot
+            && is_superseded(file)
+            && !snapshots.contains(&file.path)
+            && exists(disk, &file.path)?
+        {
+            snapshots.push(file.path.clone());
         }
         // Snapshots first and oldest logs first, so that a crash leaves no new gap.
         let moved =
@@ -313,5 +329,22 @@ mod tests {
         let recovered =
             recover(&files.disk, &files.snap_dir, &files.log_dir, &StorageRecoveryOptions::default()).unwrap();
         assert_eq!(recovered.last_zxid, DURABLE[1]);
+    }
+
+    /// Regression test: only the snapshot was reported and retired, so an idle server could not restart after a repair.
+    #[test]
+    fn damaged_log_is_retired_together_with_a_damaged_snapshot() {
+        // In the second case, the replacement overwrites the damaged snapshot.
+        for name in ["/d/snapshot.100000002", "/d/snapshot.200000003"] {
+            let (disk, files) = fixture();
+            disk.insert_file(Path::new(name), b"not a snapshot");
+            disk.insert_file(Path::new("/d/log.200000001"), b"not a transaction log");
+            let damage = scrub(&files).unwrap();
+            write_snapshot(&disk, DURABLE[1]);
+            let fresh = files.scrub_replacement(None, &mut StopAfterBytesPacer(u64::MAX)).unwrap().unwrap();
+            files.retire(&damage, DURABLE[1], &fresh, "damaged").unwrap();
+            let recovered = recover(&files.disk, &files.snap_dir, &files.log_dir, &StorageRecoveryOptions::default());
+            assert_eq!(recovered.unwrap().last_zxid, DURABLE[1], "{name}");
+        }
     }
 }

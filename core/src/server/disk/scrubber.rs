@@ -116,7 +116,7 @@ impl DiskScrubber {
                 return false;
             }
             Err(damage) => {
-                snapshotter.missing.is_log_damaged.fetch_or(damage.snapshot.is_none(), Ordering::AcqRel);
+                snapshotter.missing.is_log_damaged.fetch_or(damage.is_log_damaged, Ordering::AcqRel);
                 if !metrics.is_damaged.swap(true, Ordering::Relaxed) {
                     metrics.damage_found.add(1);
                     tracing::error!(error = %damage.error, "scrubbing found damage in a file that a restart would need");
