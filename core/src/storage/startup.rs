@@ -13,8 +13,8 @@ use super::epochs::{read_epochs, set_history_lost};
 use super::file_names::{install_name, log_files, snapshot_files};
 use super::watermarks::{DurableZxidWatermarks, WatermarkFileWriter};
 use super::{
-    Disk, DurableStore, DurableStoreOptions, EpochFile, Error, RecoveredData, RecoveryReport, commit_marker, damage,
-    disk, install, recovery,
+    Disk, DurableStore, DurableStoreOptions, EpochFile, Error, LogReader, RecoveredData, RecoveryReport, commit_marker,
+    damage, disk, install, recovery,
 };
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
@@ -159,7 +159,11 @@ impl StorageStartupContext<'_> {
             // The watermarks may be older than the corrupt record, which follows the last readable one.
             Error::Corrupt { path, .. } if logs.iter().any(|(_, log)| log == path) => {
                 let readable = recovery::readable_prefix(self.disk, snap_dir, log_dir, &self.options.store.recover)?;
-                Zxid(readable.tree.last_zxid().0.saturating_add(1))
+                let last = readable.tree.last_zxid();
+                // Recovery also reads the part of the log that the snapshot covers, which may be all of it.
+                let is_covered = logs.last().is_some_and(|(_, newest)| newest == path)
+                    && self.zxid_of_last_record(path)?.is_some_and(|end| end <= last);
+                if is_covered { last } else { Zxid(last.0.saturating_add(1)) }
             }
             Error::LostTail { expected, .. } => *expected,
             Error::LogGap { before, .. } => *before,
@@ -168,6 +172,26 @@ impl StorageStartupContext<'_> {
         };
         let recorded = self.watermarks()?.last().max(commit_marker::read(disk, snap_dir)?);
         damage::record(disk, snap_dir, shown_by_error.max(recorded), &error.to_string())
+    }
+
+    /// Returns the zxid of the last record of the damaged log at `path`, or `None` if the damage hides it.
+    fn zxid_of_last_record(&self, path: &Path) -> Result<Option<Zxid>, Error> {
+        let mut reader = match LogReader::open(self.disk, path, self.options.store.recover.max_entry_bytes) {
+            Err(error) if error.is_corruption() => return Ok(None),
+            opened => opened?,
+        };
+        let mut last = None;
+        loop {
+            match reader.next_entry() {
+                Ok(Some(entry)) => last = Some(entry.zxid),
+                Ok(None) => return Ok(last),
+                Err(error) if error.is_corruption() => {
+                    last = None;
+                    reader.skip_corruption()?;
+                }
+                Err(error) => return Err(error),
+            }
+        }
     }
 
     /// Applies `db.autocreate` and the `initialize` marker to a member without transactions. Returns whether the marker

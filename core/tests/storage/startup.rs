@@ -143,6 +143,23 @@ fn deleting_a_corrupt_log_does_not_hide_the_loss_even_without_watermarks() {
     assert_eq!(start(&mem).history, INTACT);
 }
 
+/// Regression test: the server demanded a transaction after the snapshot, although the log had never had one.
+#[test]
+fn corrupt_log_that_the_snapshot_covers_can_be_put_back_or_deleted() {
+    let (mem, history) = member();
+    history.write_snapshot(&mem, SNAP);
+    let intact = mem.contents(Path::new(LOGS[2])).unwrap();
+    let mut bytes = intact.clone();
+    bytes[40] ^= 1;
+    mem.insert_file(Path::new(LOGS[2]), &bytes);
+    assert!(is_lost(&mem));
+    let deleted = mem.fork();
+    mem.insert_file(Path::new(LOGS[2]), &intact);
+    assert_eq!(start(&mem).history, INTACT);
+    remove(&deleted, LOGS[2]);
+    assert_eq!(start(&deleted).history, INTACT);
+}
+
 /// Regression test: a member voted although `committedZxid` showed that its log had been longer.
 #[test]
 fn log_that_ends_before_the_committed_zxid_is_a_loss_even_without_watermarks() {
