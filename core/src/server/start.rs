@@ -384,8 +384,7 @@ fn open_replica(
     metrics: &Arc<ServerMetrics>,
     events: &LoopEventSender,
 ) -> Result<(Replica, Arc<SharedReplicaState>, DiskWorker), ServerError> {
-    let RecoveredState { tree, sessions, txns_replayed, needs_snapshot, history, locks, store, purge, commits, .. } =
-        recovered;
+    let RecoveredState { tree, sessions, needs_snapshot, history, locks, store, purge, commits, .. } = recovered;
     let restart_requested = member.is_some().then(Arc::default);
     let shared = build_shared_state(config, tree, sessions, sink);
     let replica = make_replica(config, member.zip(history), &shared, clock.now())?;
@@ -413,7 +412,8 @@ fn open_replica(
         restart_requested,
     };
     // The replayed transactions count toward the next snapshot, unless one was just written.
-    if !needs_snapshot && writer.trigger.record_sync(txns_replayed, 0, 0) == RollOrSnapshotDecision::RollAndSnapshot {
+    let (txns, bytes) = (recovered.txns_replayed, recovered.bytes_replayed);
+    if !needs_snapshot && writer.trigger.record_sync(txns, bytes, 0) == RollOrSnapshotDecision::RollAndSnapshot {
         writer.start_snapshot();
     }
     Ok((replica, shared, writer))

@@ -236,10 +236,11 @@ fn replay_log(
     report: &mut RecoveryReport,
 ) -> Result<(LogReplay, LogFileEndStates), Error> {
     let (mut replay, log_dir) = (LogReplay::new(image), log.dir().to_owned());
+    let mut bytes = 0_u64;
     let read = |records: &mut Vec<TxnRecord>| {
         records.clear();
-        let mut bytes = 0;
-        while bytes < BATCH_BYTES {
+        let until = bytes + BATCH_BYTES;
+        while bytes < until {
             let Some(entry) = log.next_entry()? else { return Ok(false) };
             bytes += entry.bytes.len() as u64;
             records.push(entry.decode()?);
@@ -257,6 +258,7 @@ fn replay_log(
         Ok(())
     })?;
     report.txns_replayed = replay.txns;
+    report.bytes_replayed = bytes;
     report.log_files = log.ends().len();
     report.gaps = log.gaps().to_vec();
     Ok((replay, log.ends().to_vec()))

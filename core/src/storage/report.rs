@@ -19,6 +19,8 @@ pub struct RecoveryReport {
     pub log_files: usize,
     /// Number of transactions replayed from the log.
     pub txns_replayed: u64,
+    /// Total size of the replayed transactions, in bytes.
+    pub bytes_replayed: u64,
     /// Log files that end in a torn write, each with the byte offset and a description of the tear.
     pub torn_tails: Vec<(PathBuf, u64, &'static str)>,
     /// Empty log files that recovery deleted.

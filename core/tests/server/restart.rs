@@ -92,6 +92,22 @@ async fn a_server_restarted_often_still_writes_snapshots() {
     assert!(snapshots.len() > 1, "{snapshots:?}");
 }
 
+/// Regression test: the replayed log counted toward `snapCount`, but not toward `snapSizeLimitInKb`.
+#[tokio::test]
+async fn log_from_before_a_restart_counts_toward_the_size_limit() {
+    let directory = tempfile::tempdir().unwrap();
+    let config = ServerConfig { snap_size_limit_kb: Some(100), ..config(directory.path()) };
+    // Each run writes less than half of the limit, and the last one starts with more than the limit.
+    for number in 0..4 {
+        let (server, client) = start(config.clone()).await;
+        client.create(&format!("/n{number}"), vec![b'x'; 40_000], CreateMode::Persistent).await.unwrap();
+        client.close().await.unwrap();
+        server.stop().await;
+    }
+    let snapshots = snapshot_files(&RealDisk, &directory.path().join("version-2")).unwrap();
+    assert!(snapshots.len() > 1, "{snapshots:?}");
+}
+
 /// Regression test: a `ServerConfig` built in code skipped the parser's validation. Invalid values caused a panic or a
 /// busy loop instead of an error.
 #[tokio::test]

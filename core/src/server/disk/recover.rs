@@ -20,8 +20,9 @@ use crate::zab::{self, Epochs, LogEntry, RecentLog};
 pub(crate) struct RecoveredState {
     pub(crate) tree: DataTree,
     pub(crate) sessions: BTreeMap<i64, i32>,
-    /// Transactions replayed after the snapshot. They count toward the next snapshot.
+    /// Transactions replayed after the snapshot. They and their bytes count toward the next snapshot.
     pub(crate) txns_replayed: u64,
+    pub(crate) bytes_replayed: u64,
     pub(crate) needs_snapshot: bool,
     /// The epochs and recent log for Zab. `None` for a standalone server.
     pub(crate) history: Option<zab::RecoveredZabState>,
@@ -93,7 +94,6 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         // No transaction records the removal, so without a snapshot the orphans would return on the next start.
         needs_snapshot |= remove_orphans(&mut tree, &recovered.sessions);
     }
-    let txns_replayed = recovered.report.txns_replayed;
     // A damaged member starts with an empty tree, but its directory is new only if it has no files.
     let is_new = recovered.report.is_fresh()
         && storage::snapshot_files(disk().as_ref(), &snapshot_dir)?.is_empty()
@@ -102,7 +102,8 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
     Ok(RecoveredState {
         tree,
         sessions: recovered.sessions,
-        txns_replayed,
+        txns_replayed: recovered.report.txns_replayed,
+        bytes_replayed: recovered.report.bytes_replayed,
         needs_snapshot,
         history,
         loss,
