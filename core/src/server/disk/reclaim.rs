@@ -7,17 +7,18 @@
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::snapshotter::{Snapshotter, log_outcome, uncompressed_bytes};
-use super::space::{DiskSpaceMonitor, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes};
+use super::space::{DiskSpaceMonitor, FileSystemSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes};
 use crate::replica::SharedReplicaState;
 use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
 use crate::server::mailbox::{LoopEvent, LoopEventSender};
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::storage::{self, LogIterator, SnapshotFile, snapshot::SnapshotReader};
+use crate::storage::snapshot::{Compression, SnapshotReader};
+use crate::storage::{self, LogIterator, SnapshotFile};
 use crate::wire::Zxid;
 use crate::zab::ZabInput;
 
@@ -34,6 +35,8 @@ const MIN_BACKOFF: Duration = Duration::from_millis(250);
 const MAX_BACKOFF: Duration = Duration::from_mins(1);
 /// The number of consecutive failed attempts after which a tree that lags behind the log counts as stuck.
 const MAX_FAILURES_WHILE_LAGGING: u32 = 3;
+/// The size ratio of a snapshot without compression, in thousandths.
+const UNCOMPRESSED_PERMILLE: u64 = 1000;
 
 /// Decides on the disk thread when to free space. The work runs on the snapshot thread.
 pub(crate) struct SpaceReclaimer {
@@ -51,6 +54,10 @@ struct DiskSpaceReclaimJob {
     shared: Arc<SharedReplicaState>,
     metrics: Arc<ServerMetrics>,
     max_entry_bytes: usize,
+    /// The compression of new snapshots.
+    compression: Option<Compression>,
+    /// The file size of the last verified snapshot with that compression, in thousandths of its uncompressed size.
+    compressed_permille: AtomicU64,
     /// The number of consecutive attempts that failed to free space.
     failures: AtomicU32,
 }
@@ -74,6 +81,8 @@ impl SpaceReclaimer {
             shared: Arc::clone(shared),
             metrics: Arc::clone(metrics),
             max_entry_bytes: config.max_entry_bytes(),
+            compression: config.snapshot_compression,
+            compressed_permille: AtomicU64::new(UNCOMPRESSED_PERMILLE),
             failures: AtomicU32::new(0),
         };
         let now = Instant::now();
@@ -125,6 +134,8 @@ impl SpaceReclaimer {
     /// Starts freeing space in the background. The caller must just have rolled the log.
     pub(super) fn start(&mut self, snapshotter: &Arc<Snapshotter>, events: &LoopEventSender) {
         self.last_attempt = Instant::now();
+        // The job may change the estimate.
+        self.estimate.1 = self.last_attempt;
         let (job, events, log_end) = (Arc::clone(&self.job), events.clone(), snapshotter.durable());
         // Count the attempt as failed until it succeeds, because it may not even start.
         job.failures.fetch_add(1, Ordering::Relaxed);
@@ -204,16 +215,28 @@ impl DiskSpaceReclaimJob {
         storage::log_files(disk.as_ref(), log_dir).is_ok_and(|logs| logs.iter().any(|(first, _)| *first == next.zxid))
     }
 
-    /// Reads `file` to its end, which verifies its checksums.
+    /// Reads `file` to its end, which verifies its checksums, and records how well it is compressed.
     fn verify(&self, file: &SnapshotFile) -> Result<(), storage::Error> {
         let mut reader = SnapshotReader::open(disk().as_ref(), file, self.max_entry_bytes)?;
         while reader.next_item()?.is_some() {}
+        if file.compression.is_some()
+            && file.compression == self.compression
+            && let Ok(bytes) = disk().len(&file.path)
+        {
+            let permille = (bytes * UNCOMPRESSED_PERMILLE).div_ceil(reader.offset().max(1));
+            self.compressed_permille.store(permille, Ordering::Relaxed);
+        }
         Ok(())
     }
 
-    /// Estimates the size of an uncompressed snapshot, in bytes.
+    /// Estimates the size of the next snapshot, in bytes. New data may compress less well than the last snapshot did,
+    /// so the estimate relies on compression only if an uncompressed snapshot would not fit.
     fn snapshot_bytes(&self) -> u64 {
-        uncompressed_bytes(&self.shared.tree())
+        let bytes = uncompressed_bytes(&self.shared.tree());
+        let permille = self.compressed_permille.load(Ordering::Relaxed);
+        let relies_on_compression = permille < UNCOMPRESSED_PERMILLE
+            && self.gauge.measure(&self.gauge.snapshot_dir).is_some_and(|space| !snapshot_fits(&space, bytes));
+        if relies_on_compression { bytes * permille / UNCOMPRESSED_PERMILLE } else { bytes }
     }
 
     /// Measures the free space of the data directories. Returns `None` if there is enough, if the check is disabled, or
@@ -248,7 +271,12 @@ impl DiskSpaceReclaimJob {
             if is_log_low { 0 } else { snapshot_bytes.min(snapshots.usable().saturating_sub(snapshot_bytes)) };
         Some(SpaceShortage {
             is_worth_reclaiming: reclaimable > affordable.max(snapshots.default_reserve.min(logs.default_reserve) / 4),
-            snapshot_fits: snapshots.free > snapshot_bytes + snapshots.default_reserve / 4,
+            snapshot_fits: snapshot_fits(&snapshots, snapshot_bytes),
         })
     }
+}
+
+/// Returns whether a snapshot of `bytes` fits if it may use most of the reserve.
+fn snapshot_fits(space: &FileSystemSpace<'_>, bytes: u64) -> bool {
+    space.free > bytes + space.default_reserve / 4
 }

@@ -1,9 +1,14 @@
 //! Tests servers on small disks, and the limit on the total data size.
 
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{CreateMode, ErrorCode};
+use menagerie_core::state::tree::{DataTree, SnapshotCursor};
+use menagerie_core::storage::RealDisk;
+use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
+use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Zxid};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tmpfs::SmallTmpfs;
@@ -31,6 +36,28 @@ async fn writes_continue_on_a_small_disk() -> TestResult {
     server.start_again()?;
     assert_eq!(connect(&server).await?.get_data("/node").await?.1.version, 3 * WRITES_TO_FILL);
     Ok(())
+}
+
+/// Regression test: writes stopped forever if a snapshot fitted on the disk only because it was compressed.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_continue_if_only_a_compressed_snapshot_fits() -> TestResult {
+    let Some(disk) = SmallTmpfs::mount(2)? else { return Ok(()) };
+    let (mut tree, version_dir) = (DataTree::new(), disk.path().join("version-2"));
+    for zxid in 1..=5_i64 {
+        let (path, data) = (format!("/large{zxid}"), Some(vec![1_u8; 500_000].into()));
+        let txn = Txn::Create(false, CreateTxn { path, data, acl: Acl::open(), ephemeral: false, parent_cversion: -1 });
+        let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
+        tree.apply(&header, &txn, &mut Vec::new());
+    }
+    std::fs::create_dir(&version_dir)?;
+    let options = SnapshotOptions { compression: Some(Compression::Gzip), ..SnapshotOptions::default() };
+    let cursor = SnapshotCursor::new(&tree);
+    snapshot::write(&RealDisk, &version_dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree))?;
+    let server = start_on(&disk, &[("snapshot.compression.method", "gz"), ("autopurge.purgeInterval", "24")])?;
+    let client = connect(&server).await?;
+    client.create("/node", "", CreateMode::Persistent).await?;
+    // The log of these writes is larger than the disk.
+    write(&client, 120).await
 }
 
 /// Covers purging when all members' disks run low at the same time, and the leader's tree is often ahead of its log.
