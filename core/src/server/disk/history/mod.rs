@@ -4,6 +4,7 @@
 use std::collections::BTreeMap;
 use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, Sender};
+use std::time::Duration;
 
 use crate::server::config::directories::disk;
 use crate::server::mailbox::{LoopEvent, LoopEventSender};
@@ -14,6 +15,9 @@ use crate::zab::{LinkId, LogEntry, ZabInput};
 /// Maximum size of one chunk, in bytes and in transactions.
 const MAX_CHUNK_BYTES: usize = 1 << 20;
 const MAX_CHUNK_ENTRIES: usize = 1000;
+/// How long a reader keeps its log file open without a request.
+const IDLE_TIMEOUT: Duration = Duration::from_secs(10);
+
 /// The directories and entry size limit needed to read the transaction log.
 #[derive(Debug, Clone)]
 pub(crate) struct TxnLogReadSettings {
@@ -37,11 +41,12 @@ pub(crate) struct LearnerLogReaders {
     location: TxnLogReadSettings,
     events: LoopEventSender,
     running: BTreeMap<LinkId, Sender<LogRangeRequest>>,
+    idle_timeout: Duration,
 }
 
 impl LearnerLogReaders {
     pub(crate) fn new(location: TxnLogReadSettings, events: LoopEventSender) -> Self {
-        LearnerLogReaders { location, events, running: BTreeMap::new() }
+        LearnerLogReaders { location, events, running: BTreeMap::new(), idle_timeout: IDLE_TIMEOUT }
     }
 
     /// Requests the next chunk for `link`, starting a reader thread if needed. The result arrives as an event.
@@ -50,8 +55,8 @@ impl LearnerLogReaders {
             return;
         }
         let (sender, requests) = mpsc::channel();
-        let (location, events) = (self.location.clone(), self.events.clone());
-        let reader = LogHistoryReader { link, location, events, requests, open: None, sent_bytes: 0 };
+        let (location, events, idle_timeout) = (self.location.clone(), self.events.clone(), self.idle_timeout);
+        let reader = LogHistoryReader { link, location, events, requests, idle_timeout, open: None, sent_bytes: 0 };
         let thread = std::thread::Builder::new().name("menagerie-history".to_owned()).spawn(move || reader.run());
         match thread {
             // The new thread is waiting for requests, so this send should succeed.
@@ -74,6 +79,7 @@ struct LogHistoryReader {
     location: TxnLogReadSettings,
     events: LoopEventSender,
     requests: Receiver<LogRangeRequest>,
+    idle_timeout: Duration,
     /// The open log range and the zxid at which it ends.
     open: Option<(LogRangeIterator, Zxid)>,
     sent_bytes: u64,
@@ -96,7 +102,7 @@ impl From<storage::Error> for LearnerLogSyncError {
 impl LogHistoryReader {
     fn run(mut self) {
         let link = self.link;
-        while let Ok(request) = self.requests.recv() {
+        while let Some(request) = self.next_request() {
             let read = self.read_chunk(request);
             if read.is_err() {
                 self.open = None;
@@ -117,6 +123,15 @@ impl LogHistoryReader {
                 return;
             }
         }
+    }
+
+    /// Waits for a request, or returns `None` once the reader is stopped. Closes the log file if the wait is long,
+    /// because purging an open file frees no disk space.
+    fn next_request(&mut self) -> Option<LogRangeRequest> {
+        self.requests.recv_timeout(self.idle_timeout).ok().or_else(|| {
+            self.open = None;
+            self.requests.recv().ok()
+        })
     }
 
     fn read_chunk(&mut self, request: LogRangeRequest) -> Result<Vec<LogEntry>, LearnerLogSyncError> {

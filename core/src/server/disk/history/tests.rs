@@ -37,7 +37,8 @@ fn fixture() -> LogHistoryFixture {
     }
     let (sender, events) = crate::server::mailbox::open();
     let events = events.queue;
-    LogHistoryFixture { readers: LearnerLogReaders::new(location, sender), events, _directory: directory }
+    let readers = LearnerLogReaders { idle_timeout: Duration::MAX, ..LearnerLogReaders::new(location, sender) };
+    LogHistoryFixture { readers, events, _directory: directory }
 }
 
 fn at(counter: u32) -> Zxid {
@@ -99,6 +100,30 @@ fn later_range_does_not_read_the_file_from_its_start_again() {
     // The next range, one after a gap, one that crosses into the next file, and one in a later file.
     for (after, through) in [(5, 100), (100, 200), (300, 400), (400, 1000), (2000, 2100)] {
         read(after, through);
+    }
+}
+
+/// Regression test: after a follower had caught up, its reader kept a log file open until the link closed, so purging
+/// that file freed no disk space.
+#[cfg(target_os = "linux")]
+#[test]
+fn idle_reader_closes_its_log_file() {
+    let mut fixture = fixture();
+    fixture.readers.idle_timeout = Duration::from_millis(1);
+    let log_dir = fixture.readers.location.log_dir.canonicalize().unwrap();
+    let is_log_open = || {
+        let mut descriptors = std::fs::read_dir("/proc/self/fd").unwrap().flatten();
+        descriptors.any(|fd| std::fs::read_link(fd.path()).is_ok_and(|file| file.starts_with(&log_dir)))
+    };
+    // The second request continues the first range after its file was closed.
+    for after in [5, 1005] {
+        fixture.readers.read(LINK, request(after, None));
+        assert_eq!(fixture.next_chunk().unwrap()[0].zxid, at(after + 1));
+        let deadline = std::time::Instant::now() + RECV_TIMEOUT;
+        while is_log_open() {
+            assert!(std::time::Instant::now() < deadline, "the log file is still open");
+            std::thread::sleep(Duration::from_millis(5));
+        }
     }
 }
 
