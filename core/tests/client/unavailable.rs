@@ -330,3 +330,55 @@ async fn client_connects_when_every_attempt_takes_seconds() {
         assert_eq!(client.state(), SessionState::Connected);
     }
 }
+
+/// A connector whose host on port 1 accepts at once but does not serve. The other hosts take two seconds to accept.
+#[derive(Debug)]
+struct FastBrokenHostConnector {
+    servers: Arc<FakeServers>,
+    /// Whether the broken host stays silent, instead of closing the connection.
+    hangs: bool,
+}
+
+impl Connect for FastBrokenHostConnector {
+    fn connect(&self, host: HostPort) -> ConnectFuture {
+        let (is_broken, hangs, healthy) = (host.port == 1, self.hangs, self.servers.connect(host));
+        Box::pin(async move {
+            if !is_broken {
+                tokio::time::sleep(Duration::from_secs(2)).await;
+                return healthy.await;
+            }
+            let (client_end, mut server_end) = tokio::io::duplex(1 << 16);
+            if hangs {
+                tokio::spawn(async move { server_end.read_to_end(&mut Vec::new()).await });
+            }
+            Ok(Box::new(client_end) as Box<dyn Duplex>)
+        })
+    }
+}
+
+/// Regression test: each connection to a server that accepted at once, but had no quorum or hung, cancelled the slower
+/// attempts to the healthy servers, so the client never connected.
+#[tokio::test(start_paused = true)]
+async fn fast_broken_host_does_not_cancel_slow_attempts() {
+    let servers = FakeServers::start(HEALTHY);
+    for hangs in [false, true] {
+        let connector = Arc::new(FastBrokenHostConnector { servers: Arc::clone(&servers), hangs });
+        let builder = servers.builder("a:1,b:2,c:3").connector(connector).session_timeout(TIMEOUT);
+        assert_eq!(builder.connect().await.unwrap().state(), SessionState::Connected);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn host_removed_during_a_handshake_is_not_used() {
+    let servers = FakeServers::start(HEALTHY);
+    // The seed decides whether the attempt to the healthy host starts before the handshake with the broken one.
+    for seed in 0..8 {
+        let connector = Arc::new(FastBrokenHostConnector { servers: Arc::clone(&servers), hangs: true });
+        let builder = servers.builder("a:1,b:2").seed(seed).connector(connector).session_timeout(TIMEOUT);
+        let client = builder.connect_lazily().unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+        client.set_hosts("a:1").unwrap();
+        tokio::time::sleep(TIMEOUT).await;
+        assert_eq!(client.state(), SessionState::Connecting);
+    }
+}

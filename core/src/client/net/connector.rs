@@ -37,8 +37,9 @@ pub trait Connect: fmt::Debug + Send + Sync {
     ///
     /// The client cancels an attempt by dropping the future and closes a stream by dropping it, so both must release
     /// their resources on drop. If an attempt fails, the client tries the next host. If it is slow, the client tries
-    /// the next host in parallel and uses the first stream that opens. Report a name that cannot be resolved as
-    /// [`io::ErrorKind::NotFound`]. An attempt is cancelled after 30 seconds at the latest.
+    /// the next host in parallel and uses the first stream that opens. Attempts to other hosts continue until the
+    /// session is established. Report a name that cannot be resolved as [`io::ErrorKind::NotFound`]. An attempt is
+    /// cancelled after 30 seconds at the latest.
     fn connect(&self, host: HostPort) -> ConnectFuture;
 }
 

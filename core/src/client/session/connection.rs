@@ -50,7 +50,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         if !matches!(self.connection_state, ConnectionState::Waiting { .. } | ConnectionState::Connecting { .. }) {
             return;
         }
-        // This connection cancels the attempts to later hosts, so they must come first if the handshake fails.
+        // If the handshake fails, the other hosts must come before this one is tried again.
         self.hosts.rewind_after(&host);
         self.host = Some(host);
         self.sasl_exchange = sasl_exchange;
@@ -230,6 +230,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         let is_reconnect = self.connections > 0;
         self.connection_state = ConnectionState::Up { last_sent: now, last_received: now };
         self.connections += 1;
+        self.outputs.push_back(SessionOutput::CancelSpareAttempts);
         self.end_outage(now);
         self.read_write_search = (read_only && self.closing.is_none()).then(|| ReadWriteServerSearch::begin(now));
         self.set_state(if read_only { SessionState::ConnectedReadOnly } else { SessionState::Connected });

@@ -90,11 +90,13 @@ pub(super) struct SessionConfig {
 #[derive(Debug)]
 pub(super) enum SessionOutput<T, W> {
     /// Connect to this host, in parallel with any attempts in progress. Call [`ClientSession::on_connected`] for the
-    /// first attempt that succeeds and cancel the others. Call [`ClientSession::on_connect_failed`] for each that
-    /// fails.
+    /// first attempt that succeeds, and [`ClientSession::on_connect_failed`] for each that fails. While a connection is
+    /// open, the attempts to other hosts are *spare*: report their results only after that connection has closed.
     Connect(HostPort),
-    /// Close the connection, cancel all connection attempts and discard unwritten bytes.
+    /// Close the connection and discard unwritten bytes. If there is no connection, cancel all connection attempts.
     Disconnect,
+    /// Cancel the spare connection attempts.
+    CancelSpareAttempts,
     /// Send `isro` to this host, replacing any probe in progress, then call [`ClientSession::on_writable_probe`].
     ProbeWritable(HostPort),
     /// Send `srvr` to this host to find out why it closed the connection, then call [`ClientSession::on_state_probe`].

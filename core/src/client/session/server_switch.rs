@@ -105,6 +105,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         self.outputs.push_back(SessionOutput::Failures(self.hosts.failures()));
         tracing::info!(session = format_args!("0x{:x}", self.id), hosts = self.hosts.len(), moves, "host list updated");
         self.attempts = 0;
+        self.outputs.push_back(SessionOutput::CancelSpareAttempts);
         match self.connection_state {
             ConnectionState::Up { .. } if moves => self.begin_switch(now),
             ConnectionState::Handshake { .. } | ConnectionState::Login { .. } if moves => {

@@ -1,11 +1,12 @@
 //! The session task. It owns the stream and the timer, feeds the `ClientSession` state machine and executes its
 //! outputs. After an expiry it continues with the client's next session.
 
+use std::convert::Infallible;
 use std::io;
 use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::{Arc, PoisonError};
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use bytes::BytesMut;
@@ -84,6 +85,8 @@ struct SessionDriver {
     slept: Duration,
     connector: ServerConnector,
     stream_state: ClientStreamState,
+    /// The attempts to other hosts that continue during a handshake, in case it fails. Empty at all other times.
+    spare_attempts: Vec<ConnectAttempt>,
     out: BytesMut,
     input: BytesMut,
     /// The four-letter probe in progress, if any.
@@ -103,11 +106,38 @@ enum ServerProbeResult {
 
 enum ClientStreamState {
     /// Not connected. Holds the attempts in progress, oldest first.
-    Down(Vec<ConnectAttemptFuture>),
+    Down(Vec<ConnectAttempt>),
     Open(ClientStream),
 }
 
-type ConnectAttemptFuture = Pin<Box<dyn Future<Output = (HostPort, io::Result<OpenedStream>)> + Send>>;
+/// An attempt to open a stream to a host. It sends no connect request, so it cannot create or move a session.
+struct ConnectAttempt {
+    host: HostPort,
+    opening: Pin<Box<dyn Future<Output = io::Result<OpenedStream>> + Send>>,
+    /// The result of `opening`, until it is taken.
+    outcome: Option<io::Result<OpenedStream>>,
+}
+
+impl ConnectAttempt {
+    /// Polls the attempt unless it has completed, and stores its result.
+    fn advance(&mut self, cx: &mut Context<'_>) {
+        if self.outcome.is_none()
+            && let Poll::Ready(outcome) = self.opening.as_mut().poll(cx)
+        {
+            self.outcome = Some(outcome);
+        }
+    }
+}
+
+impl Future for ConnectAttempt {
+    type Output = (HostPort, io::Result<OpenedStream>);
+
+    fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
+        let attempt = self.get_mut();
+        attempt.advance(cx);
+        attempt.outcome.take().map_or(Poll::Pending, |outcome| Poll::Ready((attempt.host.clone(), outcome)))
+    }
+}
 
 /// The outcome of one I/O step on the connection.
 enum SessionIoEvent {
@@ -138,6 +168,7 @@ impl SessionDriver {
             successor: None,
             start: Instant::now(),
             stream_state: ClientStreamState::Down(Vec::new()),
+            spare_attempts: Vec::new(),
             out: BytesMut::new(),
             input: BytesMut::new(),
             probe: None,
@@ -167,6 +198,7 @@ impl SessionDriver {
             tokio::select! {
                 biased;
                 event = self.stream_state.next_event(&self.out, &mut self.input) => self.on_io_event(event),
+                never = advance_all(&mut self.spare_attempts) => match never {},
                 result = next_probe_result(&mut self.probe) => match result {
                     ServerProbeResult::Writable(is_writable) => self.session.on_writable_probe(self.now(), is_writable),
                     ServerProbeResult::State(state) => self.session.on_state_probe(state),
@@ -219,6 +251,7 @@ impl SessionDriver {
             match output {
                 SessionOutput::Connect(host) => self.open(host),
                 SessionOutput::Disconnect => self.disconnect(),
+                SessionOutput::CancelSpareAttempts => self.spare_attempts.clear(),
                 SessionOutput::ProbeWritable(host) => {
                     let is_writable = four_letter::probe_writable(self.connector.clone(), host);
                     self.probe = Some(Box::pin(async { ServerProbeResult::Writable(is_writable.await) }));
@@ -250,11 +283,12 @@ impl SessionDriver {
 
     /// Starts a connection attempt in parallel with any others.
     fn open(&mut self, host: HostPort) {
-        let connector = self.connector.clone();
-        let attempt: ConnectAttemptFuture = Box::pin(async move {
-            let opened = tokio::time::timeout(ATTEMPT_TIMEOUT, connector.open_for_session(&host)).await;
-            (host, opened.unwrap_or_else(|elapsed| Err(elapsed.into())))
-        });
+        let (connector, target) = (self.connector.clone(), host.clone());
+        let opening = async move {
+            let opened = tokio::time::timeout(ATTEMPT_TIMEOUT, connector.open_for_session(&target)).await;
+            opened.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed)))
+        };
+        let attempt = ConnectAttempt { host, opening: Box::pin(opening), outcome: None };
         match &mut self.stream_state {
             ClientStreamState::Down(attempts) => {
                 if attempts.len() >= MAX_PARALLEL_ATTEMPTS {
@@ -325,8 +359,12 @@ impl SessionDriver {
             SessionIoEvent::Connected(host, (stream, sasl_exchange)) => {
                 self.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&host.host);
                 self.server = stream.peer();
-                // Replacing the state cancels the other attempts.
-                self.stream_state = ClientStreamState::Open(stream);
+                let previous = std::mem::replace(&mut self.stream_state, ClientStreamState::Open(stream));
+                if let ClientStreamState::Down(mut attempts) = previous {
+                    // If this host hangs, each further attempt to it would cost another handshake timeout.
+                    attempts.retain(|attempt| attempt.host != host);
+                    self.spare_attempts = attempts;
+                }
                 self.session.on_connected(now, host, sasl_exchange);
             }
             SessionIoEvent::ConnectFailed(host, error) => self.session.on_connect_failed(now, &host, &error),
@@ -354,7 +392,7 @@ impl SessionDriver {
     }
 
     fn disconnect(&mut self) {
-        self.stream_state = ClientStreamState::Down(Vec::new());
+        self.stream_state = ClientStreamState::Down(std::mem::take(&mut self.spare_attempts));
         self.server = None;
         self.out.clear();
         self.input.clear();
@@ -421,6 +459,17 @@ impl ClientStreamState {
             }
         }
     }
+}
+
+/// Runs `attempts`, which keep their results. Never completes. Cancel safe.
+async fn advance_all(attempts: &mut [ConnectAttempt]) -> Infallible {
+    std::future::poll_fn(|cx| {
+        for attempt in &mut *attempts {
+            attempt.advance(cx);
+        }
+        Poll::Pending
+    })
+    .await
 }
 
 /// Waits for the probe in progress and clears it. Never completes if there is none.

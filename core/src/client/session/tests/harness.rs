@@ -162,6 +162,7 @@ impl SessionHarness {
             match output {
                 SessionOutput::Connect(host) => self.log.push(format!("connect {}", host.port)),
                 SessionOutput::Disconnect => self.log.push("disconnect".into()),
+                SessionOutput::CancelSpareAttempts => {}
                 SessionOutput::ProbeWritable(host) => self.log.push(format!("ask {}", host.port)),
                 SessionOutput::ProbeState(host) => self.outage_log.push(format!("probe {}", host.port)),
                 SessionOutput::Failures(failures) => self.failures = failures,
