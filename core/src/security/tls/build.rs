@@ -20,6 +20,10 @@ use super::verifier::TlsCertificateVerifier;
 const NO_KEY: &str = "keyStore.location is missing: a server needs a file with its private key and certificate";
 const NO_TRUST: &str =
     "trustStore.location is missing: give a file with the trusted CA certificates, or with the peers' own certificates";
+const SEVERAL_KEYS: &str = "it has more than one private key: keep only the one to use, or copy that one to a new \
+    store with `keytool -importkeystore -srcalias ALIAS`";
+const UNSUPPORTED_KEY: &str = "its private key is too short, of an unsupported type, or corrupt: create a new key and \
+    certificate with RSA (2,048 to 8,192 bits), ECDSA (P-256, P-384 or P-521) or Ed25519";
 
 /// Builds the server configuration. Session resumption is disabled, so every connection is fully verified and no
 /// session state is stored.
@@ -76,19 +80,23 @@ fn setting_error(error: impl std::fmt::Display) -> TlsError {
 /// Loads the local private key and its certificate chain from the key store.
 fn identity(store: &CertificateStoreConfig, provider: &CryptoProvider) -> Result<Arc<SingleCertAndKey>, TlsError> {
     let content_error = |reason: &str| TlsError::Content { origin: store.to_string(), reason: reason.to_owned() };
+    let key_error = |reason: &str| TlsError::Content {
+        origin: store.key_file.as_ref().map_or_else(|| store.to_string(), |file| file.display().to_string()),
+        reason: reason.to_owned(),
+    };
     let mut keys = store::read(store)?.keys;
     // With several keys, Java picks one that the peer would accept, which is unpredictable. Require exactly one.
     if keys.len() > 1 {
-        return Err(content_error("it has more than one private key: keep only the one to use"));
+        return Err(key_error(SEVERAL_KEYS));
     }
-    let (key, chain) = keys
-        .pop()
-        .ok_or_else(|| content_error("it has no private key: a key store needs both the key and its certificate"))?;
+    let (key, chain) = keys.pop().ok_or_else(|| {
+        key_error("it has no private key: a key store needs the key and its certificate, and JKS needs the password")
+    })?;
     let certificate = chain
         .first()
         .and_then(ParsedCertificate::parse)
         .ok_or_else(|| content_error("it has a private key but no certificate for it"))?;
-    let key = provider.key_provider.load_private_key(key).map_err(|error| content_error(&error.to_string()))?;
+    let key = provider.key_provider.load_private_key(key).map_err(|_| key_error(UNSUPPORTED_KEY))?;
     if key.public_key().is_some_and(|public| public != certificate.key()) {
         return Err(content_error(
             "its first certificate does not match its private key: put the key's certificate first, followed \
@@ -111,4 +119,26 @@ pub(super) fn trust(config: &TlsConfig) -> Result<TrustStore, TlsError> {
         return Err(TlsError::Content { origin: store.to_string(), reason });
     }
     Ok(trust)
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    const CERTIFICATE: &str = include_str!("../../../tests/tls_stores/own.crt");
+    const PKCS8: &str = include_str!("../../../tests/tls_stores/pkcs8.pem");
+    const RSA_1024: &str = include_str!("../../../tests/tls_stores/rsa-1024.pem");
+    const SEC1: &str = include_str!("../../../tests/tls_stores/sec1.pem");
+
+    /// Regression test: these keys were refused without a cause or a next step.
+    #[test]
+    fn unusable_key_error_names_the_cause_and_the_next_step() {
+        for (keys, cause, next_step) in
+            [(RSA_1024.to_owned(), "too short", "2,048"), (format!("{PKCS8}{SEC1}"), "more than one", "-srcalias")]
+        {
+            let error = server(&TlsConfig::default().identity_pem(keys + CERTIFICATE)).unwrap_err().to_string();
+            assert!(error.contains(cause) && error.contains(next_step), "{error}");
+        }
+    }
 }

@@ -14,6 +14,8 @@ const PRIVATE_KEY_TAG: i32 = 1;
 const CERTIFICATE_TAG: i32 = 2;
 /// The DER-encoded OID of the JKS key protection algorithm, 1.3.6.1.4.1.42.2.17.1.1.
 const KEY_PROTECTOR: [u8; 12] = [0x06, 0x0a, 0x2b, 0x06, 0x01, 0x04, 0x01, 0x2a, 0x02, 0x11, 0x01, 0x01];
+const OTHER_KEY_PASSWORD: &str =
+    "one of its keys has a different password than the store: give it the store's password with `keytool -keypasswd`";
 
 /// Parses a JKS store. Without a password, the digest is not checked and only the trusted certificate entries are
 /// returned. Java also reads these without a password.
@@ -79,7 +81,8 @@ fn decrypt_key(encrypted: &[u8], password: &[u8]) -> Result<Vec<u8>, KeyStoreDec
         plain.extend(chunk.iter().zip(&stream).map(|(byte, key)| byte ^ key));
     }
     let is_valid = Sha1::digest([password, &plain].concat())[..] == check[..];
-    if is_valid { Ok(plain) } else { Err(KeyStoreDecodeError::Password) }
+    // The store's digest has already confirmed the store's password.
+    if is_valid { Ok(plain) } else { Err(KeyStoreDecodeError::Other(OTHER_KEY_PASSWORD.into())) }
 }
 
 /// Returns the contents of a DER octet string, which must span all of `der`.

@@ -93,6 +93,10 @@ fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDe
         )),
         // PKCS#12 starts with a DER sequence.
         [0x30, 0x80..=0xff, ..] => pkcs12::parse(bytes, password),
+        _ if pem::has_only_openssl_trusted_certificates(bytes) => Err(KeyStoreDecodeError::Other(
+            "OpenSSL's `TRUSTED CERTIFICATE` format is not supported: convert each one with `openssl x509 -in FILE`"
+                .into(),
+        )),
         _ => pem::parse(bytes, password),
     }
 }

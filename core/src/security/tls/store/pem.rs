@@ -55,6 +55,12 @@ pub(in crate::security::tls) fn parse(text: &[u8], password: &Secret) -> Result<
     Ok(contents)
 }
 
+/// Returns whether `text` has certificates only in `TRUSTED CERTIFICATE` sections, which [`parse`] skips.
+pub(super) fn has_only_openssl_trusted_certificates(text: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(text);
+    text.contains("-----BEGIN TRUSTED CERTIFICATE-----") && !text.contains("-----BEGIN CERTIFICATE-----")
+}
+
 fn add_key(contents: &mut KeyStoreContents, key: PrivateKeyDer<'static>) {
     contents.keys.push((key, Vec::new()));
 }

@@ -1,10 +1,15 @@
 //! Parser for PKCS#12 stores written by `keytool` or OpenSSL.
 
+use p12_keystore::error::Error;
 use p12_keystore::{KeyStore, KeyStoreEntry, Pkcs12ImportPolicy};
+use pkcs8::der::ErrorKind;
 use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 
 use super::{KeyStoreContents, KeyStoreDecodeError};
 use crate::wire::Secret;
+
+const UNSUPPORTED_ALGORITHM: &str = "it is protected with an unsupported algorithm, such as 128-bit RC2 or DES: \
+    convert it to PEM with `openssl pkcs12 -legacy -aes256 -in OLD -out NEW`";
 
 pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents, KeyStoreDecodeError> {
     let contents = read(bytes, password, Pkcs12ImportPolicy::Strict)?;
@@ -17,8 +22,7 @@ pub(super) fn parse(bytes: &[u8], password: &Secret) -> Result<KeyStoreContents,
 
 fn read(bytes: &[u8], password: &Secret, policy: Pkcs12ImportPolicy) -> Result<KeyStoreContents, KeyStoreDecodeError> {
     let password = String::from_utf8_lossy(password);
-    // A wrong password causes several different errors, so report all of them as a password error.
-    let store = KeyStore::from_pkcs12(bytes, &password, policy).map_err(|_| KeyStoreDecodeError::Password)?;
+    let store = KeyStore::from_pkcs12(bytes, &password, policy).map_err(|error| decode_error(&error))?;
     let mut contents = KeyStoreContents::default();
     for (_alias, entry) in store.entries() {
         match entry {
@@ -32,6 +36,21 @@ fn read(bytes: &[u8], password: &Secret, policy: Pkcs12ImportPolicy) -> Result<K
         }
     }
     Ok(contents)
+}
+
+fn decode_error(error: &Error) -> KeyStoreDecodeError {
+    let is_unsupported = match error {
+        Error::UnsupportedEncryptionScheme | Error::UnsupportedMacAlgorithm => true,
+        // An unknown cipher within PBES2.
+        Error::DerError(cause) => matches!(cause.kind(), ErrorKind::OidUnknown { .. }),
+        _ => false,
+    };
+    // A wrong password causes several different errors, so report all others as a password error.
+    if is_unsupported {
+        KeyStoreDecodeError::Other(UNSUPPORTED_ALGORITHM.into())
+    } else {
+        KeyStoreDecodeError::Password
+    }
 }
 
 fn der(bytes: &[u8]) -> CertificateDer<'static> {

@@ -11,6 +11,8 @@ const TRUST_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/trust.p12"
 const OPENSSL_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/openssl.p12");
 const OPENSSL_TRUST_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/openssl-trust.p12");
 const LEGACY_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/legacy.p12");
+const RC2_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/rc2-128.p12");
+const PBES2_3DES_P12: &[u8] = include_bytes!("../../../../tests/tls_stores/pbes2-3des.p12");
 const PKCS8: &str = include_str!("../../../../tests/tls_stores/pkcs8.pem");
 const SEC1: &str = include_str!("../../../../tests/tls_stores/sec1.pem");
 const ENCRYPTED: &str = include_str!("../../../../tests/tls_stores/locked.pem");
@@ -129,4 +131,24 @@ fn malformed_pem_error_does_not_quote_the_file() {
         let error = parse(text.as_bytes(), &Secret::default()).unwrap_err().to_string();
         assert!(error.contains("malformed PEM") && error.len() < 200, "{error}");
     }
+}
+
+/// Regression test: these stores were refused with a wrong cause, such as a wrong password, or without a next step.
+#[test]
+fn unusable_store_error_names_the_cause_and_the_next_step() {
+    let trusted = CERTIFICATE.replace(" CERTIFICATE", " TRUSTED CERTIFICATE");
+    let decode_error = |bytes: &[u8]| parse(bytes, &"secret1".into()).unwrap_err().to_string();
+    for (error, cause, next_step) in [
+        (decode_error(RC2_P12), "unsupported algorithm", "openssl pkcs12"),
+        (decode_error(PBES2_3DES_P12), "unsupported algorithm", "openssl pkcs12"),
+        (decode_error(trusted.as_bytes()), "TRUSTED CERTIFICATE", "openssl x509"),
+        (decode_error(format!("{PKCS8}{trusted}").as_bytes()), "TRUSTED CERTIFICATE", "openssl x509"),
+        // `entries` runs after the store's password has been verified.
+        (jks::entries(KEY_JKS, b"other").unwrap_err().to_string(), "a different password", "keytool -keypasswd"),
+    ] {
+        assert!(error.contains(cause) && error.contains(next_step), "{error}");
+    }
+    assert_eq!(parse(RC2_P12, &"secret2".into()).unwrap_err(), KeyStoreDecodeError::Password);
+    let mixed = parse(format!("{trusted}{CERTIFICATE}").as_bytes(), &Secret::default()).unwrap();
+    assert_eq!(mixed.certificates, [certificate()]);
 }
