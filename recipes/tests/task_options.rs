@@ -301,6 +301,38 @@ async fn delayed_requeue_keeps_a_newer_dead_letter_with_the_same_key() -> TestRe
     Ok(())
 }
 
+/// Regression test: a worker was disconnected just before it deleted an old dead letter to make room for its own. When
+/// it returned, it deleted the dead letter of a later task with the same idempotency key.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn delayed_worker_keeps_a_newer_dead_letter_with_the_same_key() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (mut master, mut delayed) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    let tasks = cluster.tasks().await?;
+    drop(tasks.submit_raw("long", "-1").key("again").result_ttl(SHORT).await?);
+    cluster.wait_for_children("tasks", 0).await?;
+
+    delayed.proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Delete));
+    let stuck = tasks.submit_raw("long", "-2").key("again").result_ttl(SHORT).await?;
+    wait_for_fault(&delayed.proxy).await?;
+    assert!(stuck.cancel().await?);
+    cluster.wait_for_children("tasks", 0).await?;
+    cluster.wait_for_children("assign/w1", 0).await?;
+    // Occupy the first worker's slot, so that the next task goes to the second worker.
+    let _hung = tasks.submit_raw("hang", "").await?;
+    cluster.wait_for_children("assign/w1", 1).await?;
+    let _other = cluster.worker("w2").await?;
+    master.joined(2).await?;
+    drop(tasks.submit_raw("long", "-3").key("again").result_ttl(SHORT).await?);
+    cluster.wait_for_children("tasks", 1).await?;
+
+    delayed.proxy.heal();
+    // The worker reads its new assignment only after it has finished making room.
+    delayed.started().await?;
+    let errors: Vec<_> = tasks.dead_letters().await?.into_iter().map(|letter| letter.error).collect();
+    assert_eq!(errors, ["xxx"]);
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn uncollected_outcomes_dead_letters_and_receipts_expire() -> TestResult {
     let cluster = MasterWorkerFixture::start().await?;

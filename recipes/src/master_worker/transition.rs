@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error, Version};
-use menagerie_core::wire::Stat;
+use menagerie_core::wire::{Stat, Zxid};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
@@ -282,19 +282,21 @@ pub(super) async fn repair_id(
 pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWorkerPaths, error: &Error) -> bool {
     let Some(path) = error.path().filter(|path| relative(path, &paths.dead).is_some()) else { return false };
     if error.is_node_exists() {
-        delete_dead_letter(client, path).await.is_ok()
+        // A dead letter that is created after the rejection belongs to a later task, and must stay.
+        delete_dead_letter(client, path, client.last_zxid()).await.is_ok()
     } else {
         error.is_no_node() && ensure_directory(client, &paths.dead).await.is_ok()
     }
 }
 
-/// Deletes the dead letter at `path`, if there is one.
-pub(super) async fn delete_dead_letter(client: &Client, path: &str) -> Result<(), Error> {
+/// Deletes the dead letter at `path`, if there is one. Keeps one with an ID child that was created after `max_czxid`.
+pub(super) async fn delete_dead_letter(client: &Client, path: &str, max_czxid: Zxid) -> Result<(), Error> {
     match until_answered(|| client.delete(path, Version::Any)).await {
         Err(error) if error.is_not_empty() => {}
         deleted => return optional(deleted).map(drop),
     }
-    let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
+    let found = dead_letter_znodes(client, path).await?;
+    let Some((znodes, _)) = found.filter(|(_, stat)| stat.czxid <= max_czxid) else { return Ok(()) };
     let delete = || znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any)).commit();
     optional(until_answered(delete).await).map(drop)
 }

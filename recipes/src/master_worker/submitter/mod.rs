@@ -14,6 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
+use menagerie_core::wire::Zxid;
 
 pub use self::dead_letter::DeadLetter;
 use self::driver::TaskBatcherHandle;
@@ -195,7 +196,7 @@ impl TaskClient {
     pub async fn delete_dead_letter(&self, task: &str) -> Result<(), Error> {
         check_name(task)?;
         let driver = self.driver().await?;
-        Ok(delete_dead_letter(&driver.client, &driver.paths.dead_letter(task)).await?)
+        Ok(delete_dead_letter(&driver.client, &driver.paths.dead_letter(task), Zxid(i64::MAX)).await?)
     }
 
     async fn requeue_with<O>(
