@@ -4,6 +4,7 @@ use std::num::NonZeroU32;
 use std::ops::Deref;
 use std::time::Duration;
 
+use menagerie_recipes::election::LeadershipGuard;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy, LossReason, RwLock, Semaphore};
 
@@ -135,8 +136,23 @@ pub(crate) async fn leader(
             }
             ChildCommandOutcome::Stopped { reason, was_shutting_down: false } => {
                 note!("lost {}: {reason}; stopped the command, and campaigning again", options.path);
+                signals.unless_interrupted(resign(guard, session)).await??;
             }
         }
+    }
+}
+
+/// Resigns a lost leadership. Fails if its znode remains, because all candidates would wait behind that znode until the
+/// session ends.
+async fn resign(guard: LeadershipGuard, session: &RunCliSession) -> Result<(), Error> {
+    // The server checks the ACL first, so it can refuse to delete a znode that no longer exists.
+    let may_exist = guard.lost().loss() != Some(LossReason::NodeDeleted);
+    let resigned = guard.resign();
+    // During a long outage, `resigned` would resolve without the server's reply.
+    session.confirm().await;
+    match resigned.await {
+        Err(error @ Error::Client(_)) if may_exist => Err(error),
+        _ => Ok(()),
     }
 }
 

@@ -297,6 +297,21 @@ fn leader_campaigns_again_after_a_loss() -> TestResult {
     check(script, "7\n")
 }
 
+/// Regression test: if an ACL refused the delete of its znode after an outage, `leader` campaigned again and waited
+/// forever behind that znode, as did all standbys.
+#[test]
+fn leader_exits_if_it_cannot_resign() -> TestResult {
+    // The outage is longer than the session timeout, but a paused server expires no session. If a slow machine makes
+    // the session expire anyway, the command runs again and exits with 7.
+    let script = r"
+        menagerie cli create /x x world:anyone:crwa >/dev/null 2>&1
+        echo '[ -e pid ] && exit 7; echo $$ >new; mv new pid; exec sleep 600' >job
+        menagerie-run leader /x --session-timeout 4s -- sh job &
+        await pid; kill -STOP $SERVER; gone $(cat pid); sleep 3; kill -CONT $SERVER
+        wait $!; case $? in 125 | 7) echo exited; esac";
+    check(script, "exited\n")
+}
+
 #[test]
 fn cancelling_a_task_kills_its_command() -> TestResult {
     let script = r"
