@@ -16,8 +16,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
 use crate::support::{
-    ProxyFault, TestResult, TestService, eventually, lock_ignoring_poison, soon, start_with_client, start_with_proxy,
-    wait_for_children, wait_for_fault,
+    LONG_SESSION_TIMEOUT, ProxyFault, TestResult, TestService, eventually, lock_ignoring_poison, skip_time, soon,
+    start_with_client, start_with_proxy, wait_for_children, wait_for_fault,
 };
 
 /// The rules of Europe/Berlin, which need no time zone database. In 2027 they change on 28 March and 31 October.
@@ -219,6 +219,25 @@ async fn runner_fails_if_it_cannot_release_a_lost_leadership() -> TestResult {
         HourlyScheduleFixture::start(&service, &client, |schedule| schedule.loss_policy(LossPolicy::Suspended)).await?;
     service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
     proxy.cut();
+    let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;
+    assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
+    Ok(())
+}
+
+/// Regression test: during a long outage, a runner stopped waiting for the delete of its znode. If an ACL refused that
+/// delete later, the runner waited forever behind the znode.
+#[tokio::test]
+async fn runner_fails_if_it_cannot_release_after_a_long_outage() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    let (_tick, mut finish) = hourly.run_at(HOUR).await?;
+    service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
+    // Only the client's clock advances, so the server keeps the session, as it does after a restart.
+    proxy.partition().await;
+    skip_time(LONG_SESSION_TIMEOUT).await?;
+    soon("the handler is dropped", finish.closed()).await?;
+    skip_time(LONG_SESSION_TIMEOUT).await?;
+    proxy.heal();
     let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;
     assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
     Ok(())

@@ -122,7 +122,12 @@ impl Schedule {
         runs.stop_all().await;
         let was_disconnected =
             matches!(ended, Err(Error::Lost { loss: LossReason::Suspended | LossReason::DeadlinePassed, .. }));
-        match term.held.release().await {
+        let released = term.held.release();
+        if was_disconnected {
+            // Wait for a server first. During a long outage, `released` would resolve without the server's reply.
+            shutdown.run_until_requested(retry::until_answered(|| session.sync(&self.path))).await;
+        }
+        match released.await {
             // The znode still exists, so another campaign would wait behind it, possibly forever.
             Err(error @ Error::Client(_)) if was_disconnected && !shutdown.is_requested() => return Err(error),
             Err(error) => debug!(path = self.path, %error, "cannot release the schedule's leadership"),
