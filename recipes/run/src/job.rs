@@ -27,7 +27,7 @@ pub(crate) const STOP_TIMEOUT: Duration = Duration::from_secs(10);
 const CHILDREN_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long the command's children may outlive it if there was no shutdown signal. After `exec > >(tee log)` in a
 /// script, `tee` may still be writing the script's output.
-const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
+pub(crate) const OUTPUT_TIMEOUT: Duration = Duration::from_secs(2);
 /// The age below which a command's processes are searched for only among recent process ids. It is too short for the
 /// ids to go through a whole cycle.
 const MAX_SHORT_RUN: Duration = Duration::from_millis(250);

@@ -16,7 +16,7 @@ use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
 use crate::error::{RunCliError, SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
+use crate::job::{ChildCommandLine, OUTPUT_TIMEOUT, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
 use crate::session::RunCliSession;
 use crate::signals::ForwardedSignals;
 use crate::tasks::JobQueueCliOptions;
@@ -172,7 +172,7 @@ impl TaskCommandRunner {
         mut cancelled: watch::Receiver<()>,
     ) -> Result<Option<Bytes>, HandlerError> {
         let finished = Box::pin(run_job(job, input, &self.session, cancelled.clone()));
-        // A daemon that the command has started can keep the pipes open indefinitely.
+        // Even SIGKILL may not end the command, for example if it runs as another user.
         let abandoned = async {
             let _ = cancelled.changed().await;
             sleep(STOP_TIMEOUT).await;
@@ -202,8 +202,10 @@ async fn run_job(
     session: &RunCliSession,
     cancelled: watch::Receiver<()>,
 ) -> Result<Option<Bytes>, HandlerError> {
-    let (input, output) = (job.feed(input), read_output(job.take_stdout()));
+    let (running, ended) = oneshot::channel();
+    let (input, output) = (job.feed(input), read_output(job.take_stdout(), ended));
     let exited = async {
+        let _running = running;
         let doubt = tokio::select! {
             biased;
             doubt = session.doubt() => doubt,
@@ -224,10 +226,24 @@ async fn run_job(
 }
 
 /// Reads the command's output. Closes the pipe if the output is too large, so that the command gets SIGPIPE.
-async fn read_output(pipe: Option<ChildStdout>) -> Result<Bytes, HandlerError> {
+///
+/// The sender of `ended` is dropped when the command has ended. Reading stops `OUTPUT_TIMEOUT` later, because a daemon
+/// that the command has started can keep the pipe open indefinitely.
+async fn read_output(pipe: Option<ChildStdout>, ended: oneshot::Receiver<()>) -> Result<Bytes, HandlerError> {
     let mut output = Vec::new();
     if let Some(pipe) = pipe {
-        pipe.take(MAX_OUTPUT_BYTES as u64 + 1).read_to_end(&mut output).await?;
+        let mut pipe = pipe.take(MAX_OUTPUT_BYTES as u64 + 1);
+        let timed_out = async {
+            let _ = ended.await;
+            sleep(OUTPUT_TIMEOUT).await;
+        };
+        tokio::select! {
+            biased;
+            read = pipe.read_to_end(&mut output) => {
+                read?;
+            }
+            () = timed_out => note!("a daemon keeps the command's standard output open; redirect the daemon's output"),
+        }
     }
     if output.len() > MAX_OUTPUT_BYTES {
         return Err(HandlerError::permanent("the output exceeds 1 MiB; store it elsewhere and print its location"));

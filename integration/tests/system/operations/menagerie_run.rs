@@ -233,6 +233,22 @@ kill $runner "$(cat daemon)" && echo continued"#;
     check(script, "continued\n")
 }
 
+/// Regression test: a task never finished if its command left a daemon that kept the standard output open.
+#[test]
+fn task_finishes_if_a_daemon_keeps_its_output_open() -> TestResult {
+    let script = r#"
+cat >start <<'END'
+setsid sh -c 'echo $$ >daemon; exec sleep 200' &
+until [ -s daemon ]; do sleep 0.05; done
+cat
+END
+menagerie-run master &
+menagerie-run worker copy -- sh start &
+echo finished | menagerie-run submit copy --wait
+kill "$(cat daemon)" $(jobs -p); wait"#;
+    check(script, "finished\n")
+}
+
 /// Regression test: `watch -R` exited if one znode in the subtree was unreadable.
 #[test]
 fn recursive_watch_skips_an_unreadable_descendant() -> TestResult {
