@@ -29,8 +29,10 @@ impl ForwardedSignals {
     /// Installs the handlers, for the rest of the process's life.
     ///
     /// On Linux, a signal that this process inherited as ignored, as under `nohup`, gets no handler, so it stays
-    /// ignored for the command too.
+    /// ignored for the command too. SIGCHLD is the exception.
     pub(crate) fn install() -> Result<Self, RunCliError> {
+        // If SIGCHLD was inherited as ignored, the kernel would discard the command's exit status.
+        drop(catch(Signal::CHILD)?);
         let ignored = ignored_mask();
         let is_handled = |signal: &Signal| ignored & (1 << (signal.as_raw() - 1)) == 0;
         for signal in SUSPENDING.into_iter().filter(is_handled) {

@@ -283,6 +283,12 @@ fn terminal_signals_do_not_suspend_the_runner() -> TestResult {
     check(script, "0\n")
 }
 
+/// Regression test: if its parent ignored SIGCHLD, `menagerie-run` could not get the exit code of any command.
+#[test]
+fn exit_code_is_reported_if_the_parent_ignores_sigchld() -> TestResult {
+    check("env --ignore-signal=CHLD menagerie-run lock /x -- sh -c 'exit 3'; echo $?", "3\n")
+}
+
 #[test]
 fn task_is_kept_if_its_output_cannot_be_written() -> TestResult {
     // Regression test: `menagerie-run result` began to delete a task before it had printed the output.
