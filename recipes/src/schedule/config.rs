@@ -130,7 +130,10 @@ impl Schedule {
         self
     }
 
-    /// Records a tick as missed if it cannot start within `deadline`. By default it can start until the next tick.
+    /// Records a tick as missed if it cannot start within `deadline`.
+    ///
+    /// By default, a tick is missed only if the next one is due before the leader begins to record its start. If a
+    /// disconnect delays that write, the tick still runs, even if the next one is due by then.
     ///
     /// Every tick starts slightly late. To survive the crash of a leader, allow more than the session timeout.
     pub fn starting_deadline(mut self, deadline: Duration) -> Self {
