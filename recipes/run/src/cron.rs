@@ -118,6 +118,8 @@ async fn run_tick(
     tokio::select! {
         biased;
         () = tick.stop_requested() => return Err("the run was stopped before the command started".into()),
+        // `signals` misses a signal that arrived while the tick's start was being written.
+        () = tick.shutdown_requested() => return Err("the runner shut down before the command started".into()),
         () = session.confirm() => {}
     }
     let mut command = options.command.build();

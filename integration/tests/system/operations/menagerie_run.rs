@@ -6,6 +6,7 @@ use std::os::unix::process::CommandExt;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use menagerie_core::wire::OpCode;
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
 use menagerie_integration::harness::process::KillOnDrop;
 use menagerie_integration::harness::server::ServerProcess;
@@ -13,7 +14,8 @@ use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::tls_server::TlsTestServer;
 use menagerie_integration::harness::wait;
 use menagerie_integration::{TestResult, workspace};
-use rustix::process::{Pid, Signal, kill_process_group};
+use menagerie_recipes::testing::{FaultProxy, ProxyFault};
+use rustix::process::{Pid, Signal, kill_process, kill_process_group};
 
 const MENAGERIE_RUN: &str = env!("CARGO_BIN_EXE_menagerie-run-under-test");
 const SCRIPT_TIMEOUT: Duration = Duration::from_mins(3);
@@ -125,6 +127,27 @@ fn rejected_request_names_its_cause() -> TestResult {
         menagerie-run lock /closed -- true 2>&1 | grep -c 'NOAUTH.*getAcl'
     ";
     check(script, "1\n")
+}
+
+/// Regression test: if SIGTERM arrived while `cron` was recording the start of a tick, that tick's command started
+/// anyway and never got the signal.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn cron_exits_if_sigterm_arrives_while_it_records_a_start() -> TestResult {
+    let (server, work) = (ServerProcess::start(ServerSoftware::menagerie()?)?, tempfile::tempdir()?);
+    let proxy = FaultProxy::start(&server.connect_string()).await?;
+    let mut command = Command::new(MENAGERIE_RUN);
+    command.env("MENAGERIE_CONNECT", proxy.hosts()).current_dir(work.path()).stderr(Stdio::null());
+    command.args(["cron", "/s", "* * * * * *", "--overlap", "allow", "--", "sh", "-c", ": >started; exec sleep 600"]);
+    let mut runner = KillOnDrop(command.spawn()?);
+    assert!(wait::until(SCRIPT_TIMEOUT, || work.path().join("started").exists()), "no run started");
+    // No run ends, so the next multi records a start.
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    assert!(wait::until(SCRIPT_TIMEOUT, || !proxy.is_armed()), "no further start was recorded");
+    kill_process(Pid::from_child(&runner), Signal::TERM)?;
+    proxy.heal();
+    let status = wait::for_value(SCRIPT_TIMEOUT, || runner.try_wait())?;
+    assert_eq!(status.and_then(|status| status.code()), Some(0));
+    Ok(())
 }
 
 /// Regression test: `cron` and `leader` noticed a mistyped command only at the first tick or after a failover.
