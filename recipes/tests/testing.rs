@@ -10,7 +10,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::{Lock, LossPolicy, LossReason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpListener, TcpStream};
 
 #[tokio::test]
 async fn request_with_a_dropped_reply_is_still_applied() -> TestResult {
@@ -129,6 +129,28 @@ async fn failure_message(client: &Client, assertion: impl Future<Output = TestRe
     tokio::select! {
         ended = assertion => Ok(ended.err().ok_or("the assertion passed")?.to_string()),
         stopped = advance_clock => stopped,
+    }
+}
+
+/// Regression test: the refusal of `wchp`, which servers disable by default, was read as an empty list of watches.
+#[tokio::test]
+async fn watch_check_fails_if_wchp_is_not_allowed() -> TestResult {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let service = TestService::external(listener.local_addr()?.to_string());
+    let refuse = async {
+        loop {
+            let (mut stream, _) = listener.accept().await?;
+            stream.read_u32().await?;
+            stream.write_all(b"wchp is not executed because it is not in the whitelist.\n").await?;
+        }
+    };
+    tokio::select! {
+        checked = service.assert_no_watches() => {
+            let message = checked.err().ok_or("the assertion passed")?.to_string();
+            assert!(message.contains("4lw.commands.whitelist"), "{message}");
+            Ok(())
+        }
+        stopped = refuse => stopped,
     }
 }
 

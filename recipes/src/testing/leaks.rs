@@ -85,10 +85,11 @@ impl TestService {
     async fn watched(&self) -> Result<BTreeSet<String>> {
         let mut found = BTreeSet::new();
         for server in self.hosts().split(',') {
-            found.extend(parse_wchp(
-                &four_letter_word(server, "wchp").await?,
-                self.shared_service_root().unwrap_or("/"),
-            ));
+            let text = four_letter_word(server, "wchp").await?;
+            if text.starts_with("wchp is not executed") {
+                return Err(format!("cannot list the watches of {server}; add wchp to 4lw.commands.whitelist").into());
+            }
+            found.extend(parse_wchp(&text, self.shared_service_root().unwrap_or("/")));
         }
         Ok(found)
     }
