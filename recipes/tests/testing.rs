@@ -154,6 +154,21 @@ async fn watch_check_fails_if_wchp_is_not_allowed() -> TestResult {
     }
 }
 
+/// Regression test: the watch count and the proxy took the chroot of a connect string for a part of the last port.
+#[tokio::test]
+async fn external_service_may_have_a_chroot() -> TestResult {
+    let server = TestService::server().await?;
+    server.create_znode("/app").await?;
+    let service = TestService::external(format!("{}/app", server.hosts()));
+    let (client, path) = (service.client().await?, service.path("node"));
+    service.create_znode(&path).await?;
+    let (_, _, _watch) = client.get_data_and_watch(&path).await?;
+    assert_eq!(service.watches().await?, 1);
+    let (proxied, _proxy) = service.client_with_proxy().await?;
+    assert!(proxied.exists(&path).await?.is_some());
+    Ok(())
+}
+
 #[tokio::test]
 async fn advancing_the_clock_fires_long_timeouts() -> TestResult {
     let (service, client) = start_with_client().await?;

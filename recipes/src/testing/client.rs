@@ -8,3 +8,9 @@ use super::LONG_SESSION_TIMEOUT;
 pub(super) fn builder(hosts: &str) -> ClientBuilder {
     Client::builder().hosts(hosts).session_timeout(LONG_SESSION_TIMEOUT).dedicated_thread(false)
 }
+
+/// Splits a connect string into its server addresses and its chroot, which is empty if there is none.
+pub(super) fn split_connect_string(hosts: &str) -> (Vec<&str>, &str) {
+    let (servers, chroot) = hosts.split_at(hosts.find('/').unwrap_or(hosts.len()));
+    (servers.split(',').map(str::trim).collect(), chroot.trim_end().trim_end_matches('/'))
+}

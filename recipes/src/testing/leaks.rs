@@ -9,6 +9,7 @@ use menagerie_core::wire::{EphemeralOwnerCodec, path};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use super::client::split_connect_string;
 use super::contender_name::is_contender;
 use super::{Result, TestService, eventually};
 
@@ -83,13 +84,15 @@ impl TestService {
 
     /// Returns `path (session)` for each data watch that belongs to this test.
     async fn watched(&self) -> Result<BTreeSet<String>> {
+        let (servers, chroot) = split_connect_string(self.hosts());
+        let root = format!("{chroot}{}", self.shared_service_root().unwrap_or("/"));
         let mut found = BTreeSet::new();
-        for server in self.hosts().split(',') {
+        for server in servers {
             let text = four_letter_word(server, "wchp").await?;
             if text.starts_with("wchp is not executed") {
                 return Err(format!("cannot list the watches of {server}; add wchp to 4lw.commands.whitelist").into());
             }
-            found.extend(parse_wchp(&text, self.shared_service_root().unwrap_or("/")));
+            found.extend(parse_wchp(&text, &root));
         }
         Ok(found)
     }

@@ -15,7 +15,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 
 use super::Result;
-use super::client::builder;
+use super::client::{builder, split_connect_string};
 
 /// A connection failure to inject at the next request that has a given opcode.
 ///
@@ -67,6 +67,8 @@ pub enum ProxyFault {
 #[derive(Debug)]
 pub struct FaultProxy {
     address: SocketAddr,
+    /// The chroot of the upstream connect string, or an empty string.
+    chroot: String,
     state: Arc<FaultProxyState>,
     /// The accept task, which owns the tasks of all connections.
     _accepting: JoinSet<()>,
@@ -93,8 +95,8 @@ struct FaultProxyState {
 impl FaultProxy {
     /// Starts a proxy for `upstream` on a free port of 127.0.0.1.
     ///
-    /// `upstream` is a comma-separated list of `host:port` addresses. New connections go to these servers in rotation,
-    /// skipping any server that is unreachable.
+    /// `upstream` is a comma-separated list of `host:port` addresses, optionally followed by a chroot. New connections
+    /// go to these servers in rotation, skipping any server that is unreachable.
     ///
     /// # Errors
     /// Fails if no local port can be bound.
@@ -103,8 +105,9 @@ impl FaultProxy {
         // then receive connections from this test's dropped clients, which keep trying to close their sessions.
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port::free()?)).await?;
         let address = listener.local_addr()?;
+        let (servers, chroot) = split_connect_string(upstream);
         let state = Arc::new(FaultProxyState {
-            upstream: upstream.split(',').map(str::to_owned).collect(),
+            upstream: servers.into_iter().map(str::to_owned).collect(),
             faults: Mutex::default(),
             request_counts: Mutex::default(),
             reply_bytes: AtomicUsize::new(0),
@@ -114,12 +117,12 @@ impl FaultProxy {
         });
         let mut accepting = JoinSet::new();
         accepting.spawn(relay::accept(listener, Arc::clone(&state)));
-        Ok(FaultProxy { address, state, _accepting: accepting })
+        Ok(FaultProxy { address, chroot: chroot.to_owned(), state, _accepting: accepting })
     }
 
-    /// Returns the proxy's address as a connect string.
+    /// Returns the proxy's address as a connect string, with the same chroot as the upstream one.
     pub fn hosts(&self) -> String {
-        self.address.to_string()
+        format!("{}{}", self.address, self.chroot)
     }
 
     /// Connects a client through this proxy, with the same settings as
