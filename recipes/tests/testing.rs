@@ -12,6 +12,19 @@ use menagerie_recipes::{Lock, LossPolicy, LossReason};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
+/// Regression test: a second fault on a pipelined request replaced the first, whose reply was then delivered.
+#[tokio::test]
+async fn pipelined_requests_both_lose_their_replies() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("node");
+    service.create_znode(&path).await?;
+    proxy.inject_all([ProxyFault::BeforeReply(OpCode::SetData); 2]);
+    let (first, second) = (client.set_data(&path, "1", Version::Any), client.set_data(&path, "2", Version::Any));
+    let (first, second) = tokio::join!(first, second);
+    assert!(first.is_err() && second.is_err(), "{first:?}, {second:?}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn request_with_a_dropped_reply_is_still_applied() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

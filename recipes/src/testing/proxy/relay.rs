@@ -102,7 +102,9 @@ fn inspect_request(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Op
         }
         Some(ProxyFault::BeforeReply(wanted)) if Some(wanted.code()) == op => {
             state.fire_fault();
-            *dropped_xid.lock().unwrap_or_else(PoisonError::into_inner) = xid;
+            // The connection closes at the first dropped reply, which drops the later replies too.
+            let mut dropped_xid = dropped_xid.lock().unwrap_or_else(PoisonError::into_inner);
+            *dropped_xid = dropped_xid.or(xid);
             true
         }
         _ => true,
