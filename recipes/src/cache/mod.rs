@@ -50,6 +50,9 @@
 //! Servers before ZooKeeper 3.9 keep only one kind of watch per path and client. With such a server, do not set another
 //! watch on the root through the same client.
 //!
+//! Servers send no watch events for an ACL change, or for a znode that the session cannot read. If a cached znode loses
+//! its read permission, the cache keeps its last value, possibly until the next reconnect.
+//!
 //! # Test coverage
 //!
 //! Tested with dropped connections, network partitions and session expiry, and in simulation with seeded fault
