@@ -80,3 +80,19 @@ async fn recursive_set_acl_tolerates_concurrent_deletes() {
     let (acl, _) = client.get_acl("/t/b").await.unwrap();
     assert!(acl.contains(&Acl::ip(Perms::READ, "10.0.0.7")), "{acl:?}");
 }
+
+/// Regression test: in a script, `deleteall /t/$ID` with an unset variable deleted `/t`. `zkCli.sh` refuses that path.
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_cannot_write_to_a_path_with_a_trailing_slash() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    client.create("/t", "", CreateMode::Persistent).await.unwrap();
+    let refused = ["deleteall /t/", "delete /t/", "set /t/ data", "setAcl -R /t/ world:anyone:r", "mv /t/ /u"];
+    let accepted = ["ls /t/", "create -s /t/", "deleteall /t"];
+    for (args, code) in refused.map(|args| (args, 2)).into_iter().chain(accepted.map(|args| (args, 0))) {
+        let mut command = menagerie();
+        command.args(["cli", "--server", &server.connect_string()]).args(args.split(' '));
+        let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
+        assert_eq!(output.status.code(), Some(code), "{args}: {output:?}");
+    }
+}

@@ -42,6 +42,8 @@ pub(super) struct ParsedArgs {
     warnings: Vec<String>,
     /// The znode against which relative paths are resolved. Empty after a `cd` has failed in a script.
     directory: String,
+    /// The last path whose trailing slash was removed.
+    pub(super) trimmed_path: Option<String>,
 }
 
 impl ParsedArgs {
@@ -181,7 +183,10 @@ impl ParsedArgs {
         }
         let path = resolve(if path.starts_with('/') { "/" } else { self.current()? }, &path);
         match path.strip_suffix('/') {
-            Some(bare) if !bare.is_empty() && !sequential => Ok(bare.to_owned()),
+            Some(bare) if !bare.is_empty() && !sequential => {
+                self.trimmed_path = Some(bare.to_owned());
+                Ok(bare.to_owned())
+            }
             _ => Ok(path),
         }
     }

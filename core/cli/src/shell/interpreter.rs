@@ -172,6 +172,16 @@ impl Shell {
         if let ShellCommand::Redo { number } = parsed.command {
             parsed = self.redo(number, out)?;
         }
+        // At the prompt, a trailing slash comes from tab completion. In a script, it may come from an unset variable,
+        // as in `deleteall /jobs/$ID`.
+        if let Some(path) = &parsed.trimmed_path
+            && parsed.command.may_write()
+            && self.mode != ShellOutputDestination::Interactive
+        {
+            return Err(ShellError::usage(format_args!(
+                "{path}/ ends with a slash, so a name may be missing; remove the slash to change {path} itself"
+            )));
+        }
         for note in &parsed.warnings {
             note!("{note}");
         }

@@ -23,6 +23,8 @@ pub(super) struct ParsedCommand {
     pub(super) json: bool,
     /// Non-fatal warnings to print, such as deprecation notices.
     pub(super) warnings: Vec<String>,
+    /// A path argument that was given with a trailing slash, without that slash.
+    pub(super) trimmed_path: Option<String>,
 }
 
 /// Parses a command from its words. The first word is the command's name. Relative paths start at `directory`.
@@ -31,11 +33,11 @@ pub(super) fn parse_command(words: &[String], directory: &str) -> Result<ParsedC
     let Some(spec) = find(name) else { return Err(unknown_command(name)) };
     if rest.iter().any(|word| word == "-?" || word == "--help") {
         let command = ShellCommand::Help { topic: Some(spec.name.to_owned()) };
-        return Ok(ParsedCommand { command, json: false, warnings: Vec::new() });
+        return Ok(ParsedCommand { command, json: false, warnings: Vec::new(), trimmed_path: None });
     }
     let parsed = ParsedArgs::parse(spec.flags, rest, directory).and_then(|mut args| {
         let (command, json) = ((spec.parse)(&mut args)?, args.has("json"));
-        Ok(ParsedCommand { command, json, warnings: args.finish()? })
+        Ok(ParsedCommand { command, json, trimmed_path: args.trimmed_path.take(), warnings: args.finish()? })
     });
     parsed.map_err(|detail| CommandParseError::Usage { name: spec.name, detail })
 }
