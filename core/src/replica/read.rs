@@ -397,7 +397,7 @@ fn set_watches(
         Err(code) => code.code(),
         Ok(request) => {
             let start = out.len();
-            if let Err(error) = restore_watches(shared, tree, caller.conn, &request, out) {
+            if let Err(error) = restore_watches(shared, tree, caller, &request, out) {
                 out.truncate(start);
                 report_watch_limit(caller, error);
                 return false;
@@ -412,18 +412,23 @@ fn set_watches(
 fn restore_watches(
     shared: &SharedReplicaState,
     tree: &DataTree,
-    conn: ConnId,
+    caller: ReadRequestCaller<'_>,
     request: &SetWatches2,
     out: &mut BytesMut,
 ) -> Result<(), WatchLimitExceeded> {
     let mut table = shared.watches();
-    let since = request.relative_zxid;
+    let conn = caller.conn;
+    // A watch on an unreadable znode always fires, so the result does not depend on the znode's Stat. Withholding the
+    // event instead would lose it for a client that authenticates after restoring its watches.
+    let fires = |node: &NodeRef<'_>, changed: Zxid| {
+        changed > request.relative_zxid || check_permission(caller, node.acl(), Perms::READ).is_err()
+    };
     let mut push_event =
         |kind: WatchEventType, path: &str| out.extend_from_slice(&event_frame(Zxid(-1), kind.code(), path));
     for path in &request.data {
         match tree.node(path) {
             None => push_event(WatchEventType::NodeDeleted, path),
-            Some(node) if node.persisted().mzxid > since => push_event(WatchEventType::NodeDataChanged, path),
+            Some(node) if fires(&node, node.persisted().mzxid) => push_event(WatchEventType::NodeDataChanged, path),
             Some(_) => table.add(OneShotWatchKind::Data, path, conn)?,
         }
     }
@@ -436,7 +441,7 @@ fn restore_watches(
     for path in &request.child {
         match tree.node(path) {
             None => push_event(WatchEventType::NodeDeleted, path),
-            Some(node) if node.persisted().pzxid > since => push_event(WatchEventType::NodeChildrenChanged, path),
+            Some(node) if fires(&node, node.persisted().pzxid) => push_event(WatchEventType::NodeChildrenChanged, path),
             Some(_) => table.add(OneShotWatchKind::Children, path, conn)?,
         }
     }

@@ -11,9 +11,9 @@ use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, PathVersionRequest,
-    PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest, WatcherEvent, xid,
+    PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest, SetWatches2, WatcherEvent, xid,
 };
-use menagerie_core::wire::{Acl, AddWatchMode, ErrorCode, OpCode, frame};
+use menagerie_core::wire::{Acl, AddWatchMode, ErrorCode, OpCode, Perms, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
@@ -259,6 +259,27 @@ async fn watcher_gets_no_events_for_unreadable_znodes() {
     assert_eq!(events, ["/secret", "/secret", "/secret", "/open"]);
     let (_, body) = stranger.reply().await;
     assert_eq!(WatcherEvent::from_bytes(&body).unwrap().path, "/open");
+    server.stop().await;
+}
+
+/// Regression test: restoring a watch omitted the permission check.
+#[tokio::test]
+async fn restored_watch_fires_if_its_znode_is_unreadable() {
+    let server = Server::start().await.unwrap();
+    let mut connection = RawConnection::open(&server).await;
+    let acl = vec![Acl::ip(Perms::ALL, "192.0.2.1")];
+    let closed = CreateRequest { path: "/closed".into(), data: None, acl, flags: 0 };
+    connection.send(&[request(1, OpCode::Create, &closed), create(2, "/open", 0)]).await;
+    assert_eq!(connection.reply().await.0.err, 0);
+    let relative_zxid = connection.reply().await.0.zxid;
+    let paths = vec!["/open".to_owned(), "/closed".to_owned()];
+    let watches = SetWatches2 { relative_zxid, data: paths.clone(), child: paths, ..SetWatches2::default() };
+    connection.send(&[request(xid::SET_WATCHES, OpCode::SetWatches2, &watches)]).await;
+    let mut events = Vec::new();
+    while let (ReplyHeader { xid: xid::NOTIFICATION, .. }, body) = connection.reply().await {
+        events.push(WatcherEvent::from_bytes(&body).unwrap().path);
+    }
+    assert_eq!(events, ["/closed", "/closed"]);
     server.stop().await;
 }
 
