@@ -442,6 +442,7 @@ impl Replica {
         let conn = match reply {
             DeferredReply::Ready { conn, .. } | DeferredReply::Read(ReplicaRequest { conn, .. }) => conn,
             DeferredReply::LocalSession(local) => return self.send_local_session_reply(tree, local),
+            DeferredReply::UnblockReads(conn) => return self.unblock_reads(conn),
         };
         // Skip a connection that is being closed. The reply could overtake an earlier request that was dropped, and a
         // read could leak a watch.
@@ -460,7 +461,7 @@ impl Replica {
                 // always serves that request itself.
                 read::serve(&self.shared, tree, caller, xid, op, &body, out);
             }
-            DeferredReply::LocalSession(_) => {}
+            DeferredReply::LocalSession(_) | DeferredReply::UnblockReads(_) => {}
         }
         self.work.add(work::of_bytes(out.len() - before));
         self.replies.share_if_large(before, self.shared.sink());

@@ -7,8 +7,8 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::learner::PendingRevalidation;
-use super::reply::accept_response;
+use super::learner::{PendingLearnerRequest, PendingRevalidation};
+use super::reply::{DeferredReply, accept_response};
 use super::{ConnId, MonotonicAndWallTime, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin};
 use crate::wire::Zxid;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
@@ -145,7 +145,32 @@ impl Replica {
 
     pub(super) fn accept_resume(&mut self, conn: ConnId, response: ConnectResponse) {
         self.attach_session(conn, response.session_id, response.timeout_ms);
+        self.block_reads_behind_pending_writes(conn, response.session_id);
         self.outputs.push_back(ReplicaOutput::Connected { conn, response });
+    }
+
+    /// Makes the reads of `conn` wait for the writes from the earlier connections of `session`, so that they show the
+    /// outcome. Delaying the connect response instead would make clients give up their sessions during a disk stall.
+    fn block_reads_behind_pending_writes(&mut self, conn: ConnId, session: i64) {
+        let unblock = DeferredReply::UnblockReads(conn);
+        if let Some(forwarded) = self.learning.forwarded.get_mut(&session) {
+            forwarded.push_back(PendingLearnerRequest::Ready(unblock));
+        } else if let Some(last) = self.leading.proposals.iter_mut().rfind(|it| it.record.header.client_id == session) {
+            last.deferred.push(unblock);
+        } else {
+            return;
+        }
+        self.shared.blocked_readers().insert(conn);
+    }
+
+    /// Lets `conn` serve reads again, and wakes it.
+    pub(super) fn unblock_reads(&mut self, conn: ConnId) {
+        let was_blocked = self.shared.blocked_readers().remove(&conn);
+        // The connect response must be the connection's first message. Until it is sent, there is nothing to wake.
+        let is_response = |output: &_| matches!(output, ReplicaOutput::Connected { conn: to, .. } if *to == conn);
+        if was_blocked && !self.outputs.iter().any(is_response) {
+            self.shared.sink().reply(conn, Bytes::new(), false);
+        }
     }
 
     pub(super) fn reject_resume(&mut self, conn: ConnId, session: i64, read_only: Option<bool>) {

@@ -36,8 +36,8 @@ pub trait ReplyAndWatchEventSink: Send + Sync {
     /// deleted in batches ahead of the close.
     fn ephemerals_removed(&self, _session: i64, _changes: &[TreeChange]) {}
 
-    /// Queues one or more reply frames on `conn`, after all events already delivered to it. If `close` is set, the
-    /// connection is closed after these frames.
+    /// Queues reply frames on `conn`, after all events already delivered to it. If `close` is set, the
+    /// connection is closed after these frames. An empty `frames` only wakes the connection.
     fn reply(&self, conn: ConnId, frames: Bytes, close: bool);
 
     /// Like [`ReplyAndWatchEventSink::reply`], for one frame that consists of `header` and `body`. Other replies may
@@ -58,6 +58,8 @@ pub struct SharedReplicaState {
     local_identities: Mutex<BTreeMap<i64, Option<Bytes>>>,
     /// The passwords of the sessions that were opened here as local sessions. An upgraded session keeps its entry.
     local_passwords: Mutex<SessionPasswords>,
+    /// The connections whose reads must wait for a write from an earlier connection of the same session.
+    blocked_readers: Mutex<BTreeSet<ConnId>>,
     sink: Box<dyn ReplyAndWatchEventSink>,
     counters: ReplicaCounters,
     extensions: OfferedExtensionsState,
@@ -156,6 +158,7 @@ impl SharedReplicaState {
             local_session_count: AtomicUsize::new(0),
             local_identities: Mutex::default(),
             local_passwords: Mutex::default(),
+            blocked_readers: Mutex::default(),
             sink,
             counters: ReplicaCounters::default(),
             extensions: OfferedExtensionsState::default(),
@@ -310,6 +313,10 @@ impl SharedReplicaState {
 
     pub(super) fn extensions(&self) -> &OfferedExtensionsState {
         &self.extensions
+    }
+
+    pub(super) fn blocked_readers(&self) -> MutexGuard<'_, BTreeSet<ConnId>> {
+        self.blocked_readers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     pub(super) fn sink(&self) -> &dyn ReplyAndWatchEventSink {

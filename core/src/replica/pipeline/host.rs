@@ -16,7 +16,7 @@ pub enum ReplicaToConnectionMessage {
     Event(Bytes),
     /// Replies to the oldest dispatched requests.
     Replies {
-        /// One frame per request.
+        /// One frame per request. Empty if the message only wakes the connection.
         frames: Bytes,
         /// True if the session has ended, so the connection closes after these replies.
         close: bool,

@@ -5,6 +5,7 @@
 //!
 //! - replies leave in request order, except for authentication, which ZooKeeper also answers immediately;
 //! - a read sees every earlier write of its connection, and no later one;
+//! - after a resume, a read also waits for the session's writes that are still pending on this server;
 //! - a request runs with the identities that the connection had when it arrived, as in ZooKeeper;
 //! - a watch event leaves before any reply that shows the change;
 //! - no request behind an unknown opcode or a closed session is executed.
@@ -24,7 +25,7 @@ mod eager_acl;
 mod host;
 mod pending;
 #[cfg(test)]
-mod tests;
+pub(super) mod tests;
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::{Arc, RwLockReadGuard};
@@ -112,6 +113,8 @@ pub struct RequestPipeline<T> {
     expensive_read: Option<usize>,
     /// True if there has been any request or message since the last ping.
     is_active: bool,
+    /// False once no write from an earlier connection of the session is pending.
+    may_be_blocked: bool,
 }
 
 impl<T> RequestPipeline<T> {
@@ -125,6 +128,7 @@ impl<T> RequestPipeline<T> {
             iteration_cost: 0,
             expensive_read: None,
             is_active: false,
+            may_be_blocked: true,
         }
     }
 
@@ -249,6 +253,12 @@ impl<T> RequestPipeline<T> {
     /// The replica queues a watch event before it releases the write lock. Draining after taking the read lock
     /// therefore puts the event of every visible change ahead of the read's reply.
     fn catch_up(&mut self, host: &mut impl RequestPipelineHost<Tag = T>, view: &mut LazyTreeGuard<'_>) -> bool {
+        if self.may_be_blocked {
+            if view.shared.blocked_readers().contains(&host.caller().conn) {
+                return false;
+            }
+            self.may_be_blocked = false;
+        }
         if !view.is_caught_up {
             view.tree();
             self.drain_messages(host, view);

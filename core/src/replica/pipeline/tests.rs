@@ -11,7 +11,7 @@ use crate::wire::proto::{PathWatchRequest, ReplyHeader};
 use crate::wire::{Acl, Id, WatchEventType};
 
 #[derive(Default)]
-struct TestPipelineHost {
+pub(in crate::replica) struct TestPipelineHost {
     auth: AuthConfig,
     ids: Arc<[Id]>,
     messages: VecDeque<ReplicaToConnectionMessage>,

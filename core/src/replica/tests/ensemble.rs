@@ -1,6 +1,9 @@
 //! Tests with three replicas, instant message delivery and instant disk writes.
 
 use super::*;
+use crate::replica::pipeline::tests::TestPipelineHost;
+use crate::replica::pipeline::{LazyTreeGuard, RequestPipeline};
+use crate::wire::proto::{PathWatchRequest, RequestHeader};
 use crate::wire::quorum::{ForwardedRequest, ZabPacket};
 use crate::zab::{DiskWrite, Epochs, LinkId, RecentLog};
 
@@ -278,6 +281,37 @@ fn resuming_a_session_elsewhere_closes_its_old_connection() {
     assert!(ensemble.reply_codes(follower).is_empty());
     assert!(ensemble.members[&leader].shared.tree().node("/a").is_none());
     ensemble.assert_same_digest();
+}
+
+/// Regression test: a resumed session could read that a write from its previous connection had not happened, and the
+/// write took effect afterwards.
+#[test]
+fn reads_of_a_resumed_session_wait_for_its_pending_write() {
+    for pick in [TestEnsemble::leader, TestEnsemble::follower] {
+        let mut ensemble = TestEnsemble::new();
+        let id = pick(&ensemble);
+        let ConnectResponse { session_id, password, .. } = ensemble.connect(id, 2, 0).unwrap();
+        ensemble.member(id).send(2, session_id, OpCode::Create, &create("/a", 0));
+        let request = ConnectRequest { session_id, password, ..ConnectRequest::default() };
+        ensemble.input(id, ReplicaInput::Connect { conn: 1, request });
+        // A ZooKeeper leader confirms a session without waiting for its writes. This has no effect on a leader.
+        ensemble.member(id).replica.on_revalidated(session_id, true);
+        let is_resume = |output: &ReplicaOutput| matches!(output, ReplicaOutput::Connected { conn: 1, .. });
+        let outputs = &mut ensemble.member(id).replica.outputs;
+        outputs.remove(outputs.iter().position(is_resume).expect("a stalled disk must not delay the resume"));
+
+        let shared = Arc::clone(&ensemble.member(id).shared);
+        let (mut pipeline, mut host) = (RequestPipeline::new(Arc::default()), TestPipelineHost::default());
+        let header = RequestHeader { xid: 1, op: OpCode::Exists.code() }.to_bytes();
+        let read = [header, PathWatchRequest { path: "/a".into(), watch: false }.to_bytes()].concat();
+        let _ = pipeline.submit(&mut host, &mut LazyTreeGuard::new(&shared), read.into());
+        assert!(pipeline.output().is_empty());
+
+        ensemble.run_until_idle();
+        assert!(ensemble.member(id).replies().iter().any(|reply| reply.frame.is_empty()), "the connection is woken");
+        pipeline.advance(&mut host, &mut LazyTreeGuard::new(&shared));
+        assert_eq!(split(&pipeline.output().split().freeze()).0.err, 0);
+    }
 }
 
 /// Regression test: the follower accepted the session, and then served reads for it indefinitely.

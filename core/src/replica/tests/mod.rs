@@ -55,6 +55,9 @@ impl ReplyAndWatchEventSink for RecordingSink {
 
     fn reply(&self, _: ConnId, frames: Bytes, close: bool) {
         let events_before = self.0.lock().unwrap().len();
+        if frames.is_empty() {
+            self.1.lock().unwrap().push(RecordedReply { frame: Bytes::new(), close, events_before });
+        }
         let mut each = crate::wire::frame::split(&frames).map(Bytes::copy_from_slice).peekable();
         while let Some(frame) = each.next() {
             self.1.lock().unwrap().push(RecordedReply { frame, close: close && each.peek().is_none(), events_before });
