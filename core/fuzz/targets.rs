@@ -18,7 +18,7 @@ use menagerie_core::security::sasl::{DigestLogin, DigestMd5Challenge, JaasConfig
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::FourLetterWhitelist;
 use menagerie_core::server::config::sasl::PrincipalMapping;
-use menagerie_core::state::auth::{self, AuthConfig};
+use menagerie_core::state::auth::{self, AclVerdictCache, AuthConfig};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor, TreeChange, node_digest};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{Disk, LogReader, MemDisk, SnapshotFile, StorageRecoveryOptions, recover};
@@ -134,7 +134,7 @@ pub(crate) fn requests(bytes: &[u8]) {
 struct NullSink;
 
 impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &BTreeSet<u64>, _: &[Acl], _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &BTreeSet<u64>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
     fn reply(&self, _: u64, _: Bytes, _: bool) {}
 }

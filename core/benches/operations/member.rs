@@ -9,6 +9,7 @@ use menagerie_core::replica::{
     ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest,
     ReplyAndWatchEventSink, SharedReplicaState,
 };
+use menagerie_core::state::auth::AclVerdictCache;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, SetDataRequest};
 use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType};
@@ -22,7 +23,7 @@ const NOW: MonotonicAndWallTime = MonotonicAndWallTime { monotonic_ms: 0, wall_m
 struct NullSink;
 
 impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
+    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, frame: Bytes) {
         black_box(frame);
     }
 

@@ -17,6 +17,7 @@ use super::io::FatalTxnApplyError;
 use super::read::{self, ReadRequestCaller};
 use super::reply::{DeferredReply, ReplyBatch, accept_response, event_frame, put_reply, sync_reply};
 use super::{PendingTxn, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, SharedReplicaState, TxnOrigin, work};
+use crate::state::auth::AclVerdictCache;
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
 use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
 use crate::state::watch::WatchEvent;
@@ -175,7 +176,7 @@ fn trigger_watches(shared: &SharedReplicaState, header: &TxnHeader, changes: &[T
     if watches.is_empty() {
         return;
     }
-    let sink = shared.sink();
+    let (sink, mut verdicts) = (shared.sink(), AclVerdictCache::default());
     for change in changes {
         let (TreeChange::Created { acl, .. } | TreeChange::Deleted { acl, .. } | TreeChange::DataChanged { acl, .. }) =
             change
@@ -193,7 +194,8 @@ fn trigger_watches(shared: &SharedReplicaState, header: &TxnHeader, changes: &[T
                 _ => acl,
             };
             replies.flush(sink, false);
-            sink.deliver(event.kind, watchers, acl, event_frame(header.zxid, event.kind.code(), event.path));
+            let frame = event_frame(header.zxid, event.kind.code(), event.path);
+            sink.deliver(event.kind, watchers, acl, &mut verdicts, frame);
             sink.watches_fired(header.client_id, event.path, watchers.len());
         };
         match change {

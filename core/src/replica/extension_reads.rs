@@ -97,7 +97,7 @@ impl<'a> ZnodeReadRequest<'a> {
 /// # Errors
 /// `MARSHALLINGERROR` if the request is malformed or the reply would exceed `max_bytes`.
 pub(super) fn keeper_multi_read<'t>(
-    readable: impl Fn(&str) -> Result<NodeRef<'t>, ErrorCode>,
+    readable: impl Fn(&str, &mut ReadCostMeter) -> Result<NodeRef<'t>, ErrorCode>,
     max_bytes: usize,
     body: &Bytes,
     meter: &mut ReadCostMeter,
@@ -115,7 +115,7 @@ pub(super) fn keeper_multi_read<'t>(
         let op = OpCode::from_i32(header.op).filter(is_read).ok_or(ErrorCode::MarshallingError)?;
         let read = ZnodeReadRequest::decode(op, body, &mut reader).ok_or(ErrorCode::MarshallingError)?;
         meter.charge(OPERATION_COST)?;
-        let found = readable(&read.path);
+        let found = readable(&read.path, meter);
         let err = found.as_ref().err().map_or(0, |code| code.code());
         MultiHeader { op: header.op, done: false, err }.encode(out);
         if let Ok(node) = found {

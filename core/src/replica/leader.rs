@@ -267,12 +267,13 @@ impl Replica {
             session: request.session,
             ephemeral_error,
             ids: &request.ids,
+            verdicts: std::cell::RefCell::default(),
             acl_bytes_left: self.config.max_txn_bytes,
             walk_budget: self.config.walk_budget(),
             zxid: self.peer.next_zxid(),
             now,
         };
-        match write {
+        let prepared = match write {
             DecodedWriteRequest::Create { op, mode, request, ttl_ms } => validator.create(op, mode, request, ttl_ms),
             DecodedWriteRequest::Delete(delete) => validator.delete(&delete),
             DecodedWriteRequest::SetData(set) => validator.set_data(set),
@@ -287,7 +288,9 @@ impl Replica {
                 self.work.add(((budget - validator.walk_budget) / DELETE_OVERHEAD_BYTES) as u64);
                 prepared
             }
-        }
+        };
+        self.work.add(work::of_acl_checks(validator.verdicts.get_mut()));
+        prepared
     }
 
     /// Proposes the transaction that closes `session` and deletes its ephemeral znodes.

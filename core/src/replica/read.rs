@@ -4,6 +4,7 @@
 //! small read that is pipelined between two writes may instead be served by the replica, between the two transactions.
 
 use std::borrow::Cow;
+use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
@@ -114,7 +115,7 @@ pub(super) fn serve_within(
     match op {
         _ if result.is_err() => {}
         OpCode::SetWatches | OpCode::SetWatches2 => {
-            if !set_watches(shared, tree, caller, xid, op, body, out) {
+            if !set_watches(shared, tree, caller, ReadRequest { xid, op, body }, &mut meter, out) {
                 return CostLimitedReadOutcome::Close;
             }
         }
@@ -167,10 +168,10 @@ fn read(
 ) -> Result<(), ErrorCode> {
     match op {
         OpCode::Ping => Ok(()),
-        OpCode::Exists => exists(shared, tree, caller, body, out),
+        OpCode::Exists => exists(shared, tree, caller, body, meter, out),
         OpCode::GetData => {
             let (path, watch) = path_and_watch(body)?;
-            let node = match readable_node(tree, caller, &path) {
+            let node = match readable_node(tree, caller, &path, meter) {
                 Err(ErrorCode::NoNode) => {
                     return extension_reads::announce(shared.extensions(), caller.conn, &path, out);
                 }
@@ -184,7 +185,7 @@ fn read(
         }
         OpCode::GetChildren | OpCode::GetChildren2 => {
             let (path, watch) = path_and_watch(body)?;
-            let node = readable_node(tree, caller, &path)?;
+            let node = readable_node(tree, caller, &path, meter)?;
             meter.charge_children(&node)?;
             put_children(&node, &path, out);
             if op == OpCode::GetChildren2 {
@@ -195,7 +196,7 @@ fn read(
         OpCode::GetAcl => get_acl(tree, caller, body, meter, out),
         OpCode::GetAllChildrenNumber => {
             let path = decode_str(body)?;
-            readable_node(tree, caller, &path)?;
+            readable_node(tree, caller, &path, meter)?;
             let count = tree.descendants_count_up_to(&path, meter.remaining() / ZNODE_COST).unwrap_or(0);
             // The root's count needs no walk.
             meter.charge(if path.len() > 1 { count * ZNODE_COST } else { 0 })?;
@@ -215,7 +216,7 @@ fn read(
         OpCode::FilteredList => filtered_list(shared, tree, caller, body, meter, out),
         OpCode::GetChildrenPage => {
             let request: ChildrenPageRequest = decode_body(body)?;
-            let node = readable_node(tree, caller, &request.path)?;
+            let node = readable_node(tree, caller, &request.path, meter)?;
             meter.charge(extension_reads::max_page_names(&node, &request) * ZNODE_COST)?;
             extension_reads::children_page(&node, &request, tree.seed(), caller.conn, out)
         }
@@ -235,6 +236,7 @@ fn exists(
     tree: &DataTree,
     caller: ReadRequestCaller<'_>,
     body: &Bytes,
+    meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), ErrorCode> {
     let (path, watch) = path_and_watch(body)?;
@@ -243,7 +245,9 @@ fn exists(
     }
     let node = tree.node(&path);
     if let Some(node) = &node {
-        check_permission(caller, node.acl(), Perms::READ)?;
+        check_permission(caller, node.acl(), Perms::READ, meter)?;
+        // Ends the read if the ACL check exceeded the limit.
+        meter.charge(0)?;
     }
     set_watch(shared, caller, watch, OneShotWatchKind::Data, &path)?;
     node.ok_or(ErrorCode::NoNode)?.stat().encode(out);
@@ -259,9 +263,9 @@ fn get_acl(
 ) -> Result<(), ErrorCode> {
     let path = decode_str(body)?;
     let node = tree.node(&path).ok_or(ErrorCode::NoNode)?;
-    check_permission(caller, node.acl(), Perms::READ.union(Perms::ADMIN))?;
+    check_permission(caller, node.acl(), Perms::READ.union(Perms::ADMIN), meter)?;
     meter.charge(node.acl().len() * ENTRY_COST)?;
-    let is_admin = check_permission(caller, node.acl(), Perms::ADMIN).is_ok();
+    let is_admin = check_permission(caller, node.acl(), Perms::ADMIN, meter).is_ok();
     let redact = |entry: &Acl| {
         let mut entry = entry.clone();
         if !is_admin && entry.id.scheme == "digest" {
@@ -286,7 +290,7 @@ fn filtered_list(
 ) -> Result<(), ErrorCode> {
     let request = ZnodeReadRequest::decode(OpCode::FilteredList, body, &mut JuteReader::new(body))
         .ok_or(ErrorCode::MarshallingError)?;
-    let node = readable_node(tree, caller, &request.path)?;
+    let node = readable_node(tree, caller, &request.path, meter)?;
     meter.charge_children(&node)?;
     request.put_children(&node, out);
     node.stat().encode(out);
@@ -303,7 +307,7 @@ fn multi_read(
 ) -> Result<(), ErrorCode> {
     if shared.extensions().is_keeper_client(caller.conn) {
         return extension_reads::keeper_multi_read(
-            |path| readable_node(tree, caller, path),
+            |path, meter| readable_node(tree, caller, path, meter),
             MAX_MULTI_READ_BYTES,
             body,
             meter,
@@ -318,7 +322,7 @@ fn multi_read(
     for op in &request.ops {
         let (MultiOp::GetData(read) | MultiOp::GetChildren(read)) = op else { return Err(ErrorCode::MarshallingError) };
         meter.charge(OPERATION_COST)?;
-        let result = match readable_node(tree, caller, &read.path) {
+        let result = match readable_node(tree, caller, &read.path, meter) {
             Err(code) => MultiResult::Error { err: code.code() },
             Ok(node) if matches!(op, MultiOp::GetData(_)) => {
                 meter.charge(node.data().map_or(0, <[u8]>::len))?;
@@ -383,9 +387,8 @@ fn set_watches(
     shared: &SharedReplicaState,
     tree: &DataTree,
     caller: ReadRequestCaller<'_>,
-    xid: i32,
-    op: OpCode,
-    body: &Bytes,
+    ReadRequest { xid, op, body }: ReadRequest<'_>,
+    meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> bool {
     let request = match op {
@@ -397,7 +400,7 @@ fn set_watches(
         Err(code) => code.code(),
         Ok(request) => {
             let start = out.len();
-            if let Err(error) = restore_watches(shared, tree, caller, &request, out) {
+            if let Err(error) = restore_watches(shared, tree, caller, &request, meter, out) {
                 out.truncate(start);
                 report_watch_limit(caller, error);
                 return false;
@@ -414,14 +417,15 @@ fn restore_watches(
     tree: &DataTree,
     caller: ReadRequestCaller<'_>,
     request: &SetWatches2,
+    meter: &mut ReadCostMeter,
     out: &mut BytesMut,
 ) -> Result<(), WatchLimitExceeded> {
     let mut table = shared.watches();
     let conn = caller.conn;
     // A watch on an unreadable znode always fires, so the result does not depend on the znode's Stat. Withholding the
     // event instead would lose it for a client that authenticates after restoring its watches.
-    let fires = |node: &NodeRef<'_>, changed: Zxid| {
-        changed > request.relative_zxid || check_permission(caller, node.acl(), Perms::READ).is_err()
+    let mut fires = |node: &NodeRef<'_>, changed: Zxid| {
+        changed > request.relative_zxid || check_permission(caller, node.acl(), Perms::READ, meter).is_err()
     };
     let mut push_event =
         |kind: WatchEventType, path: &str| out.extend_from_slice(&event_frame(Zxid(-1), kind.code(), path));
@@ -487,14 +491,24 @@ fn report_watch_limit(caller: ReadRequestCaller<'_>, error: WatchLimitExceeded) 
     ErrorCode::BadArguments
 }
 
-fn readable_node<'t>(tree: &'t DataTree, caller: ReadRequestCaller<'_>, path: &str) -> Result<NodeRef<'t>, ErrorCode> {
+fn readable_node<'t>(
+    tree: &'t DataTree,
+    caller: ReadRequestCaller<'_>,
+    path: &str,
+    meter: &mut ReadCostMeter,
+) -> Result<NodeRef<'t>, ErrorCode> {
     let node = tree.node(path).ok_or(ErrorCode::NoNode)?;
-    check_permission(caller, node.acl(), Perms::READ)?;
+    check_permission(caller, node.acl(), Perms::READ, meter)?;
     Ok(node)
 }
 
-fn check_permission(caller: ReadRequestCaller<'_>, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
-    if auth::permits(caller.auth, acl, caller.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
+fn check_permission(
+    caller: ReadRequestCaller<'_>,
+    acl: &Arc<[Acl]>,
+    needed: Perms,
+    meter: &mut ReadCostMeter,
+) -> Result<(), ErrorCode> {
+    if meter.permits(caller.auth, acl, caller.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
 }
 
 /// Decodes a request's path and watch flag. This is the hot path of every read, so the path is borrowed.

@@ -1,10 +1,14 @@
 //! The cost of a read, measured while the read is served so that a cheap read needs no separate estimate.
 //!
 //! The unit is the time to copy and send one byte of a reply. Each step of a read is charged before it is done, and
-//! before the read sets a watch. A read that exceeds its limit can therefore be abandoned and repeated later.
+//! before the read sets a watch. A read that exceeds its limit can therefore be abandoned and repeated later. The
+//! check of a long ACL is charged after it is done, so the next step ends the read with an estimate that includes both.
 
+use std::sync::Arc;
+
+use crate::state::auth::{AclVerdictCache, AuthConfig};
 use crate::state::tree::NodeRef;
-use crate::wire::ErrorCode;
+use crate::wire::{Acl, ErrorCode, Id, Perms};
 
 /// The fixed cost of each request (`REQUEST_COST`), and of each operation in a `multiRead` (`OPERATION_COST`).
 pub(super) const REQUEST_COST: usize = 1024;
@@ -22,23 +26,24 @@ pub(super) const MULTI_READ_BYTE_COST: usize = 8;
 pub(super) struct ReadCostMeter {
     cost: usize,
     limit: usize,
+    verdicts: AclVerdictCache,
 }
 
 impl ReadCostMeter {
     pub(super) fn new(limit: usize) -> Self {
-        ReadCostMeter { cost: 0, limit }
+        ReadCostMeter { cost: 0, limit, verdicts: AclVerdictCache::default() }
     }
 
     pub(super) fn cost(&self) -> usize {
-        self.cost
+        self.cost.saturating_add(self.verdicts.cost())
     }
 
     pub(super) fn remaining(&self) -> usize {
-        self.limit.saturating_sub(self.cost)
+        self.limit.saturating_sub(self.cost())
     }
 
     pub(super) fn is_exceeded(&self) -> bool {
-        self.cost > self.limit
+        self.cost() > self.limit
     }
 
     /// Adds `cost`.
@@ -48,6 +53,12 @@ impl ReadCostMeter {
     pub(super) fn charge(&mut self, cost: usize) -> Result<(), ErrorCode> {
         self.cost = self.cost.saturating_add(cost);
         if self.is_exceeded() { Err(ErrorCode::ThrottledOp) } else { Ok(()) }
+    }
+
+    /// Returns whether `acl` grants the read's client one of the `needed` permissions. A long ACL is checked only once
+    /// per read, and adds to the cost.
+    pub(super) fn permits(&mut self, config: &AuthConfig, acl: &Arc<[Acl]>, ids: &[Id], needed: Perms) -> bool {
+        self.verdicts.permits(config, acl, None, ids, needed)
     }
 
     /// Adds the cost of listing the children of `node`.

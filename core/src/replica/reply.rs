@@ -178,9 +178,10 @@ pub(super) fn put_reply(out: &mut BytesMut, xid: i32, zxid: Zxid, err: i32, body
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::sync::Mutex;
+    use std::sync::{Arc, Mutex};
 
     use super::*;
+    use crate::state::auth::AclVerdictCache;
     use crate::wire::{Acl, WatchEventType};
 
     /// Records each message as its unshared bytes and its shared body.
@@ -188,7 +189,7 @@ mod tests {
     struct RecordingReplySink(Mutex<Vec<(Bytes, Option<Bytes>)>>);
 
     impl ReplyAndWatchEventSink for RecordingReplySink {
-        fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
+        fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
         fn reply(&self, _: ConnId, frames: Bytes, _: bool) {
             self.0.lock().unwrap().push((frames, None));

@@ -5,13 +5,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicI64, AtomicU64, AtomicUsize, Ordering};
-use std::sync::{Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, RwLock, RwLockReadGuard, RwLockWriteGuard};
 
 use bytes::Bytes;
 
 use super::ConnId;
 use super::extension_state::OfferedExtensionsState;
 use super::fairness::SessionFairnessTracker;
+use crate::state::auth::AclVerdictCache;
 use crate::state::session::SessionPasswords;
 use crate::state::tree::{DataTree, SnapshotLineageCheckResult, TreeChange};
 use crate::state::watch::WatchTable;
@@ -26,8 +27,15 @@ use crate::wire::{Acl, WatchEventType, Zxid};
 /// events of the next transaction.
 pub trait ReplyAndWatchEventSink: Send + Sync {
     /// Queues the event `frame` on each of `connections` that `acl` grants read permission. It must be sent before
-    /// anything queued later.
-    fn deliver(&self, kind: WatchEventType, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes);
+    /// anything queued later. All events of one transaction share `verdicts`.
+    fn deliver(
+        &self,
+        kind: WatchEventType,
+        connections: &BTreeSet<ConnId>,
+        acl: &Arc<[Acl]>,
+        verdicts: &mut AclVerdictCache,
+        frame: Bytes,
+    );
 
     /// Reports that a transaction of `session` has fired `watchers` watches on `path`.
     fn watches_fired(&self, _session: i64, _path: &str, _watchers: usize) {}

@@ -2,13 +2,16 @@
 //!
 //! The checks run in the same order as in ZooKeeper, because the first one to fail determines the error code.
 
+use std::cell::RefCell;
+use std::sync::Arc;
+
 use bytes::Bytes;
 
 use super::rate_limits::LIMITS_PATH;
 use super::request::create_mode;
 use super::session_identity::RECORDS_PATH;
 use super::{MonotonicAndWallTime, ReplicaConfig};
-use crate::state::auth;
+use crate::state::auth::{self, AclVerdictCache};
 use crate::state::tree::{DataTree, PendingNode, PendingTree, QuotaLimitsAndUsage};
 use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
@@ -24,6 +27,7 @@ pub(super) struct WriteValidator<'a> {
     /// The error that an ephemeral create gets, or `None` if the session is global and may own ephemeral znodes.
     pub(super) ephemeral_error: Option<ErrorCode>,
     pub(super) ids: &'a [Id],
+    pub(super) verdicts: RefCell<AclVerdictCache>,
     /// Remaining size budget for the ACLs in this transaction, in bytes. A short `auth` entry can expand to many
     /// identities.
     pub(super) acl_bytes_left: usize,
@@ -160,8 +164,9 @@ impl WriteValidator<'_> {
         Ok(normalised)
     }
 
-    fn check_permission(&self, acl: &[Acl], needed: Perms) -> Result<(), ErrorCode> {
-        if auth::permits(&self.config.auth, acl, self.ids, needed) { Ok(()) } else { Err(ErrorCode::NoAuth) }
+    fn check_permission(&self, acl: &Arc<[Acl]>, needed: Perms) -> Result<(), ErrorCode> {
+        let is_permitted = self.verdicts.borrow_mut().permits(&self.config.auth, acl, None, self.ids, needed);
+        if is_permitted { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
     /// Fails with `NOAUTH` if an ordinary client creates or deletes `/zookeeper/sessions` or `/zookeeper/limits`. The

@@ -1,6 +1,7 @@
 //! Work accounting. Work is measured in units of roughly equal cost instead of by a clock, so that event-loop
 //! iterations stay short under any workload and tests can check this deterministically.
 
+use crate::state::auth::AclVerdictCache;
 use crate::wire::txn::Txn;
 
 /// Number of data bytes that count as one unit of work.
@@ -24,6 +25,11 @@ impl ReplicaCpuCostCounter {
 /// Returns the work units for processing `bytes` bytes.
 pub(super) fn of_bytes(bytes: usize) -> u64 {
     1 + (bytes / BYTES_PER_UNIT) as u64
+}
+
+/// Returns the work units for the checks of long ACLs that `verdicts` has done.
+pub(super) fn of_acl_checks(verdicts: &AclVerdictCache) -> u64 {
+    (verdicts.cost() / BYTES_PER_UNIT) as u64
 }
 
 /// Returns the work units for validating or applying `txn`.

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use super::*;
 use crate::replica::{ConnId, ReplyAndWatchEventSink};
-use crate::state::auth::AuthConfig;
+use crate::state::auth::{AclVerdictCache, AuthConfig};
 use crate::wire::jute::Encode;
 use crate::wire::proto::{PathWatchRequest, ReplyHeader};
 use crate::wire::{Acl, Id, WatchEventType};
@@ -47,7 +47,7 @@ impl RequestPipelineHost for TestPipelineHost {
 struct NullSink;
 
 impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
 }

@@ -23,6 +23,7 @@ use bytes::{Bytes, BytesMut};
 use super::leader::ContainerAndTtlReaper;
 use super::read::{self, ReadRequestCaller};
 use super::*;
+use crate::state::auth::AclVerdictCache;
 use crate::state::tree::DataTree;
 use crate::state::watch::OneShotWatchKind;
 use crate::wire::jute::{Decode, Encode, JuteReader};
@@ -49,7 +50,14 @@ struct RecordedReply {
 type RecordedWatchEvent = (BTreeSet<ConnId>, Bytes);
 
 impl ReplyAndWatchEventSink for RecordingSink {
-    fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
+    fn deliver(
+        &self,
+        _: WatchEventType,
+        connections: &BTreeSet<ConnId>,
+        _: &Arc<[Acl]>,
+        _: &mut AclVerdictCache,
+        frame: Bytes,
+    ) {
         self.0.lock().unwrap().push((connections.clone(), frame));
     }
 

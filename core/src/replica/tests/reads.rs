@@ -197,3 +197,35 @@ fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
         assert!(out.is_empty() && member.shared.watches().is_empty(), "{op:?} had an effect");
     }
 }
+
+/// Creates `/a` with a long ACL whose last entry grants everything to everyone. Returns the ACL's size in bytes.
+pub(super) fn create_with_long_acl(member: &mut TestReplica, session: i64) -> usize {
+    let users = (0..1_000).map(|user| Acl::new(Perms::ALL, "digest", format!("{user:0>200}:x")));
+    let acl: Vec<Acl> = users.chain(Acl::open()).collect();
+    let bytes = acl.iter().map(crate::state::auth::encoded_len).sum();
+    assert_eq!(err(&member.call(session, OpCode::Create, &CreateRequest { acl, ..create("/a", 0) })), ErrorCode::Ok);
+    bytes
+}
+
+/// Regression test: a read checked a long ACL again for each of its paths, and the checks did not count as cost.
+#[test]
+fn long_acl_is_checked_once_per_read() {
+    let (mut member, session) = TestReplica::connected();
+    let acl_bytes = create_with_long_acl(&mut member, session);
+    let (relative_zxid, paths) = (member.shared.tree().last_zxid(), vec!["/a".to_owned(); 20]);
+    let watches = SetWatches2 { relative_zxid, data: paths.clone(), child: paths, ..SetWatches2::default() };
+    let reads = [
+        (OpCode::Exists, get(false).to_bytes()),
+        (OpCode::GetData, get(false).to_bytes()),
+        (OpCode::MultiRead, MultiRequest { ops: vec![MultiOp::GetData(get(false)); 20] }.to_bytes()),
+        (OpCode::SetWatches2, watches.to_bytes()),
+    ];
+    let auth = AuthConfig::default();
+    let caller = ReadRequestCaller { conn: CONN, session, ids: &[], auth: &auth };
+    for (op, body) in &reads {
+        let (request, mut out) = (read::ReadRequest { xid: 1, op: *op, body }, BytesMut::new());
+        let outcome = read::serve_within(&member.shared, &member.shared.tree(), caller, request, usize::MAX, &mut out);
+        let read::CostLimitedReadOutcome::Served { cost } = outcome else { panic!("{op:?}: {outcome:?}") };
+        assert_eq!(cost / acl_bytes, 1, "{op:?}");
+    }
+}

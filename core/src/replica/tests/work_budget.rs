@@ -256,3 +256,19 @@ fn watches_of_a_closed_connection_are_removed_over_several_iterations() {
     member.advance_to(100);
     assert!(member.shared.watches().is_empty() && member.replica.poll_timeout() > 101);
 }
+
+/// Regression test: a multi checked a long ACL again for each operation, and the checks did not count as work.
+#[test]
+fn long_acl_is_checked_once_per_multi() {
+    let (mut member, session) = TestReplica::connected();
+    member.call(session, OpCode::Create, &create("/b", 0));
+    let work_per_check = work::of_bytes(reads::create_with_long_acl(&mut member, session));
+    let mut work_for = |path: &str| {
+        let ops = vec![MultiOp::Check(PathVersionRequest { path: path.into(), version: -1 }); 20];
+        let before = member.replica.work_done();
+        member.call(session, OpCode::Multi, &MultiRequest { ops });
+        member.replica.work_done() - before
+    };
+    let (short, long) = (work_for("/b"), work_for("/a"));
+    assert!((short + work_per_check / 2..short + 2 * work_per_check).contains(&long), "{short} and {long}");
+}

@@ -19,7 +19,7 @@ use crate::server::telemetry::audit::{self, AuditLog, AuditRecord};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::state::auth::{self, AuthConfig};
+use crate::state::auth::{AclVerdictCache, AuthConfig};
 use crate::state::session::IdMap;
 use crate::state::tree::TreeChange;
 use crate::wire::proto::ConnectResponse;
@@ -457,12 +457,19 @@ impl ConnectionEventSink {
 }
 
 impl ReplyAndWatchEventSink for ConnectionEventSink {
-    fn deliver(&self, kind: WatchEventType, connections: &BTreeSet<ConnId>, acl: &[Acl], frame: Bytes) {
+    fn deliver(
+        &self,
+        kind: WatchEventType,
+        connections: &BTreeSet<ConnId>,
+        acl: &Arc<[Acl]>,
+        verdicts: &mut AclVerdictCache,
+        frame: Bytes,
+    ) {
         self.metrics.watchers_notified.add(kind, connections.len());
-        let world_readable = auth::permits(&self.auth, acl, &[], Perms::READ);
+        let world_readable = verdicts.permits(&self.auth, acl, None, &[], Perms::READ);
         let registry = self.registry.lock();
-        for handle in connections.iter().filter_map(|conn| registry.get(*conn)) {
-            if world_readable || auth::permits(&self.auth, acl, &handle.ids(), Perms::READ) {
+        for (conn, handle) in connections.iter().filter_map(|conn| Some((*conn, registry.get(*conn)?))) {
+            if world_readable || verdicts.permits(&self.auth, acl, Some(conn), &handle.ids(), Perms::READ) {
                 self.metrics.watch_bytes.add(frame.len().saturating_sub(4) as u64);
                 self.registry.queue_on(handle, ConnectionOutboxMessage::Event(frame.clone()));
             }

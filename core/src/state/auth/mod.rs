@@ -2,9 +2,11 @@
 
 mod digest;
 mod ip;
+mod verdict_cache;
 mod x509;
 
 pub use digest::{DigestAlgorithm, UnknownDigestAlgorithm};
+pub use verdict_cache::AclVerdictCache;
 
 use std::collections::{BTreeSet, HashSet};
 

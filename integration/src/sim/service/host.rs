@@ -10,7 +10,7 @@ use menagerie_core::replica::pipeline::{
 };
 use menagerie_core::replica::read::{self, ReadRequestCaller};
 use menagerie_core::replica::{ConnId, ReplicaRequest, ReplyAndWatchEventSink, SharedReplicaState};
-use menagerie_core::state::auth::AuthConfig;
+use menagerie_core::state::auth::{AclVerdictCache, AuthConfig};
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{PathWatchRequest, ReplyHeader, RequestHeader};
 use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType, frame};
@@ -33,7 +33,14 @@ impl SimReplicaOutbox {
 }
 
 impl ReplyAndWatchEventSink for SimReplicaOutbox {
-    fn deliver(&self, _: WatchEventType, connections: &BTreeSet<ConnId>, _: &[Acl], frame: Bytes) {
+    fn deliver(
+        &self,
+        _: WatchEventType,
+        connections: &BTreeSet<ConnId>,
+        _: &Arc<[Acl]>,
+        _: &mut AclVerdictCache,
+        frame: Bytes,
+    ) {
         for conn in connections {
             self.push(*conn, ReplicaToConnectionMessage::Event(frame.clone()));
         }

@@ -21,7 +21,7 @@ use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::telemetry::audit::AuditLog;
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::state::auth::AuthConfig;
+use crate::state::auth::{AclVerdictCache, AuthConfig};
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{AuthPacket, PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest};
@@ -30,7 +30,7 @@ use crate::wire::{Acl, OpCode, WatchEventType};
 struct NullSink;
 
 impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &[Acl], _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
 }
