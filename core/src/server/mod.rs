@@ -257,6 +257,10 @@ pub async fn run(
             // none.
             config.ensemble = Some(server.context.members());
         }
+        if config.is_distributed() && config.reconfig_enabled {
+            // A reconfig may have moved the client port. Zab does not report the carried-over membership again.
+            config.client_address = server.context.address.as_ref().map(|address| *address.borrow());
+        }
         let missing = Arc::clone(&server.context.snapshotter.missing);
         server.stop().await;
         if !failed {

@@ -12,9 +12,13 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::server::{Server, ServerConfig, ServerError};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
-use menagerie_core::storage::{Disk, RealDisk, snapshot_files};
+use menagerie_core::storage::{Disk, RealDisk, accept_loss, snapshot_files};
+use menagerie_core::wire::jute::Encode;
+use menagerie_core::wire::quorum::{ElectionGreeting, ServerState, VoteNotification};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
-use menagerie_core::wire::{Acl, CreateMode, OpCode, Zxid};
+use menagerie_core::wire::{Acl, CreateMode, HostPort, OpCode, Zxid, frame};
+use tokio::io::AsyncWriteExt;
+use tokio::net::TcpStream;
 
 fn config(directory: &Path) -> ServerConfig {
     ServerConfig {
@@ -379,6 +383,52 @@ async fn stop_fails_if_the_data_cannot_be_saved() {
         let message = Box::pin(run).await.unwrap_err().to_string();
         assert!(message.contains("data was not saved"), "{message}");
     }
+}
+
+/// Regression test: a member that restarted itself listened on the client address that it had before a reconfig.
+#[tokio::test]
+async fn restart_keeps_the_reconfigured_client_address() {
+    let (directory, started) = (tempfile::tempdir().unwrap(), tokio::sync::Notify::new());
+    let [own, peer] = [1, 2].map(|id| format!("127.{}.255.{id}", 1 + std::process::id() % 250));
+    let [old, new] = [21_889, 22_889].map(|port| format!("{own}:{port}"));
+    let members = |client: &str| format!("server.1={own}:21888:22888;{client}\nserver.2={peer}:21888:22888");
+    let config = ServerConfig {
+        client_address: Some(old.parse().unwrap()),
+        server_id: Some(1),
+        ensemble: Some(members(&old).parse().unwrap()),
+        init_limit_ticks: Some(10),
+        sync_limit_ticks: Some(5),
+        reconfig_enabled: true,
+        // An empty directory then counts as a loss, and accepting the loss restarts the member.
+        db_autocreate: false,
+        ..config(directory.path())
+    };
+    let shutdown = async {
+        started.notified().await;
+        // No other member runs, so this one stays in the election, where it adopts a newer configuration from a vote.
+        let addresses = vec![HostPort { host: peer.clone(), port: 22_888 }];
+        let greeting = ElectionGreeting { server_id: 2, addresses, multi_address: false };
+        let vote = VoteNotification {
+            state: ServerState::Looking,
+            leader: 2,
+            zxid: Zxid::ZERO,
+            round: 1,
+            peer_epoch: 0,
+            version: VoteNotification::VERSION,
+            config: format!("{}\nversion=100000001", members(&new)).into(),
+        };
+        let mut election = TcpStream::connect(format!("{own}:22888")).await.unwrap();
+        election.write_all(&greeting.to_bytes()).await.unwrap();
+        election.write_all(&frame::encode(&vote)).await.unwrap();
+        while TcpStream::connect(&new).await.is_err() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        accept_loss(&RealDisk, &directory.path().join("version-2")).unwrap().unwrap();
+        started.notified().await;
+        assert!(TcpStream::connect(&new).await.is_ok(), "the new client address is closed after the restart");
+    };
+    let run = Box::pin(menagerie_core::server::run(config, || started.notify_one(), shutdown));
+    tokio::time::timeout(Duration::from_mins(2), run).await.unwrap().unwrap();
 }
 
 /// After a lazy unmount, `dataDir` is an empty mount point. Files recreated there would be hidden by the next mount,
