@@ -146,7 +146,7 @@ impl PendingRebind {
 }
 
 async fn resolve(target: HostPort) -> io::Result<SocketAddr> {
-    let mut addresses = lookup_host((target.host, target.port)).await?;
+    let mut addresses = bind::ipv4_first(lookup_host((target.host, target.port)).await?);
     addresses.next().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))
 }
 

@@ -213,12 +213,14 @@ fn open(
     });
 }
 
-/// Binds the first address of `host` that can be bound.
+/// Binds the first address of `host` that this machine has, preferring IPv4.
 async fn bind(host: &str, number: u16) -> io::Result<TcpListener> {
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host name resolves to no address");
-    for address in lookup_host((host, number)).await? {
+    for address in bind::ipv4_first(lookup_host((host, number)).await?) {
         match bind::listen(address, BACKLOG) {
             Ok(listener) => return Ok(listener),
+            // Peers would connect to the socket that has the port, and never try the next address.
+            Err(error) if error.kind() == io::ErrorKind::AddrInUse => return Err(error),
             Err(error) => failure = error,
         }
     }

@@ -4,7 +4,7 @@ use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use super::ConfigDraft;
 use super::values::InvalidConfigValue;
-use crate::server::config::{ConfigError, ConfigWarning, ServerConfig};
+use crate::server::config::{ConfigError, ConfigWarning, ServerConfig, bind};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 
@@ -169,7 +169,7 @@ impl ConfigDraft {
 
     pub(super) fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
-        let mut addresses = (bare, port).to_socket_addrs().into_iter().flatten();
+        let mut addresses = bind::ipv4_first((bare, port).to_socket_addrs().into_iter().flatten());
         let unresolved = || InvalidConfigValue::new("an address of this machine, or a name that resolves to one");
         addresses.next().ok_or_else(|| unresolved().at(&self.file, key, host))
     }
