@@ -267,7 +267,8 @@ fn addresses(member: &ConfiguredMember) -> Vec<HostPort> {
         Some(at) if is_loopback_or_wildcard(&client.host) => host_port(&at.host, client.port),
         _ => host_port(&client.host, client.port),
     });
-    peers.chain(clients).collect()
+    // Client port 0 occupies no fixed port, so members on one host may all have it.
+    peers.chain(clients.filter(|client| client.port != 0)).collect()
 }
 
 /// Returns one spelling for all the ways to write `host` that can be recognized without a DNS lookup.

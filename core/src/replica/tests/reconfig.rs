@@ -98,6 +98,15 @@ fn loopback_and_wildcard_addresses_conflict_only_on_the_same_host() {
     }
 }
 
+/// Regression test: client port 0, which gives a TLS-only member no plaintext port, counted as a shared address.
+#[test]
+fn members_on_one_host_may_both_have_client_port_zero() {
+    let mut ensemble = reconfigurable_ensemble();
+    let leader = ensemble.leader();
+    let both = joining("server.8=d:1:2:observer;0,server.9=d:3:4:observer;0");
+    assert_eq!(err(&reconfig(&mut ensemble, leader, &both)), ErrorCode::Ok);
+}
+
 #[test]
 fn the_leader_itself_leaves_and_another_takes_over() {
     let mut ensemble = reconfigurable_ensemble();
