@@ -41,6 +41,7 @@ use crate::executor::ServerTaskExecutor;
 use context::ServerContext;
 use mailbox::LoopEvent;
 use quorum::QuorumTransport;
+use start::RestartState;
 
 #[doc(hidden)]
 pub use config::directories::version_dir;
@@ -92,7 +93,7 @@ impl Server {
     /// Panics if called outside a tokio runtime.
     pub async fn start(config: ServerConfig) -> Result<Self, ServerError> {
         // Box the large startup future so that it does not inflate the caller's future.
-        Box::pin(start::start(config)).await
+        Box::pin(start::start(config, RestartState::default())).await
     }
 
     /// Returns the client address, which a reconfiguration may change. A TLS-only server returns
@@ -233,9 +234,10 @@ pub async fn run(
 ) -> Result<(), ServerError> {
     capacity::descriptors::raise_soft_limit();
     let mut shutdown = std::pin::pin!(shutdown);
+    let kept = RestartState::default();
     loop {
         let server = tokio::select! {
-            started = Server::start(config.clone()) => started?,
+            started = Box::pin(start::start(config.clone(), kept.clone())) => started?,
             () = &mut shutdown => {
                 tracing::info!("stopped during startup");
                 return Ok(());

@@ -51,15 +51,24 @@ use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::{HostPort, Zxid};
 use crate::zab;
 
-pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerError> {
+/// State that a server keeps when it restarts itself, and that [`ServerConfig`] cannot express.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RestartState {
+    /// The client address from the latest reconfiguration. It differs from the bound address while a rebind fails.
+    client_address: watch::Sender<Option<HostPort>>,
+}
+
+pub(super) async fn start(mut config: ServerConfig, kept: RestartState) -> Result<Server, ServerError> {
     config.validate()?;
     config.auth.x509 = config.tls.accepts_client_tls();
     for warning in &config.warnings {
         tracing::warn!("configuration warning: {warning}");
     }
+    let mut client_address_rx = kept.client_address.subscribe();
+    // Resume a rebind that a restart has interrupted.
+    client_address_rx.mark_changed();
     // Bind the port before reading data, so that a second server started by mistake with the same configuration fails
     // here.
-    let (client_address_tx, client_address_rx) = watch::channel(None);
     let executor = ServerTaskExecutor::start().map_err(ServerError::Thread)?;
     let ports = {
         let _executor = executor.spawner().enter();
@@ -87,7 +96,7 @@ pub(super) async fn start(mut config: ServerConfig) -> Result<Server, ServerErro
     let peers = match &member {
         Some(member) => {
             let throttle = write_throttle.clone();
-            Some(open_quorum(&config, member, events.clone(), client_address_tx, throttle, executor.spawner()).await?)
+            Some(open_quorum(&config, member, events.clone(), kept.client_address, throttle, executor.spawner()).await?)
         }
         None => None,
     };

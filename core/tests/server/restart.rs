@@ -388,20 +388,63 @@ async fn stop_fails_if_the_data_cannot_be_saved() {
 /// Regression test: a member that restarted itself listened on the client address that it had before a reconfig.
 #[tokio::test]
 async fn restart_keeps_the_reconfigured_client_address() {
-    let (directory, started) = (tempfile::tempdir().unwrap(), tokio::sync::Notify::new());
-    let [own, peer] = [1, 2].map(|id| format!("127.{}.255.{id}", 1 + std::process::id() % 250));
-    let [old, new] = [21_889, 22_889].map(|port| format!("{own}:{port}"));
-    let members = |client: &str| format!("server.1={own}:21888:22888;{client}\nserver.2={peer}:21888:22888");
+    let [own, peer, _] = hosts(255);
+    let new = format!("{own}:22889");
+    let members = format!("server.1={own}:21888:22888;{new}\nserver.2={peer}:21888:22888");
+    let is_open = async {
+        assert!(TcpStream::connect(&new).await.is_ok(), "the new client address is closed after the restart");
+    };
+    restart_after_reconfig(255, &members, wait_until_open(&new), is_open).await;
+}
+
+/// Regression test: a member that restarted itself while its new client address was in use stopped retrying.
+#[tokio::test]
+async fn restart_keeps_retrying_the_reconfigured_client_address() {
+    let [own, peer, _] = hosts(254);
+    let new = format!("{own}:22889");
+    let occupied = std::net::TcpListener::bind(&new).unwrap();
+    let members = format!("server.1={own}:21888:22888;{new}\nserver.2={peer}:21888:22888");
+    let moves = async {
+        drop(occupied);
+        wait_until_open(&new).await;
+    };
+    restart_after_reconfig(254, &members, async {}, moves).await;
+}
+
+/// Returns three loopback addresses for servers 1 to 3. Each test needs its own `network`.
+fn hosts(network: u8) -> [String; 3] {
+    [1, 2, 3].map(|id| format!("127.{}.{network}.{id}", 1 + std::process::id() % 250))
+}
+
+async fn wait_until_open(address: &str) {
+    while TcpStream::connect(address).await.is_err() {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
+}
+
+/// Runs server 1 of a two-member ensemble in `network`, and makes it activate the list `members`. Then awaits `before`,
+/// makes the server restart itself, and awaits `after`.
+async fn restart_after_reconfig(
+    network: u8,
+    members: &str,
+    before: impl Future<Output = ()>,
+    after: impl Future<Output = ()>,
+) {
+    let (data, conf) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let ([own, peer, _], started) = (hosts(network), tokio::sync::Notify::new());
+    let client = format!("{own}:21889");
+    std::fs::write(conf.path().join("zoo.cfg"), "reconfigEnabled=true\n").unwrap();
     let config = ServerConfig {
-        client_address: Some(old.parse().unwrap()),
+        config_file: Some(conf.path().join("zoo.cfg")),
+        client_address: Some(client.parse().unwrap()),
         server_id: Some(1),
-        ensemble: Some(members(&old).parse().unwrap()),
+        ensemble: Some(format!("server.1={own}:21888:22888;{client}\nserver.2={peer}:21888:22888").parse().unwrap()),
         init_limit_ticks: Some(10),
         sync_limit_ticks: Some(5),
         reconfig_enabled: true,
         // An empty directory then counts as a loss, and accepting the loss restarts the member.
         db_autocreate: false,
-        ..config(directory.path())
+        ..config(data.path())
     };
     let shutdown = async {
         started.notified().await;
@@ -415,17 +458,18 @@ async fn restart_keeps_the_reconfigured_client_address() {
             round: 1,
             peer_epoch: 0,
             version: VoteNotification::VERSION,
-            config: format!("{}\nversion=100000001", members(&new)).into(),
+            config: format!("{members}\nversion=100000001").into(),
         };
         let mut election = TcpStream::connect(format!("{own}:22888")).await.unwrap();
         election.write_all(&greeting.to_bytes()).await.unwrap();
         election.write_all(&frame::encode(&vote)).await.unwrap();
-        while TcpStream::connect(&new).await.is_err() {
+        while !std::fs::read_to_string(conf.path().join("zoo.cfg")).unwrap().contains("dynamic.100000001") {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
-        accept_loss(&RealDisk, &directory.path().join("version-2")).unwrap().unwrap();
+        before.await;
+        accept_loss(&RealDisk, &data.path().join("version-2")).unwrap().unwrap();
         started.notified().await;
-        assert!(TcpStream::connect(&new).await.is_ok(), "the new client address is closed after the restart");
+        after.await;
     };
     let run = Box::pin(menagerie_core::server::run(config, || started.notify_one(), shutdown));
     tokio::time::timeout(Duration::from_mins(2), run).await.unwrap().unwrap();
