@@ -234,7 +234,7 @@ pub async fn run(
 ) -> Result<(), ServerError> {
     capacity::descriptors::raise_soft_limit();
     let mut shutdown = std::pin::pin!(shutdown);
-    let kept = RestartState::default();
+    let mut kept = RestartState::default();
     loop {
         let server = tokio::select! {
             started = Box::pin(start::start(config.clone(), kept.clone())) => started?,
@@ -262,6 +262,7 @@ pub async fn run(
         if config.is_distributed() && config.reconfig_enabled {
             // A reconfig may have moved the client port. Zab does not report the carried-over membership again.
             config.client_address = server.context.address.as_ref().map(|address| *address.borrow());
+            kept.own_member = server.quorum.as_deref().and_then(QuorumTransport::own_member);
         }
         let missing = Arc::clone(&server.context.snapshotter.missing);
         server.stop().await;

@@ -47,7 +47,7 @@ use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
 use crate::storage::{self, MemberMarkerFile, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
-use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::wire::{HostPort, Zxid};
 use crate::zab;
 
@@ -56,6 +56,8 @@ use crate::zab;
 pub(super) struct RestartState {
     /// The client address from the latest reconfiguration. It differs from the bound address while a rebind fails.
     client_address: watch::Sender<Option<HostPort>>,
+    /// This server's last entry in a member list. The active list omits a joining or removed server.
+    pub(super) own_member: Option<ConfiguredMember>,
 }
 
 pub(super) async fn start(mut config: ServerConfig, kept: RestartState) -> Result<Server, ServerError> {
@@ -83,7 +85,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: RestartState) -> Resul
     let clock = UptimeClock::start();
     let activity = RequestActivityMetrics::new(config.tracking.enabled, config.tracking.slow_request_ms);
     let metrics = Arc::new(ServerMetrics { activity, ..ServerMetrics::default() });
-    let member = QuorumMemberSettings::from_config(&config);
+    let member = QuorumMemberSettings::from_config(&config).map(|member| member.with_own_member(kept.own_member));
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
     let recovered = blocking(move || recover_and_check_members(&recovering.0, recovering.1.as_ref())).await?;
     metrics.recovery_time.add(clock.monotonic_ms());

@@ -411,6 +411,18 @@ async fn restart_keeps_retrying_the_reconfigured_client_address() {
     restart_after_reconfig(254, &members, async {}, moves).await;
 }
 
+/// Regression test: a joining or removed server forgot its own address when it restarted itself. It opened no election
+/// port, and the members rejected its greetings.
+#[tokio::test]
+async fn restart_keeps_the_election_port_of_an_unlisted_server() {
+    let [own, second, third] = hosts(253);
+    let members = format!("server.2={second}:21888:22888\nserver.3={third}:21888:22888");
+    let is_open = async {
+        assert!(TcpStream::connect(format!("{own}:22888")).await.is_ok(), "the election port is closed");
+    };
+    restart_after_reconfig(253, &members, async {}, is_open).await;
+}
+
 /// Returns three loopback addresses for servers 1 to 3. Each test needs its own `network`.
 fn hosts(network: u8) -> [String; 3] {
     [1, 2, 3].map(|id| format!("127.{}.{network}.{id}", 1 + std::process::id() % 250))

@@ -41,6 +41,11 @@ impl PeerAddresses {
         changed
     }
 
+    /// Returns this server's entry.
+    pub(super) fn own_member(&self) -> Option<ConfiguredMember> {
+        self.read().members.get(&self.own_id).cloned()
+    }
+
     /// Returns true if `id` is a member.
     pub(super) fn is_member(&self, id: ServerId) -> bool {
         self.read().members.contains_key(&id)

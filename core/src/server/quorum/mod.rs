@@ -61,7 +61,7 @@ use crate::executor::{ExecutorTaskClass, TaskSpawner};
 use crate::server::config::QuorumAuthConfig;
 use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::wire::Zxid;
-use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::wire::quorum::{VoteNotification, ZabPacket};
 use crate::zab::{LinkId, ServerId};
 use links::QuorumLinks;
@@ -167,6 +167,11 @@ impl QuorumTransport {
     #[cfg(feature = "tls")]
     pub(crate) async fn refresh_certificates(&self) {
         self.shared.security.refresh().await;
+    }
+
+    /// Returns this server's entry in the latest member list that had one.
+    pub(crate) fn own_member(&self) -> Option<ConfiguredMember> {
+        self.shared.addresses.own_member()
     }
 
     /// Returns a handle for exchanging diagnostic reports with the other members.

@@ -8,7 +8,7 @@ use super::QuorumAuthConfig;
 use crate::security::tls::ClientAuth;
 use crate::server::ServerConfig;
 use crate::server::config::ServerTlsConfig;
-use crate::wire::ensemble::EnsembleConfig;
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
 use crate::zab::{self, ServerId};
 
 /// Bytes of recent transactions kept in memory to sync learners that are slightly behind.
@@ -114,6 +114,16 @@ impl QuorumMemberSettings {
             tls: config.tls.clone(),
         };
         Some(QuorumMemberSettings { zab, transport })
+    }
+
+    /// Lists this server as an observer with the addresses of `previous`, if the member list omits it. Only the
+    /// transport gets that entry, because it must advertise an address to learn the current leader.
+    pub(crate) fn with_own_member(mut self, previous: Option<ConfiguredMember>) -> Self {
+        if let Some(previous) = previous {
+            let own = self.transport.ensemble.members.entry(self.transport.server_id);
+            own.or_insert(ConfiguredMember { role: MemberRole::Observer, ..previous });
+        }
+        self
     }
 }
 
