@@ -250,16 +250,15 @@ pub async fn run(
         };
         let is_restored = server.context.is_restored();
         let is_damaged = server.context.restart_requested.load(Ordering::Acquire);
-        if is_damaged {
-            // The tree may be empty or contain an uncommitted reconfiguration, so use Zab's active configuration.
-            let members = server.context.damage.borrow().members.clone().filter(|_| config.reconfig_enabled);
-            config.ensemble = members.or(config.ensemble);
-        } else if config.is_distributed() && config.reconfig_enabled {
-            // Carry over the current membership: it may differ from the loaded configuration, and a restored tree has
-            // none.
-            config.ensemble = Some(server.context.members());
-        }
         if config.is_distributed() && config.reconfig_enabled {
+            // Carry over the current membership: it may differ from the loaded configuration, and a restored tree has
+            // none. Without a leader, a damaged member's tree may be empty or contain an uncommitted reconfiguration,
+            // so use Zab's active configuration then.
+            let active = server.context.damage.borrow().members.clone().filter(|_| is_damaged);
+            let members = active.unwrap_or_else(|| server.context.members());
+            // A leader with `standaloneEnabled=false` may have sent a list with one voter. Stay a member all the same.
+            config.standalone_enabled &= members.participant_count() > 1;
+            config.ensemble = Some(members);
             // A reconfig may have moved the client port. Zab does not report the carried-over membership again.
             config.client_address = server.context.address.as_ref().map(|address| *address.borrow());
             kept.own_member = server.quorum.as_deref().and_then(QuorumTransport::own_member);

@@ -423,6 +423,17 @@ async fn restart_keeps_the_election_port_of_an_unlisted_server() {
     restart_after_reconfig(253, &members, async {}, is_open).await;
 }
 
+/// Regression test: a server with `standaloneEnabled=true` that had adopted a list with one voter tried to restart as a
+/// standalone server, and exited.
+#[tokio::test]
+async fn member_does_not_restart_as_a_standalone_server() {
+    let [own, peer, _] = hosts(252);
+    let is_member = async {
+        assert!(TcpStream::connect(format!("{own}:22888")).await.is_ok(), "the election port is closed");
+    };
+    restart_after_reconfig(252, &format!("server.2={peer}:21888:22888"), async {}, is_member).await;
+}
+
 /// Returns three loopback addresses for servers 1 to 3. Each test needs its own `network`.
 fn hosts(network: u8) -> [String; 3] {
     [1, 2, 3].map(|id| format!("127.{}.{network}.{id}", 1 + std::process::id() % 250))
