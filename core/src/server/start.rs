@@ -62,7 +62,7 @@ pub(super) struct RestartState {
 
 pub(super) async fn start(mut config: ServerConfig, kept: RestartState) -> Result<Server, ServerError> {
     config.validate()?;
-    config.auth.x509 = config.tls.accepts_client_tls();
+    config.auth.x509 |= config.tls.accepts_client_tls();
     for warning in &config.warnings {
         tracing::warn!("configuration warning: {warning}");
     }

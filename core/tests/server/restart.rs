@@ -8,7 +8,7 @@ use std::os::unix::fs::{MetadataExt, symlink};
 use std::path::Path;
 use std::time::{Duration, Instant};
 
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::server::{Server, ServerConfig, ServerError};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
@@ -16,7 +16,7 @@ use menagerie_core::storage::{Disk, RealDisk, accept_loss, snapshot_files};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::quorum::{ElectionGreeting, ServerState, VoteNotification};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
-use menagerie_core::wire::{Acl, CreateMode, HostPort, OpCode, Zxid, frame};
+use menagerie_core::wire::{Acl, CreateMode, HostPort, OpCode, Perms, Zxid, frame};
 use tokio::io::AsyncWriteExt;
 use tokio::net::TcpStream;
 
@@ -34,6 +34,24 @@ async fn start(config: ServerConfig) -> (Server, Client) {
     let server = Server::start(config).await.unwrap();
     let client = Client::connect(server.address().to_string()).await.unwrap();
     (server, client)
+}
+
+/// Regression test: a server without a TLS client port ignored `authProvider.x509`. As the leader, it refused the
+/// `x509` ACLs and identities that other members forwarded, although the ZooKeeper server that it replaced did not.
+#[tokio::test]
+async fn x509_provider_enables_the_scheme_without_a_tls_port() {
+    let directory = tempfile::tempdir().unwrap();
+    let file = directory.path().join("zoo.cfg");
+    let provider = "authProvider.x509=org.apache.zookeeper.server.auth.X509AuthenticationProvider";
+    std::fs::write(&file, format!("dataDir={}\nclientPort=2181\n{provider}\n", directory.path().display())).unwrap();
+    let auth = ServerConfig::from_args(&[file.display().to_string()]).unwrap().auth;
+
+    let (server, client) = start(ServerConfig { auth, ..config(directory.path()) }).await;
+    let options = CreateOptions::from(CreateMode::Persistent).acl(vec![Acl::new(Perms::ALL, "x509", "CN=alice")]);
+    client.create("/alice", "", options).await.unwrap();
+    assert!(client.get_data("/alice").await.is_err());
+    client.close().await.unwrap();
+    server.stop().await;
 }
 
 /// Regression test: a snapshot contained an ephemeral znode of an unknown session. The server deleted it only in

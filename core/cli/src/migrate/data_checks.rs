@@ -117,6 +117,8 @@ fn is_usable(scheme: &str, config: &ServerConfig) -> bool {
         "world" => true,
         // The provider only allows the scheme in ACLs. A login also needs the JAAS file.
         "sasl" => config.auth.sasl && config.sasl.is_some(),
+        // Likewise, a client can present a certificate only over TLS.
+        "x509" => config.tls.client_address.is_some() || config.tls.client_port_unification,
         _ => config.auth.has_scheme(scheme),
     }
 }

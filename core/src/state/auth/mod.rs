@@ -38,7 +38,8 @@ pub struct AuthConfig {
     /// that presents a different name with the `ensemble` scheme has connected to the wrong servers. `None` disables
     /// the scheme.
     pub ensemble: Option<BTreeSet<String>>,
-    /// Whether the `x509` scheme is enabled, so that clients can authenticate with a certificate.
+    /// Whether ACLs may use the `x509` scheme (`authProvider.N=…X509AuthenticationProvider`). A server that accepts
+    /// TLS from clients always enables it.
     pub x509: bool,
     /// Whether all ACL checks are skipped (`skipACL`).
     pub skip_acl: bool,

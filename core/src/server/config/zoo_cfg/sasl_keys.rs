@@ -64,8 +64,10 @@ fn provider(draft: &mut ConfigDraft, value: RawConfigValue<'_>) -> Result<(), In
     match value.0.strip_prefix("org.apache.zookeeper.server.auth.") {
         Some("SASLAuthenticationProvider") => draft.config.auth.sasl = true,
         Some("EnsembleAuthenticationProvider") => draft.sasl.checks_ensemble = true,
-        // These providers are always enabled, or enabled automatically when needed.
-        Some("DigestAuthenticationProvider" | "IPAuthenticationProvider" | "X509AuthenticationProvider") => {}
+        // A leader without a TLS port needs the scheme for the writes that other members forward.
+        Some("X509AuthenticationProvider") => draft.config.auth.x509 = true,
+        // These providers are enabled by default.
+        Some("DigestAuthenticationProvider" | "IPAuthenticationProvider") => {}
         _ => {
             return Err(InvalidConfigValue::new(
                 "org.apache.zookeeper.server.auth.SASLAuthenticationProvider or another of that package; custom \

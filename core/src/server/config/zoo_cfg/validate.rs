@@ -45,7 +45,7 @@ impl ConfigDraft {
         for tls in [&mut self.config.tls.clients, &mut self.config.tls.members] {
             tls.verify_client_names &= tls.verify_server_names;
         }
-        self.config.auth.x509 = self.config.tls.accepts_client_tls();
+        self.config.auth.x509 |= self.config.tls.accepts_client_tls();
         self.authentication()?;
         self.add_ensemble_warnings();
         Ok(self.config)
@@ -110,7 +110,9 @@ impl ConfigDraft {
                  authenticate with, such as enforce.auth.schemes=digest",
             ));
         }
-        match auth.enforced_schemes.iter().find(|scheme| !auth.has_scheme(scheme)) {
+        let has_tls = self.config.tls.accepts_client_tls();
+        let is_available = |scheme: &str| if scheme == "x509" { has_tls } else { auth.has_scheme(scheme) };
+        match auth.enforced_schemes.iter().find(|scheme| !is_available(scheme)) {
             Some(scheme) => Err(self.contradiction(format!(
                 "enforce.auth.schemes names `{scheme}`, which is not available: use digest, ip, sasl with \
                  authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider, or x509 if clients use TLS"
