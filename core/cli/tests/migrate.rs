@@ -417,9 +417,13 @@ fn unacceptable_member_certificate_is_reported() {
 #[test]
 fn rollback_reports_tls_settings_that_zookeeper_cannot_use() {
     let netty = "serverCnxnFactory=org.apache.zookeeper.server.NettyServerCnxnFactory";
+    let provider = "authProvider.1=org.apache.zookeeper.server.auth.X509AuthenticationProvider";
     for (settings, expected, is_reported) in [
         ("secureClientPort=8".to_owned(), "NettyServerCnxnFactory", true),
         (format!("secureClientPort=8\n{netty}"), "NettyServerCnxnFactory", false),
+        ("client.portUnification=true".to_owned(), "authProvider.x509", true),
+        (format!("client.portUnification=true\n{provider}"), "authProvider.x509", false),
+        ("client.portUnification=true\nsecureClientPort=8".to_owned(), "authProvider.x509", false),
         ("ssl.keyStore.keyLocation=/tls.key".to_owned(), "ssl.keyStore.keyLocation=", true),
         ("ssl.quorum.crlFile=/crl.pem".to_owned(), "ssl.quorum.crlFile=", true),
         ("X509AuthenticationProvider.identity=uri".to_owned(), "identity=uri", true),

@@ -46,6 +46,9 @@ const FLAG_ONLY_KEYS: [&str; 7] = [
 /// The only connection factory with which ZooKeeper accepts TLS from clients.
 const NETTY_FACTORY: &str = "org.apache.zookeeper.server.NettyServerCnxnFactory";
 
+/// The class that authenticates TLS clients. ZooKeeper loads it by itself only if `secureClientPort` is set.
+const X509_PROVIDER: &str = "org.apache.zookeeper.server.auth.X509AuthenticationProvider";
+
 /// The file name extensions from which `KeyStoreFileType` derives a store's type. They are case-sensitive.
 const STORE_EXTENSIONS: [&str; 3] = [".pem", ".p12", ".jks"];
 
@@ -86,6 +89,11 @@ pub(super) fn find(id: i64, local: &MemberConfigAndDiskUsage) -> Vec<MigrationFi
     {
         let description = "ZooKeeper's default connection factory does not support TLS for clients";
         add(Warning, description.to_owned(), format!("set serverCnxnFactory={NETTY_FACTORY}, unless a JVM flag does"));
+    }
+    let has_provider = settings.iter().any(|(key, value)| key.starts_with("authProvider.") && *value == X509_PROVIDER);
+    if tls.client_port_unification && tls.client_address.is_none() && !has_provider {
+        let description = "client.portUnification=true: without secureClientPort, ZooKeeper disconnects TLS clients";
+        add(Warning, description.to_owned(), format!("set authProvider.x509={X509_PROVIDER}, unless a JVM flag does"));
     }
     let mut members = local.config.ensemble.iter().flat_map(|list| list.members.values());
     if members.any(|member| member.secure_client.is_some()) {
