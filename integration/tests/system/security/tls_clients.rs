@@ -44,6 +44,9 @@ async fn check_identities(software: ServerSoftware) -> TestResult {
     let secured = TlsTestServer::start(software, &[("X509AuthenticationProvider.superUser", "CN=root,O=Menagerie")])?;
     let alice = secured.connect(secured.client_config("alice")?).await?;
     assert_eq!(names(&alice).await?, ["ip:127.0.0.1", "x509:CN=alice,O=Menagerie"]);
+    // Regression test: an `auth` request for `x509` failed and closed the connection. Its credentials are ignored.
+    alice.add_auth("x509", "CN=bob,O=Menagerie").await?;
+    assert_eq!(names(&alice).await?, ["ip:127.0.0.1", "x509:CN=alice,O=Menagerie"]);
     let own = CreateOptions::default().acl(Acl::creator_all());
     alice.create("/hers", "x", own).await?;
     let (acl, _) = alice.get_acl("/hers").await?;
@@ -92,6 +95,7 @@ async fn client_certificate_is_optional_unless_required() -> TestResult {
         let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[("ssl.clientAuth", client_auth)])?;
         let anonymous = secured.connect(TlsConfig::trusting(secured.authority.trust_store()?)).await?;
         assert_eq!(names(&anonymous).await?, ["ip:127.0.0.1"]);
+        assert!(anonymous.add_auth("x509", "CN=alice,O=Menagerie").await.is_err());
         let alice = secured.connect(secured.client_config("alice")?).await?;
         assert_eq!(names(&alice).await?.len(), if client_auth == "want" { 2 } else { 1 });
     }

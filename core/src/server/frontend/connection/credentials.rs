@@ -30,6 +30,10 @@ impl ClientConnection {
             let is_match = self.matches_ensemble(names, credentials.as_deref().unwrap_or_default());
             return if is_match { self.reply_with_code(xid, ErrorCode::Ok) } else { self.pipeline.close() };
         }
+        // The TLS handshake has already authenticated and audited the certificate. The credentials are ignored.
+        if scheme == "x509" && self.host.ids.iter().any(|id| id.scheme == "x509") {
+            return self.reply_with_code(xid, ErrorCode::Ok);
+        }
         let authenticated = auth::authenticate(&self.host.context.auth, &scheme, credentials.as_deref(), &remote);
         let new_ids = authenticated.as_deref().unwrap_or_default();
         let is_wrong_super = auth::is_wrong_super_password(&self.host.context.auth, new_ids);
