@@ -179,7 +179,7 @@ impl Shell {
             && self.mode != ShellOutputDestination::Interactive
         {
             return Err(ShellError::usage(format_args!(
-                "{path}/ ends with a slash, so a name may be missing; remove the slash to change {path} itself"
+                "{path}/ ends with a slash, so a name may be missing; remove the slash if you mean {path}"
             )));
         }
         for note in &parsed.warnings {
