@@ -6,7 +6,7 @@
 
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
 use menagerie_recipes::partition::PartitionShareGuard;
-use menagerie_recipes::{Error, Partition, Queue};
+use menagerie_recipes::{Error, Partitioner, Queue};
 
 const SHARDS: [&str; 4] = ["north", "east", "south", "west"];
 
@@ -18,7 +18,7 @@ async fn main() -> Result<(), Error> {
     }
     let instance = ServiceInstance::<String>::new("orders").id(&name).address("127.0.0.1").payload(name.clone());
     let registration = ServiceRegistry::at("/services").register(instance).await?;
-    let shares = Partition::join("/orders/consumers", &name, SHARDS).await?;
+    let shares = Partitioner::join("/orders/consumers", &name, SHARDS).await?;
     let stop = async { drop(tokio::signal::ctrl_c().await) };
     shares.run_until(stop, |share| consume(share, &name)).await?;
     registration.unregister().await?;

@@ -46,7 +46,7 @@ fn planted_bugs_are_found() {
 #[test]
 #[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn same_seed_gives_the_same_run() -> TestResult {
-    // Skip the `Partition` recipe, whose runs are not deterministic: a member holds many items in one session, and
+    // Skip the `Partitioner` recipe, whose runs are not deterministic: a member holds many items in one session, and
     // tokio wakes their tasks in a random order.
     for name in names().filter(|name| *name != "partition") {
         let options = RecipeSimOptions::for_seed(7);

@@ -29,7 +29,7 @@
 //! | Allow at most `n` operations per time period | [`RateLimit`] |
 //! | Elect a leader, with automatic failover | [`Election`] |
 //! | Run a job at fixed times, on one process | [`Schedule`][schedule-docs], with the `schedule` feature |
-//! | Divide items among the running processes | [`Partition`] |
+//! | Divide items among the running processes | [`Partitioner`] |
 //! | Deliver each job to one consumer | [`Queue`] |
 //! | Run background jobs with retries, and collect their results | [`master_worker`] |
 //! | Deliver every message to every subscriber | [`Topic`] |
@@ -64,7 +64,7 @@
 //! | [`DoubleBarrier`] | No member starts before `n` have arrived, or finishes before all have left | `DistributedDoubleBarrier` / `DoubleBarrier` | Found by GUID | The member counts as having left, and its wait fails | Disconnects, session expiry |
 //! | [`Latch`] | Each decrement counts once; no waiter proceeds before zero | – | Retried, applied once | Decrements persist; waiters keep waiting | Lost replies, disconnects |
 //! | [`Group`] | Lists the live members and their payloads | `GroupMember` / `Party` | No duplicate znode | The member rejoins | Disconnects, session expiry |
-//! | [`Partition`] | One holder per item; items are spread evenly, and few move on a rebalance | – / `SetPartitioner` | Found by GUID | Each held item reports the loss; the member rejoins | Disconnects, session expiry |
+//! | [`Partitioner`] | One holder per item; items are spread evenly, and few move on a rebalance | – / `SetPartitioner` | Found by GUID | Each held item reports the loss; the member rejoins | Disconnects, session expiry |
 //! | [`PersistentNode`] | An ephemeral, persistent, container or TTL znode stays in place | `PersistentNode`, `PersistentTtlNode` / – | No duplicate znode | Recreated in a new session | Disconnects, session expiry |
 //! | [`Counter`], [`counter::IdAllocator`] | Each addition is applied once; no id is issued twice | `DistributedAtomicLong`, `CachedAtomicLong` / `Counter` | Retried, applied once | Continues; [`Error::Indeterminate`] if a pending write may have been applied | Lost replies |
 //! | [`SharedValue`] | A versioned write replaces only the value that was read; readers eventually see the latest value | `SharedValue`, `SharedCount` / `DataWatch` | Retried, applied once | Continues in a new session | Disconnects, session expiry, invalid payloads |
@@ -164,7 +164,7 @@ pub use menagerie_core::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, Perms, St
 pub use menagerie_core::{security, wire};
 pub use migration::Migration;
 pub use node_keeper::spec::{NodeConflictPolicy, PersistentNodeStatus};
-pub use partition::Partition;
+pub use partition::Partitioner;
 pub use persistent_node::PersistentNode;
 pub use queue::Queue;
 pub use rate_limit::RateLimit;

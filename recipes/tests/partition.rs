@@ -1,4 +1,4 @@
-//! Tests for the guarantees of `Partition`.
+//! Tests for the guarantees of `Partitioner`.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::BTreeMap;
@@ -15,7 +15,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::partition::{
     MemberPartitionAssignment, PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream,
 };
-use menagerie_recipes::{Error, FencingToken, LossReason, Partition};
+use menagerie_recipes::{Error, FencingToken, LossReason, Partitioner};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -23,9 +23,9 @@ fn items(count: usize) -> Vec<String> {
     (0..count).map(|number| format!("shard-{number:02}")).collect()
 }
 
-/// Returns a builder that joins a `Partition` of `count` items, with no rebalance delay and no release deadline.
+/// Returns a builder that joins a `Partitioner` of `count` items, with no rebalance delay and no release deadline.
 fn join_immediately(client: &Client, path: &str, id: &str, count: usize) -> PartitionJoinBuilder {
-    Partition::join(path, id, items(count)).on(client).rebalance_delay(Duration::ZERO).release_within(None)
+    Partitioner::join(path, id, items(count)).on(client).rebalance_delay(Duration::ZERO).release_within(None)
 }
 
 type HeldItemFencingTokens = BTreeMap<String, FencingToken>;
@@ -446,10 +446,10 @@ async fn partition_is_cancel_safe_even_with_lost_replies() -> TestResult {
 async fn invalid_join_is_rejected_and_client_close_ends_the_stream() -> TestResult {
     let (service, client) = start_with_client().await?;
     for (id, item) in [("", "x"), ("a/b", "x"), ("a", ""), ("a", "x/y")] {
-        let joined = Partition::join("/p", id, [item]).on(&client).await;
+        let joined = Partitioner::join("/p", id, [item]).on(&client).await;
         assert!(matches!(joined, Err(Error::Invalid(_))), "{id:?} {item:?}: {joined:?}");
     }
-    assert!(matches!(Partition::join("no path", "a", ["x"]).on(&client).await, Err(Error::Path { .. })));
+    assert!(matches!(Partitioner::join("no path", "a", ["x"]).on(&client).await, Err(Error::Path { .. })));
     let mut shares = join_immediately(&client, &service.path("shards"), "a", 1).await?;
     let share = next(&mut shares).await?;
     client.close().await?;

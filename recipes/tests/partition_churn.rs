@@ -1,5 +1,5 @@
-//! Checks that two members of a `Partition` never hold the same item under membership churn. The evidence is the set of
-//! fenced writes that the server accepted.
+//! Checks that two members of a `Partitioner` never hold the same item under membership churn. The evidence is the set
+//! of fenced writes that the server accepted.
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::support::{FaultProxy, TestResult, TestService, eventually, lock_ignoring_poison, soon};
 use menagerie_core::client::{Client, SessionState, Version};
 use menagerie_core::wire::{CreateMode, path};
-use menagerie_recipes::Partition;
+use menagerie_recipes::Partitioner;
 use menagerie_recipes::partition::{MemberPartitionAssignment, PartitionShareGuard};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
@@ -97,7 +97,7 @@ struct ChurnMember {
 impl ChurnMember {
     async fn start(service: &TestService, name: &'static str, oracle: &Arc<OwnershipOracle>) -> TestResult<Self> {
         let (client, proxy) = service.client_with_proxy().await?;
-        let partition = Partition::at(service.path("shards")).on(&client);
+        let partition = Partitioner::at(service.path("shards")).on(&client);
         let joining = partition.join(name, ITEMS).rebalance_delay(Duration::from_millis(5)).release_within(None);
         let mut shares = soon("the member joins", joining.into_future()).await??;
         let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());

@@ -15,7 +15,7 @@ use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::CandidateRole;
 use menagerie_recipes::topic::TopicStartPosition;
-use menagerie_recipes::{Counter, Election, Error, Group, Lock, Partition, PersistentNodeStatus, Queue, Topic};
+use menagerie_recipes::{Counter, Election, Error, Group, Lock, Partitioner, PersistentNodeStatus, Queue, Topic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -159,7 +159,7 @@ async fn partition_member_fails_if_its_release_is_refused() -> TestResult {
     for is_revoked in [false, true] {
         let service = TestService::start().await?;
         let (client, path) = (service.client().await?, service.path("shards"));
-        let join = Partition::join(&path, "a", ["red"]).on(&client);
+        let join = Partitioner::join(&path, "a", ["red"]).on(&client);
         let mut shares = join.rebalance_delay(Duration::ZERO).release_within(Duration::ZERO).await?;
         let share = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
         service.set_permissions(&format!("{path}/items/red"), "crwa").await?;

@@ -20,7 +20,7 @@ use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::two_phase::TwoPhaseVote;
 use menagerie_recipes::{
     Barrier, Cache, Counter, CreateMode, DoubleBarrier, Election, Error, Group, HeldResource, Latch, Lock, LossPolicy,
-    LossReason, Migration, Partition, PersistentNode, PersistentNodeStatus, Queue, RateLimit, RwLock, Schema,
+    LossReason, Migration, Partitioner, PersistentNode, PersistentNodeStatus, Queue, RateLimit, RwLock, Schema,
     Semaphore, Sequence, SharedValue, Topic, TwoPhaseTxn, TxnRunner, init,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -298,7 +298,7 @@ async fn group(f: &SessionExpiryFixture) -> TestResult {
 }
 
 async fn partition(f: &SessionExpiryFixture) -> TestResult {
-    let mut shares = on!(f, Partition::join("/shards", "host-1", ["red"])).rebalance_delay(Duration::ZERO).await?;
+    let mut shares = on!(f, Partitioner::join("/shards", "host-1", ["red"])).rebalance_delay(Duration::ZERO).await?;
     let first = shares.next().await.ok_or("ended")??;
     f.expire().await?;
     assert_lost(&first).await;

@@ -17,7 +17,7 @@ use menagerie_recipes::election::CandidateRole;
 use menagerie_recipes::master_worker::Worker;
 use menagerie_recipes::partition::PartitionShareGuard;
 use menagerie_recipes::persistent_node::PersistentNodeKind;
-use menagerie_recipes::{DoubleBarrier, Election, Error, Group, Lock, LossPolicy, Partition, PersistentNode, Queue};
+use menagerie_recipes::{DoubleBarrier, Election, Error, Group, Lock, LossPolicy, Partitioner, PersistentNode, Queue};
 use tokio::sync::{mpsc, watch};
 
 /// The time that the simulated work takes to finish after it is recalled.
@@ -33,14 +33,14 @@ fn shutdown_signal() -> (watch::Sender<()>, impl Fn() -> Pin<Box<dyn Future<Outp
     (stop, wait)
 }
 
-/// Regression test: the only way to stop a `Partition` member's `run` was to drop it, which cancelled the work and
+/// Regression test: the only way to stop a `Partitioner` member's `run` was to drop it, which cancelled the work and
 /// released its items half processed.
 #[tokio::test]
 async fn promise_05_work_finishes_before_its_item_is_released() -> TestResult {
     let (service, client) = start_with_client().await?;
     let notes = &service.path("notes");
     service.create_znode(notes).await?;
-    let shares = Partition::join(service.path("shards"), "host-1", ["red"]).on(&client).await?;
+    let shares = Partitioner::join(service.path("shards"), "host-1", ["red"]).on(&client).await?;
     let (member, begun, ended) = (shares.handle(), AtomicUsize::new(0), AtomicUsize::new(0));
     let shutdown = async {
         let both_begin = || async { Ok(begun.load(Ordering::Relaxed)) };
@@ -149,7 +149,7 @@ async fn shutdown_without_a_server_is_bounded_by_the_session_timeout() -> TestRe
     let worker = Worker::new().on(&client).root(&root).name("one").on_event(move |_registered| {
         registered.send(()).ok();
     });
-    let shares = Partition::join(service.path("shards"), "host-1", ["red"]).on(&client);
+    let shares = Partitioner::join(service.path("shards"), "host-1", ["red"]).on(&client);
     let shares = shares.loss_policy(LossPolicy::Expired).await?;
     let member = shares.run_until(stopped(), async |share: PartitionShareGuard| {
         begin.send(()).ok();

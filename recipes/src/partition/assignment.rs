@@ -12,8 +12,8 @@ use crate::common::fnv::FnvHasher;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::Partition;
-/// let shares = Partition::join("/shards", "host-7", ["red", "blue"]).on(&client).await?;
+/// use menagerie_recipes::Partitioner;
+/// let shares = Partitioner::join("/shards", "host-7", ["red", "blue"]).on(&client).await?;
 /// let mut updates = shares.assignment();
 /// let assignment = updates.wait_for(|assignment| assignment.round > 0 && !assignment.members.is_empty()).await?;
 /// assert_eq!(assignment.members, ["host-7"]);

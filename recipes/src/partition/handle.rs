@@ -1,4 +1,4 @@
-//! [`Partition`] and its path-bound handle, from which members join.
+//! [`Partitioner`] and its path-bound handle, from which members join.
 
 use menagerie_core::client::Client;
 
@@ -9,22 +9,22 @@ use crate::session::ambient::on_client;
 ///
 /// See the [module documentation](crate::partition) for its guarantees.
 ///
-/// Uses the [ambient client](crate::ambient) by default. To use another one, write `Partition::join("/shards",
-/// "host-7", items).on(&client)`, or create a reusable handle with `Partition::at("/shards").on(&client)`.
+/// Uses the [ambient client](crate::ambient) by default. To use another one, write `Partitioner::join("/shards",
+/// "host-7", items).on(&client)`, or create a reusable handle with `Partitioner::at("/shards").on(&client)`.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
 /// use futures_util::{StreamExt, TryStreamExt};
-/// use menagerie_recipes::{Partition, partition::PartitionShareGuard};
-/// let mut shares = Partition::join("/shards", "host-7", ["red", "blue"]).await?;
+/// use menagerie_recipes::{Partitioner, partition::PartitionShareGuard};
+/// let mut shares = Partitioner::join("/shards", "host-7", ["red", "blue"]).await?;
 /// let held: Vec<PartitionShareGuard> = shares.by_ref().take(2).try_collect().await?; // the only member gets both
 /// assert_ne!(held[0].item(), held[1].item());
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
-pub struct Partition(());
+pub struct Partitioner(());
 
-impl Partition {
+impl Partitioner {
     /// Joins the partition at `path` as the member `id`.
     ///
     /// All members must pass the same `items`. Await the returned builder to join, optionally after setting options.
@@ -33,15 +33,15 @@ impl Partition {
         id: impl Into<String>,
         items: impl IntoIterator<Item = impl Into<String>>,
     ) -> PartitionJoinBuilder {
-        Partition::at(path).join(id, items)
+        Partitioner::at(path).join(id, items)
     }
 
     /// Creates a reusable handle for the partition at `path`.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::Partition;
-    /// let partition = Partition::at("/shards").on(&client);
+    /// use menagerie_recipes::Partitioner;
+    /// let partition = Partitioner::at("/shards").on(&client);
     /// let first = partition.join("a", ["red", "green", "blue", "black"]).await?;
     /// let second = partition.join("b", ["red", "green", "blue", "black"]).await?;
     /// for shares in [&first, &second] {
@@ -49,17 +49,17 @@ impl Partition {
     /// }
     /// # Ok(()) });
     /// ```
-    pub fn at(path: impl Into<String>) -> PartitionHandle {
-        PartitionHandle { client: None, path: path.into() }
+    pub fn at(path: impl Into<String>) -> PartitionerHandle {
+        PartitionerHandle { client: None, path: path.into() }
     }
 }
 
-/// A reusable handle for the [`Partition`] at one path, created by [`Partition::at`].
+/// A reusable handle for the [`Partitioner`] at one path, created by [`Partitioner::at`].
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::Partition;
-/// let shards = Partition::at("/shards").on(&client);
+/// use menagerie_recipes::Partitioner;
+/// let shards = Partitioner::at("/shards").on(&client);
 /// let one = shards.join("host-1", ["red", "blue"]).await?;
 /// let two = shards.join("host-2", ["red", "blue"]).await?;
 /// one.leave().await?;
@@ -68,12 +68,12 @@ impl Partition {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct PartitionHandle {
+pub struct PartitionerHandle {
     client: Option<Client>,
     path: String,
 }
 
-impl PartitionHandle {
+impl PartitionerHandle {
     on_client!(client);
 
     /// Joins the partition as the member `id`.

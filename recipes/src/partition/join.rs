@@ -34,8 +34,8 @@ const DEFAULT_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
-/// use menagerie_recipes::Partition;
-/// let partition = Partition::at("/shards").on(&client);
+/// use menagerie_recipes::Partitioner;
+/// let partition = Partitioner::at("/shards").on(&client);
 /// let large =
 ///     partition.join("large", ["a", "b", "c", "d"]).weight(3).rebalance_delay(Duration::from_millis(20)).await?;
 /// let small = partition.join("small", ["a", "b", "c", "d"]).await?;

@@ -2,9 +2,9 @@
 //!
 //! ```
 //! use futures_util::StreamExt;
-//! use menagerie_recipes::Partition;
+//! use menagerie_recipes::Partitioner;
 //! # menagerie_recipes::testing::doc_example(async |_| {
-//! let mut shares = Partition::join("/shards", "host-7", ["red", "green", "blue"]).await?;
+//! let mut shares = Partitioner::join("/shards", "host-7", ["red", "green", "blue"]).await?;
 //! let share = shares.next().await.ok_or("stream ended")??;
 //! println!("holding {} with fencing token {}", share.item(), share.token());
 //! // ... work on the item until `share.recalled()` or `share.lost()` resolves ...
@@ -67,7 +67,7 @@ mod share;
 mod shares;
 
 pub use assignment::MemberPartitionAssignment;
-pub use handle::{Partition, PartitionHandle};
+pub use handle::{Partitioner, PartitionerHandle};
 pub use join::PartitionJoinBuilder;
 pub use share::PartitionShareGuard;
 pub use shares::{PartitionMemberHandle, PartitionShareStream};

@@ -21,7 +21,7 @@ pub(super) type ShareReleaseResultSender = oneshot::Sender<Result<(), Error>>;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// # let mut shares = menagerie_recipes::Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
+/// # let mut shares = menagerie_recipes::Partitioner::join("/shards", "host-7", ["red"]).on(&client).await?;
 /// use futures_util::StreamExt;
 /// let share = shares.next().await.ok_or("stream ended")??;
 /// assert_eq!((share.item(), share.is_recalled()), ("red", false));
@@ -80,9 +80,9 @@ impl PartitionShareGuard {
     /// # use menagerie_core::{client::Version, wire::CreateMode};
     /// # menagerie_recipes::testing::doc_example(async |client| {
     /// use futures_util::StreamExt;
-    /// use menagerie_recipes::Partition;
+    /// use menagerie_recipes::Partitioner;
     /// client.create("/offset", "0", CreateMode::Persistent).await?;
-    /// let mut shares = Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
+    /// let mut shares = Partitioner::join("/shards", "host-7", ["red"]).on(&client).await?;
     /// let share = shares.next().await.ok_or("stream ended")??;
     /// share.fenced().set_data("/offset", "17", Version::Any).commit().await?;
     /// # Ok(()) });

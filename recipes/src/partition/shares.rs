@@ -16,7 +16,7 @@ use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_name;
 use crate::guard::monitor::LossSignal;
 
-/// A member of a [`Partition`](super::Partition), and the stream of shares that it acquires.
+/// A member of a [`Partitioner`](super::Partitioner), and the stream of shares that it acquires.
 ///
 /// The membership lasts as long as this value, across reconnects and session expiries. The stream yields each share
 /// once its item is held. Items are acquired even if the stream is not polled, and a share that has not been yielded
@@ -31,8 +31,8 @@ use crate::guard::monitor::LossSignal;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use futures_util::StreamExt;
-/// use menagerie_recipes::Partition;
-/// let mut shares = Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
+/// use menagerie_recipes::Partitioner;
+/// let mut shares = Partitioner::join("/shards", "host-7", ["red"]).on(&client).await?;
 /// let red = shares.next().await.ok_or("stream ended")??;
 /// shares.set_items(["blue"])?; // every member must make the same change
 /// red.recalled().await;
@@ -117,8 +117,8 @@ impl PartitionShareStream {
     /// # menagerie_recipes::testing::doc_example(async |client| {
     /// # let (on_start, mut started) = tokio::sync::mpsc::unbounded_channel();
     /// # let shutdown = async { drop(started.recv().await) };
-    /// use menagerie_recipes::{Partition, partition::PartitionShareGuard};
-    /// let shares = Partition::join("/shards", "host-7", ["red", "blue"]).on(&client).await?;
+    /// use menagerie_recipes::{Partitioner, partition::PartitionShareGuard};
+    /// let shares = Partitioner::join("/shards", "host-7", ["red", "blue"]).on(&client).await?;
     /// let work = |share: PartitionShareGuard| {
     /// #   let on_start = on_start.clone();
     ///     async move {
@@ -237,8 +237,8 @@ async fn while_held(lost: LossSignal, work: impl Future<Output = ()>) {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Partition, partition::PartitionShareGuard};
-/// let shares = Partition::join("/shards", "host-7", ["red"]).on(&client).await?;
+/// use menagerie_recipes::{Partitioner, partition::PartitionShareGuard};
+/// let shares = Partitioner::join("/shards", "host-7", ["red"]).on(&client).await?;
 /// let member = shares.handle();
 /// let shutdown = async {
 ///     member.set_items(["red", "blue"]).ok(); // every member must make the same change

@@ -93,7 +93,7 @@ pub fn run(options: &FairnessBenchOptions, servers: &[(&str, ServerSoftware)]) -
     for scenario in selected(&options.scenarios) {
         let mut fixtures = Vec::new();
         for (_, software) in servers {
-            fixtures.push((FairnessFixture::start(software, scenario, options)?, Vec::new()));
+            fixtures.push((NoisyNeighborBenchEnsemble::start(software, scenario, options)?, Vec::new()));
         }
         for _ in 0..options.rounds {
             for (fixture, rounds) in &mut fixtures {
@@ -146,12 +146,12 @@ pub fn add_distance(ensemble: &mut ProcessEnsemble, round_trip: Duration) -> Tes
 }
 
 /// A running ensemble of three members, in which the benchmark's znodes have been created.
-struct FairnessFixture {
+struct NoisyNeighborBenchEnsemble {
     ensemble: ProcessEnsemble,
     distant: Option<(u16, QuorumPortProxy)>,
 }
 
-impl FairnessFixture {
+impl NoisyNeighborBenchEnsemble {
     fn start(
         software: &ServerSoftware,
         scenario: FairnessScenario,
@@ -162,7 +162,7 @@ impl FairnessFixture {
         let is_distant = scenario == FairnessScenario::Distant;
         clients::create_znodes(ensemble.member(1).spec().client, if is_distant { 0 } else { options.children })?;
         let distant = is_distant.then(|| add_distance(&mut ensemble, ROUND_TRIP)).transpose()?;
-        Ok(FairnessFixture { ensemble, distant })
+        Ok(NoisyNeighborBenchEnsemble { ensemble, distant })
     }
 
     /// Returns the client ports of the leader and of a follower.

@@ -7,7 +7,7 @@ use futures_util::StreamExt;
 use futures_util::future::BoxFuture;
 use futures_util::stream::FuturesUnordered;
 use menagerie_recipes::partition::{PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream};
-use menagerie_recipes::{NodeConflictPolicy, Partition};
+use menagerie_recipes::{NodeConflictPolicy, Partitioner};
 use tokio::time::Instant;
 
 use super::prelude::*;
@@ -27,7 +27,7 @@ fn items(actors: usize) -> Vec<String> {
 }
 
 fn join(actor: &RecipeActor, host: usize) -> PartitionJoinBuilder {
-    Partition::join("/partition", format!("host-{host}"), items(actor.actors)).on(&actor.client)
+    Partitioner::join("/partition", format!("host-{host}"), items(actor.actors)).on(&actor.client)
 }
 
 #[async_trait]
