@@ -56,8 +56,8 @@ pub use telemetry::log_queue::LogMessageQueue;
 pub use crate::zab::{ServerId, ZabRole};
 
 /// The version string that monitoring tools parse, in ZooKeeper's format: the compatible ZooKeeper release, then
-/// Menagerie's version. The build date is omitted to keep builds reproducible.
-const VERSION: &str = concat!("3.9.5-menagerie-", env!("CARGO_PKG_VERSION"), ", built on an unknown date");
+/// Menagerie's version. Some parsers require a build date; it is constant to keep builds reproducible.
+const VERSION: &str = concat!("3.9.5-menagerie-", env!("CARGO_PKG_VERSION"), ", built on 1970-01-01 00:00 UTC");
 
 /// The last line of `srvr` and `stat` while writes are paused for lack of disk space.
 #[doc(hidden)]

@@ -122,14 +122,30 @@ async fn abandoned_connection_does_not_take_over_the_session() {
     server.stop().await;
 }
 
-/// Returns the value of the `mntr` metric `name`.
-pub(super) async fn mntr_value(server: SocketAddr, name: &str) -> u64 {
+/// Returns the answer to the four-letter word `word`.
+async fn four_letter_answer(server: SocketAddr, word: &str) -> String {
     let mut connection = TcpStream::connect(server).await.unwrap();
-    connection.write_all(b"mntr").await.unwrap();
+    connection.write_all(word.as_bytes()).await.unwrap();
     let mut text = String::new();
     connection.read_to_string(&mut text).await.unwrap();
+    text
+}
+
+/// Returns the value of the `mntr` metric `name`.
+pub(super) async fn mntr_value(server: SocketAddr, name: &str) -> u64 {
+    let text = four_letter_answer(server, "mntr").await;
     let value = text.lines().find_map(|line| line.strip_prefix(name)?.trim().parse().ok());
     value.unwrap_or_else(|| panic!("no {name} in {text}"))
+}
+
+/// Regression test: `FLWSrvr` in go-zookeeper rejects the whole answer unless the first line ends with a date.
+#[tokio::test]
+async fn srvr_has_a_build_date_in_zookeepers_format() {
+    let server = Server::start().await.unwrap();
+    let text = four_letter_answer(server.address(), "srvr").await;
+    let (_, date) = text.lines().next().unwrap().split_once(", built on ").unwrap();
+    assert_eq!(date.replace(|character: char| character.is_ascii_digit(), "0"), "0000-00-00 00:00 UTC");
+    server.stop().await;
 }
 
 /// Pipelined requests are answered in order, and a read sees exactly the writes sent before it.
