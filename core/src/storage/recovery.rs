@@ -20,7 +20,7 @@ use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, SnapshotFile, StorageRecoveryOptions, install};
 use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
 use crate::wire::Zxid;
-use crate::wire::txn::{DIGEST_VERSION, TxnDigest, TxnRecord};
+use crate::wire::txn::{DIGEST_VERSION, Txn, TxnDigest, TxnRecord};
 
 /// Maximum number of snapshots that recovery tries to read before it gives up.
 const MAX_SNAPSHOTS_TRIED: usize = 100;
@@ -431,7 +431,7 @@ impl LogReplay {
         self.txns += 1;
         self.compare_snapshot();
         if let Some(digest) = &record.digest {
-            self.compare_txn(digest);
+            self.compare_txn(&record.txn, digest);
         }
     }
 
@@ -478,12 +478,15 @@ impl LogReplay {
         }
     }
 
-    fn compare_txn(&mut self, digest: &TxnDigest) {
+    fn compare_txn(&mut self, txn: &Txn, digest: &TxnDigest) {
         if digest.version != DIGEST_VERSION {
             return;
         }
         let expected = digest.tree_digest as u64;
         let is_equal = expected == self.tree.digest();
+        if !is_equal && txn.has_unreliable_digest() {
+            return;
+        }
         if self.is_exact {
             self.count(expected);
         } else if is_equal {
@@ -517,7 +520,7 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
     use crate::wire::Acl;
-    use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
+    use crate::wire::txn::{CreateTxn, TxnHeader};
 
     fn create(path: &str) -> Txn {
         let (acl, path) = (Acl::open(), path.to_owned());
@@ -580,6 +583,28 @@ mod tests {
             replay.digests().mismatched
         });
         assert_eq!(mismatched.collect::<Vec<_>>(), [0, 1, 0]);
+    }
+
+    /// Regression test: `snapshot verify --replay` reported valid ZooKeeper files as damaged if the log ended with a
+    /// multi whose digest ZooKeeper miscalculates.
+    #[test]
+    fn wrong_digest_of_a_multi_on_the_root_is_not_a_mismatch() {
+        let set_root = || Txn::SetData { path: "/".to_owned(), data: Some("new".into()), version: 1 };
+        for (txns, expected) in [
+            (vec![set_root(), create("/q")], 0),
+            (vec![Txn::Delete { path: "/p".to_owned() }, set_root()], 0),
+            (vec![set_root(), create("/p/q")], 1),
+            (vec![set("four", 3), create("/q")], 1),
+        ] {
+            let (mut entries, _) = history();
+            let (txn, digest) = (Txn::Multi(txns), Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 7 }));
+            entries.push(TxnRecord { header: header(4, &txn), txn, digest });
+            let mut replay = LogReplay::new(SnapshotImage { tree: DataTree::new(), digest: None, ..image(0, "") });
+            for entry in &entries {
+                replay.apply(entry);
+            }
+            assert_eq!(replay.digests().mismatched, expected, "{:?}", entries[3].txn);
+        }
     }
 
     /// Without a log, the digest of a fuzzy snapshot cannot be verified. Regression test: a valid snapshot that

@@ -198,6 +198,22 @@ impl Txn {
         }
     }
 
+    /// Returns whether ZooKeeper logs a wrong digest for this transaction, so that a mismatch says nothing about the
+    /// tree. That is the case for a multi that sets the data of the root and also creates or deletes a child of the
+    /// root: `PrepRequestProcessor` tracks the two changes to the root separately.
+    pub fn has_unreliable_digest(&self) -> bool {
+        let Txn::Multi(txns) = self else { return false };
+        let changes_children_of_root = |txn: &Txn| match txn {
+            Txn::Create(_, CreateTxn { path, .. })
+            | Txn::CreateContainer(CreateTxn { path, .. })
+            | Txn::CreateTtl(CreateTxn { path, .. }, _)
+            | Txn::Delete { path } => path.rfind('/') == Some(0),
+            _ => false,
+        };
+        txns.iter().any(|txn| matches!(txn, Txn::SetData { path, .. } if path == "/"))
+            && txns.iter().any(changes_children_of_root)
+    }
+
     /// Estimates the encoded size in bytes. The estimate is an upper bound unless the transaction contains long ACL
     /// entries.
     pub fn length_hint(&self) -> usize {
