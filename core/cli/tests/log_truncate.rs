@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
-use menagerie_core::storage::{DAMAGED_FILE, RealDisk, WATERMARKS_FILE};
-use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
+use menagerie_core::storage::{DAMAGED_FILE, RealDisk, TxnLog, TxnLogOptions, WATERMARKS_FILE};
+use menagerie_core::wire::jute::Encode;
+use menagerie_core::wire::txn::{CreateTxn, DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use menagerie_core::wire::{Acl, Zxid};
 
 use crate::offline_files;
@@ -110,6 +112,40 @@ fn truncate_refuses_the_snapshots_of_another_history() {
     let output = command.output().unwrap();
     assert!(output.status.code() == Some(3) && stderr(&output).contains("the same server"), "{output:?}");
     assert!(other.join("snapshot.40").exists() && logs.join("log.4d").exists());
+}
+
+/// Regression test: a snapshot taken directly after a multi whose digest ZooKeeper miscalculates was refused as
+/// another server's.
+#[test]
+fn truncate_accepts_a_snapshot_after_a_multi_on_the_root() {
+    let home = tempfile::tempdir().unwrap();
+    let (logs, snapshots) = (home.path().join("logs"), home.path().join("snapshots"));
+    fs::create_dir(&logs).unwrap();
+    fs::create_dir(&snapshots).unwrap();
+    let write_snapshot = |tree: &DataTree| {
+        let (cursor, options) = (SnapshotCursor::new(tree), SnapshotOptions::default());
+        snapshot::write(&RealDisk, &snapshots, cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap();
+    };
+    let mut tree = DataTree::new();
+    write_snapshot(&tree);
+    let options = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
+    let mut log = TxnLog::open(Arc::new(RealDisk), logs.clone(), options);
+    let create = CreateTxn { path: "/a".to_owned(), acl: Acl::open(), parent_cversion: -1, ..CreateTxn::default() };
+    let set_root = Txn::SetData { path: "/".to_owned(), data: None, version: 1 };
+    let multi = Txn::Multi(vec![set_root, Txn::Delete { path: "/a".to_owned() }]);
+    let wrong = TxnDigest { version: DIGEST_VERSION, tree_digest: 7 };
+    for (zxid, txn, digest) in [(Zxid(1), Txn::Create(false, create), None), (Zxid(2), multi, Some(wrong))] {
+        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+        tree.apply(&header, &txn, &mut Vec::new());
+        log.append(zxid, &TxnRecord { header, txn, digest }.to_bytes()).unwrap();
+    }
+    log.sync().unwrap();
+    drop(log);
+    write_snapshot(&tree);
+    let mut command = menagerie();
+    command.args(["log", "truncate", "--to", "0x1", "--dry-run", "--snapshots"]).arg(&snapshots).arg(&logs);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 /// Regression test: if `--snapshots` was forgotten, the error said that every snapshot in the log directory is newer.

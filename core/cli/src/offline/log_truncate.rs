@@ -131,7 +131,7 @@ fn check_same_history(
 }
 
 /// Returns whether the snapshot and the log record the same tree digest for the snapshot's last transaction, or `None`
-/// if either records none.
+/// if either records none, or if the digest in the log is unreliable.
 fn digest_matches_log(
     tool: &OfflineToolContext<'_>,
     file: &SnapshotFile,
@@ -144,7 +144,8 @@ fn digest_matches_log(
     let Some(recorded) = reader.digest() else { return Ok(None) };
     let mut log = LogIterator::from_zxid(&tool.disk, log_dir, recorded.zxid, max_buffer)?;
     let Some(entry) = log.next_entry()?.filter(|entry| entry.zxid == recorded.zxid) else { return Ok(None) };
-    let logged = entry.decode()?.digest.filter(|logged| logged.version == DIGEST_VERSION);
+    let record = entry.decode()?;
+    let logged = record.digest.filter(|logged| logged.version == DIGEST_VERSION && !record.txn.has_unreliable_digest());
     Ok(logged.map(|logged| logged.tree_digest == recorded.digest as i64))
 }
 
