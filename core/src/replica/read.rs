@@ -136,25 +136,28 @@ pub(super) fn serve_within(
     CostLimitedReadOutcome::Served { cost }
 }
 
-/// Estimates the size of the reply to a read, in bytes, from the current tree.
+/// Estimates the size of the reply to a read, in bytes, from the current tree. Adds an equivalent for the cost of the
+/// permission check, which compares each ACL entry with each of `ids`.
 ///
 /// Returns `None` unless `op` is a ping, `exists`, `getData`, `getACL`, `getChildren` or `getChildren2`. The replica
 /// serves only these; all other reads must run on the connection's task.
-pub fn estimate_reply_bytes(tree: &DataTree, op: OpCode, body: &Bytes) -> Option<usize> {
-    let node = || tree.node(&decode_str(body).ok()?);
+pub fn estimate_reply_bytes(tree: &DataTree, ids: &[Id], op: OpCode, body: &Bytes) -> Option<usize> {
+    let node = decode_str(body).ok().and_then(|path| tree.node(&path));
+    let node = node.as_ref();
+    let check_bytes = node.map_or(0, |node| node.acl().len() * ids.len().max(1) * ACL_BYTES);
     let variable_bytes = match op {
         OpCode::Ping | OpCode::Exists => 0,
-        OpCode::GetData => node().and_then(|node| node.data()).map_or(0, <[u8]>::len),
+        OpCode::GetData => node.and_then(NodeRef::data).map_or(0, <[u8]>::len),
         OpCode::GetAcl => {
             let entry = |entry: &Acl| ACL_BYTES + entry.id.scheme.len() + entry.id.id.len();
-            node().map_or(0, |node| node.acl().iter().map(entry).sum())
+            node.map_or(0, |node| node.acl().iter().map(entry).sum())
         }
         OpCode::GetChildren | OpCode::GetChildren2 => {
-            node().map_or(0, |node| node.child_count() * LENGTH_BYTES + node.child_name_bytes())
+            node.map_or(0, |node| node.child_count() * LENGTH_BYTES + node.child_name_bytes())
         }
         _ => return None,
     };
-    Some(FIXED_BYTES + variable_bytes)
+    Some(FIXED_BYTES + variable_bytes + check_bytes)
 }
 
 fn read(

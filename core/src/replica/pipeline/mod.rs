@@ -318,7 +318,7 @@ impl<T> RequestPipeline<T> {
                     }
                 },
                 RequestState::QueuedRead if host.may_dispatch_reads() => {
-                    let reply_bytes = read::estimate_reply_bytes(view.tree(), op, &request.body);
+                    let reply_bytes = read::estimate_reply_bytes(view.tree(), &request.ids, op, &request.body);
                     let Some(state) = reply_bytes.and_then(|bytes| self.pending.dispatched_read_state(bytes)) else {
                         return false;
                     };

@@ -2,7 +2,9 @@
 
 use super::ensemble::TestEnsemble;
 use super::*;
-use crate::wire::proto::{ChildrenPageRequest, GetDataResponse, SetWatches2, xid};
+use crate::replica::pipeline::tests::TestPipelineHost;
+use crate::replica::pipeline::{LazyTreeGuard, RequestPipeline};
+use crate::wire::proto::{ChildrenPageRequest, GetDataResponse, RequestHeader, SetWatches2, xid};
 
 fn set(data: &str) -> SetDataRequest {
     SetDataRequest { path: "/a".into(), data: Some(Bytes::copy_from_slice(data.as_bytes())), version: -1 }
@@ -143,11 +145,11 @@ fn reply_size_estimate_is_close() {
     }
     for op in [OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2, OpCode::GetAcl, OpCode::Exists, OpCode::Ping]
     {
-        let expected = read::estimate_reply_bytes(&member.shared.tree(), op, &get(false).to_bytes()).unwrap();
+        let expected = read::estimate_reply_bytes(&member.shared.tree(), &[], op, &get(false).to_bytes()).unwrap();
         let (_, body) = member.read(session, op, &get(false));
         assert!((body.len()..body.len() + 150).contains(&expected), "{op:?}: {expected} for {}", body.len());
     }
-    assert_eq!(read::estimate_reply_bytes(&member.shared.tree(), OpCode::MultiRead, &Bytes::new()), None);
+    assert_eq!(read::estimate_reply_bytes(&member.shared.tree(), &[], OpCode::MultiRead, &Bytes::new()), None);
 }
 
 /// Regression test: the size of a long listing was extrapolated from the first name, so the event loop served listings
@@ -162,7 +164,7 @@ fn listing_size_does_not_depend_on_the_first_name() {
     for number in 0..50 {
         member.call(session, OpCode::Delete, &PathVersionRequest { path: child(number), version: -1 });
     }
-    let estimate = read::estimate_reply_bytes(&member.shared.tree(), OpCode::GetChildren, &get(false).to_bytes());
+    let estimate = read::estimate_reply_bytes(&member.shared.tree(), &[], OpCode::GetChildren, &get(false).to_bytes());
     let (_, body) = member.read(session, OpCode::GetChildren, &get(false));
     assert!((body.len()..body.len() + 150).contains(&estimate.unwrap()), "{estimate:?} for {}", body.len());
 }
@@ -227,5 +229,27 @@ fn long_acl_is_checked_once_per_read() {
         let outcome = read::serve_within(&member.shared, &member.shared.tree(), caller, request, usize::MAX, &mut out);
         let read::CostLimitedReadOutcome::Served { cost } = outcome else { panic!("{op:?}: {outcome:?}") };
         assert_eq!(cost / acl_bytes, 1, "{op:?}");
+    }
+}
+
+/// Regression test: reads between two writes all went to the replica, which checked a long ACL for each of them while
+/// it held the tree's write lock.
+#[test]
+fn long_acl_limits_the_reads_that_the_replica_serves() {
+    let (mut member, session) = TestReplica::connected();
+    create_with_long_acl(&mut member, session);
+    let dispatched_reads = |op: OpCode, path: &str| {
+        let (mut pipeline, mut host) = (RequestPipeline::new(Arc::default()), TestPipelineHost::default());
+        let read = (op, PathWatchRequest { path: path.into(), watch: false }.to_bytes());
+        let write = (OpCode::SetData, set("x").to_bytes());
+        for (op, body) in [vec![write.clone()], vec![read; 200], vec![write]].concat() {
+            let frame = [RequestHeader { xid: 1, op: op.code() }.to_bytes(), body].concat();
+            let _ = pipeline.submit(&mut host, &mut LazyTreeGuard::new(&member.shared), frame.into());
+        }
+        pipeline.take_dispatched().iter().filter(|request| request.op == op).count()
+    };
+    for op in [OpCode::Exists, OpCode::GetData, OpCode::GetChildren] {
+        assert_eq!(dispatched_reads(op, "/"), 200, "{op:?}");
+        assert!(dispatched_reads(op, "/a") < 100, "{op:?}");
     }
 }
