@@ -164,6 +164,21 @@ async fn import_counts_each_existing_znode_once() {
     }
 }
 
+/// Regression test: `import` accepted an ephemeral znode in place of a persistent one, which then disappeared.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_fails_an_existing_ephemeral_znode() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for args in ["create /a data", "export /a a.jsonl", "delete /a"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let client = Client::builder().hosts(server.connect_string()).connect().await.unwrap();
+    client.create("/a", "data", CreateMode::Ephemeral).await.unwrap();
+    for args in ["import a.jsonl", "import -n a.jsonl", "import -o a.jsonl"] {
+        let output = checked_output(&server, home.path(), args, 1);
+        assert!(stderr(&output).contains("/a already exists and is ephemeral"), "{args}: {output:?}");
+    }
+}
+
 /// Regression test: `import -n` counted znodes as created although their parent has a masked digest and is not created.
 #[tokio::test(flavor = "multi_thread")]
 async fn dry_run_fails_the_descendants_of_a_missing_masked_znode() {

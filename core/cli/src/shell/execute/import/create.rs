@@ -136,6 +136,10 @@ impl ImportJob<'_> {
         existing: &Bytes,
         stat: &Stat,
     ) -> Result<(), ShellExecutionError> {
+        if stat.ephemeral_owner != 0 {
+            self.record_existing_ephemeral(index, path);
+            return Ok(());
+        }
         if *existing == data {
             self.count(index, ZnodeImportOutcome::Unchanged);
             return Ok(());

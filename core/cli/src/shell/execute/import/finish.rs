@@ -53,6 +53,10 @@ impl ImportJob<'_> {
             Err(error) if error.is_no_node() => return Ok(()),
             Err(error) => return self.record_failure(index, &path, error),
         };
+        // The second pass has already reported an ephemeral znode as failed.
+        if stat.ephemeral_owner != 0 {
+            return Ok(());
+        }
         let target = if self.options.counters { record.counter } else { 0 };
         if let Err(error) = self.advance_counter(&path, &stat, target).await {
             self.record_failure(index, &path, error)?;

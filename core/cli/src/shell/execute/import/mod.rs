@@ -276,6 +276,14 @@ impl ImportJob<'_> {
         }
     }
 
+    /// Counts and reports an existing ephemeral znode. This is not a conflict, because `-o` cannot make it persistent.
+    fn record_existing_ephemeral(&mut self, index: usize, path: &str) {
+        self.count(index, ZnodeImportOutcome::Failed);
+        if self.totals.failed <= MAX_REPORTED {
+            note!("failed: {path} already exists and is ephemeral; delete it, and import again");
+        }
+    }
+
     /// Records that an existing znode differs from the export in `attribute` (its data or its ACL).
     fn record_conflict(&mut self, index: usize, path: &str, attribute: &str) {
         self.count(index, ZnodeImportOutcome::Conflict);
