@@ -297,7 +297,8 @@ mod tests {
     use menagerie_core::wire::txn::{Txn, TxnHeader, TxnRecord};
 
     use super::*;
-    use crate::offline::options::RecordSizeLimitOptions;
+    use crate::offline::options::{RecordSizeLimitOptions, SnapshotVerifyOptions};
+    use crate::offline::snapshot_verify;
 
     const DIR: &str = "/data";
     /// The epoch and the first counter of each log file. A file holds two transactions.
@@ -347,6 +348,24 @@ mod tests {
             let (is_intact, output) = verify(disk, DIR);
             assert!(!is_intact && output.matches("DAMAGED").count() == 1, "without {file:?}:\n{output}");
         }
+    }
+
+    /// Regression test: `snapshot verify --replay` printed `ok` for a directory from which a server refuses to start.
+    #[test]
+    fn replay_reports_a_missing_newest_log() {
+        let (disk, limits) = (data_directory(), RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
+        let options = SnapshotVerifyOptions { files: vec![DIR.into()], replay: true, logs: None, json: false, limits };
+        let replay = || {
+            let (mut out, progress) = (Vec::new(), indicatif::ProgressBar::hidden());
+            let mut tool = OfflineToolContext { disk: Arc::new(disk.clone()), progress, out: &mut out };
+            let is_intact = snapshot_verify::run(&mut tool, &options).unwrap();
+            (is_intact, String::from_utf8(out).unwrap())
+        };
+        let (is_intact, output) = replay();
+        assert!(is_intact, "{output}");
+        disk.remove(&log_path(FILES[5])).unwrap();
+        let (is_intact, output) = replay();
+        assert!(!is_intact && output.contains("had logged transactions up to 0x300000006"), "{output}");
     }
 
     #[test]

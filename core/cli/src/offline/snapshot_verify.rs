@@ -1,9 +1,13 @@
 //! `menagerie snapshot verify`: checks that a server could recover from a snapshot and, optionally, the logs after it.
 
 use std::io::{self, Write};
+use std::path::Path;
 
 use menagerie_core::storage::snapshot::SnapshotDigest;
-use menagerie_core::storage::{Error, RecoveredData, StorageRecoveryOptions, log_files, recover_from_snapshot};
+use menagerie_core::storage::{
+    self, Disk, Error, RecoveredData, StorageRecoveryOptions, log_files, recover_from_snapshot,
+};
+use menagerie_core::wire::Zxid;
 use serde_json::json;
 
 use super::options::SnapshotVerifyOptions;
@@ -41,6 +45,9 @@ fn verify(
     };
     let recover =
         StorageRecoveryOptions { max_entry_bytes: options.limits.max_buffer, ..StorageRecoveryOptions::default() };
+    // Read the durable zxid before the log, because a running server raises it only after it has written the log.
+    let required_end =
+        if options.replay { required_log_end(tool.disk.as_ref(), source::parent_dir(path))? } else { None };
     tool.start_progress(path);
     let recovered = match recover_from_snapshot(&tool.disk, &snapshot.file, log_dir.as_deref(), &recover) {
         Ok(recovered) => recovered,
@@ -55,11 +62,12 @@ fn verify(
     let report = &recovered.report;
     // A fuzzy snapshot may lack ACLs that only the log has.
     let has_lost_acls = options.replay && report.missing_acls > 0;
-    let is_intact = report.digests.mismatched == 0 && report.gaps.is_empty() && !has_lost_acls;
+    let lost_end = required_end.filter(|end| *end > recovered.last_zxid);
+    let is_intact = report.digests.mismatched == 0 && report.gaps.is_empty() && !has_lost_acls && lost_end.is_none();
     if options.json {
         print_json(tool.out, snapshot, &recovered, is_intact)?;
     } else {
-        print_text(tool.out, snapshot, &recovered, is_intact)?;
+        print_text(tool.out, snapshot, &recovered, is_intact, lost_end)?;
     }
     if let Some(dir) = &log_dir
         && log_files(tool.disk.as_ref(), dir)?.is_empty()
@@ -69,6 +77,13 @@ fn verify(
         note!("note: nothing was replayed, because {} contains no log; pass the dataLogDir as --logs", dir.display());
     }
     Ok(is_intact)
+}
+
+/// Returns the last zxid that the server recorded as durable in `snap_dir`, unless a snapshot there covers it.
+fn required_log_end(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<Zxid>, Error> {
+    let end = storage::durable_zxids(disk, snap_dir)?.pop();
+    let snapshots = storage::snapshot_files(disk, snap_dir)?;
+    Ok(end.filter(|end| snapshots.iter().all(|file| file.zxid < *end)))
 }
 
 fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: &Error, json: bool) -> io::Result<()> {
@@ -90,6 +105,7 @@ fn print_text(
     snapshot: &CliSelectedSnapshotFile,
     recovered: &RecoveredData,
     is_intact: bool,
+    lost_end: Option<Zxid>,
 ) -> io::Result<()> {
     let (tree, report) = (&recovered.tree, &recovered.report);
     // Digests are expected to differ after a gap, so only an earlier mismatch counts against the snapshot.
@@ -98,6 +114,9 @@ fn print_text(
     let (verdict, remark) = match (is_intact, is_only_log_damaged) {
         (true, _) => ("ok", ""),
         (false, true) => ("intact", ", but the log after it has a gap"),
+        (false, false) if lost_end.is_some() && report.digests.mismatched == 0 => {
+            ("intact", ", but the log after it ends too early")
+        }
         (false, false) => ("DAMAGED", ""),
     };
     let znodes = report.snapshot.as_ref().map_or(0, |snapshot| snapshot.znodes);
@@ -145,6 +164,9 @@ fn print_text(
     }
     for gap in &report.gaps {
         writeln!(out, "  the log has a gap between {} and {}", gap.after, gap.before)?;
+    }
+    if let Some(end) = lost_end {
+        writeln!(out, "  the server had logged transactions up to {end}")?;
     }
     for (path, offset, reason) in &report.torn_tails {
         let name = source::name(path);
