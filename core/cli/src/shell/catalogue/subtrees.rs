@@ -7,7 +7,8 @@ use super::{CommandSpec, JSON};
 
 const COPY_NOTES: &str = "  The new path must not exist, and its parent must. Data and ACLs are kept; versions, times \
     and sequence counters start again.\n  Ephemeral znodes are refused. Container and TTL znodes become persistent.\n  \
-    Up to 512 KiB, the command is one transaction. It fails if another client changes the source meanwhile.";
+    Up to 512 KiB, the command is one transaction. It fails if another client changes or deletes a source znode \
+    meanwhile.\n  A new child also makes mv fail, but cp may succeed without copying it.";
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
     CommandSpec {
