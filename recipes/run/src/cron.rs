@@ -46,7 +46,7 @@ pub(crate) struct CronCliOptions {
     #[arg(long, value_name = "DURATION", value_parser = values::positive_duration)]
     timeout: Option<Duration>,
 
-    /// Run a tick again if its runner died
+    /// Run a tick again if its runner died or lost the leadership; a failed run is never repeated
     #[arg(long)]
     retry_interrupted: bool,
 
