@@ -71,6 +71,8 @@ impl ClientBuilder {
     /// grow when all servers are slow.
     ///
     /// Each attempt resolves the host name again. If the name has several addresses, they are tried in random order.
+    /// The next address is tried in parallel after 250 ms, and the first to accept is used, even if that server has no
+    /// quorum. If connecting takes longer than that, list the servers separately.
     ///
     /// The chroot appears once, after the last host. If it does not exist, the client [reports
     /// that](super::Client::unavailable_reason).
