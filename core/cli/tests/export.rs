@@ -389,3 +389,19 @@ async fn interrupted_delquota_can_be_repeated() {
         assert_exit_code(&server, home.path(), args, code);
     }
 }
+
+/// Regression test: after `delquota -n` had removed the last limit, `setquota` still said only that a quota exists.
+#[tokio::test(flavor = "multi_thread")]
+async fn setquota_explains_a_quota_without_limits() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for args in ["create /a", "create /a/b", "create /a/b/c", "setquota -n 5 /a/b", "delquota -n /a/b"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    for args in ["setquota -n 5 /a", "setquota -n 5 /a/b/c"] {
+        let output = checked_output(&server, home.path(), args, 1);
+        assert!(stderr(&output).contains("no limits left; `delquota /a/b` removes it"), "{output:?}");
+    }
+    for args in ["delquota /a/b", "setquota -n 5 /a"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+}

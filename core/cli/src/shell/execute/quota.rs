@@ -101,8 +101,9 @@ async fn check_not_nested(tree: &Client, quota_path: &str) -> Result<(), ShellEx
     while above != ROOT {
         above = path::parent(above);
         if tree.exists(&path::join(above, LIMITS)).await?.is_some() {
+            let hint = unused_quota_hint(tree, above).await;
             return Err(ShellExecutionError::Refused(format!(
-                "{path} has a parent {} which has a quota",
+                "{path} has a parent {} which has a quota{hint}",
                 limited_path(above)
             )));
         }
@@ -115,10 +116,22 @@ async fn check_not_nested(tree: &Client, quota_path: &str) -> Result<(), ShellEx
         };
         if path::name(&node.path) == LIMITS && path::parent(&node.path) != quota_path {
             let child = limited_path(path::parent(&node.path));
-            return Err(ShellExecutionError::Refused(format!("{path} has a child {child} which has a quota")));
+            let hint = unused_quota_hint(tree, path::parent(&node.path)).await;
+            return Err(ShellExecutionError::Refused(format!("{path} has a child {child} which has a quota{hint}")));
         }
     }
     Ok(())
+}
+
+/// Returns a hint if the quota at `quota_path` has no limits, and otherwise an empty string. As in ZooKeeper,
+/// `delquota` with a flag keeps the quota even if it removes the last limit.
+async fn unused_quota_hint(tree: &Client, quota_path: &str) -> String {
+    let Ok((data, _)) = tree.get_data(&path::join(quota_path, LIMITS)).await else { return String::new() };
+    if parse(quota_path, &data).is_ok_and(|limits| quota::values(&limits).all(|(_, value)| value == -1)) {
+        format!("\n  hint: that quota has no limits left; `delquota {}` removes it", limited_path(quota_path))
+    } else {
+        String::new()
+    }
 }
 
 /// Returns the ancestors of `quota_path` from the top down (excluding `/`), followed by `quota_path` itself.
