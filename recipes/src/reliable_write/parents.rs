@@ -22,6 +22,9 @@ use crate::common::retry;
 pub enum ParentPolicy {
     /// Creates missing parents as container znodes, which the server deletes after their last child is gone. Falls back
     /// to persistent znodes on servers older than 3.5.
+    ///
+    /// A client cannot recognize a container. If a recipe that stores data, such as a shared value, later uses the path
+    /// of such a parent, the server still deletes that znode with its data. Give each recipe a path of its own.
     #[default]
     Container,
     /// Creates missing parents as persistent znodes.
