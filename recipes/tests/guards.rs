@@ -355,7 +355,7 @@ async fn candidates_are_listed_and_watched_in_queue_order() -> TestResult {
         assert_eq!(next(&mut contenders).await?, ["b"]);
         assert_eq!(queue[1].token, soon("b leads", second).await???.epoch());
     }
-    // Use the ambient client and the default `Latch` profile.
+    // The calls inside `with_client` use the ambient client and the default `Latch` naming scheme.
     let path = service.path("ambient");
     let _leadership = Election::campaign(&path, "a").on(&client).await?;
     other.sync("/").await?;

@@ -145,7 +145,7 @@ impl TwoPhaseParticipant {
         if !matches!(error.multi_failure(), Some((_, ErrorCode::BadVersion))) {
             return Err(error.into());
         }
-        // Read the decision first: once the transaction is decided, no more votes can be cast.
+        // Read the decision before the stored vote. No vote can be cast after the decision, so that vote is then final.
         let decision = match error.multi_failure() {
             Some((TXN_CHECK_OP, _)) => Some(self.node.read_decision().await?),
             _ => None,

@@ -17,7 +17,7 @@ const PIPELINE_DEPTH: usize = 512;
 pub(super) struct BenchRoot {
     root: String,
     keys: AtomicU64,
-    /// The number of children of each directory znode, by path.
+    /// The number of children that cleanup tries to delete, by the path of their parent. Some may not exist.
     directories: Mutex<BTreeMap<String, u64>>,
     removed: AtomicU64,
     /// Whether creating the root has definitely failed, so that there is nothing to delete.

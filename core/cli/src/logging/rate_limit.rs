@@ -79,7 +79,7 @@ pub(super) fn count_line(is_json: bool, level: Level, target: &str, message: &st
 }
 
 /// Returns whether a log statement is rate limited: its level is `WARN` or `INFO`, and it has a `remote` or `conn`
-/// field or belongs to the code that accepts connections.
+/// field or is in the `server::quorum` or `server::frontend` module.
 fn is_caused_by_peer(metadata: &Metadata<'_>) -> bool {
     const PORTS: [&str; 2] = ["menagerie_core::server::quorum", "menagerie_core::server::frontend"];
     matches!(*metadata.level(), Level::WARN | Level::INFO)

@@ -116,7 +116,7 @@ impl From<i32> for Version {
 
 /// The body of a create request.
 pub(crate) enum CreateRequestBody {
-    /// Body of `create2` and `createContainer`.
+    /// Body of `create`, `create2` and `createContainer`.
     Plain(CreateRequest),
     /// Body of `createTTL`.
     Ttl(CreateTtlRequest),

@@ -13,8 +13,9 @@ use crate::wire::{Acl, OpCode, Perms, path};
 /// Size in bytes up to which the ACL in a request is validated here. The leader decides about larger ones.
 const MAX_ACL_BYTES: usize = 64 << 10;
 
-/// Returns true if the ACLs in `tree` forbid a write. As in ZooKeeper, only single creates, deletes, `setData` and
-/// `setACL` are checked. A malformed request, an invalid ACL and a missing znode are left to the leader.
+/// Returns true if the ACLs in `tree` forbid a write. As in ZooKeeper, only `create`, `create2`, `delete`, `setData`
+/// and `setACL` are checked early. Other writes, a malformed request, an invalid ACL and a missing znode are left to
+/// the leader.
 pub(super) fn denies(tree: &DataTree, caller: ReadRequestCaller<'_>, op: OpCode, body: &Bytes) -> bool {
     let needed = match op {
         OpCode::Create | OpCode::Create2 => Perms::CREATE,

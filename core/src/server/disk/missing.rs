@@ -40,7 +40,7 @@ pub(crate) struct MissingFileCheckState {
 }
 
 impl MissingFileCheckState {
-    /// Returns whether something was missing since the last successful scrub or final snapshot.
+    /// Returns whether a data file or directory was missing since the last successful scrub or final snapshot.
     pub(crate) fn is_unrepaired(&self) -> bool {
         self.found.load(Ordering::Acquire) > self.scrubbed.load(Ordering::Acquire)
     }

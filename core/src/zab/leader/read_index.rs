@@ -37,7 +37,7 @@ struct PendingReadIndexRequest {
 pub(super) struct ReadIndexQueue {
     last_number: u64,
     unconfirmed: VecDeque<PendingReadIndexRequest>,
-    /// The newest request that each follower has confirmed.
+    /// For each follower, the number of the newest `sync` or probe for which it has confirmed this leader.
     confirmed: BTreeMap<ServerId, u64>,
     /// For each confirmed local `sync`, the commit that it waits for.
     local_syncs: VecDeque<Zxid>,
