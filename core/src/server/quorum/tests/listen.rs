@@ -52,8 +52,9 @@ async fn reconfigured_member_retries_binding_until_it_succeeds() {
 /// could not connect to it. This test can fail only on a machine where `localhost` has both.
 #[tokio::test]
 async fn name_with_both_address_families_is_bound_at_its_ipv4_address() {
-    // An observer has no quorum port.
-    let members = format!("server.1=localhost:{QUORUM_PORT}:{ELECTION_PORT}:observer");
+    // Other tests use 127.0.0.1 too, so the election port cannot be fixed. An observer has no quorum port.
+    let port = crate::embedded::port::free().unwrap();
+    let members = format!("server.1=localhost:1:{port}:observer");
     let _member = TestTransport::start(settings(1, &members.parse().unwrap())).await;
-    TcpStream::connect(("127.0.0.1", ELECTION_PORT)).await.unwrap();
+    TcpStream::connect(("127.0.0.1", port)).await.unwrap();
 }
