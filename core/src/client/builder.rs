@@ -72,7 +72,7 @@ impl ClientBuilder {
     ///
     /// Each attempt resolves the host name again. If the name has several addresses, they are tried in random order.
     /// The next address is tried in parallel after 250 ms, and the first to accept is used, even if that server has no
-    /// quorum. If connecting takes longer than that, list the servers separately.
+    /// quorum. If a server can take more than 250 ms to accept, list the servers separately instead of under one name.
     ///
     /// The chroot appears once, after the last host. If it does not exist, the client [reports
     /// that](super::Client::unavailable_reason).

@@ -136,8 +136,8 @@ pub(super) fn serve_within(
     CostLimitedReadOutcome::Served { cost }
 }
 
-/// Estimates the size of the reply to a read, in bytes, from the current tree. Adds an equivalent for the cost of the
-/// permission check, which compares each ACL entry with each of `ids`.
+/// Estimates the size of the reply to a read, in bytes, from the current tree. The estimate includes the cost of the
+/// permission check as extra bytes, because that check compares each ACL entry with each of `ids`.
 ///
 /// Returns `None` unless `op` is a ping, `exists`, `getData`, `getACL`, `getChildren` or `getChildren2`. The replica
 /// serves only these; all other reads must run on the connection's task.

@@ -2,7 +2,8 @@
 //!
 //! The unit is the time to copy and send one byte of a reply. Each step of a read is charged before it is done, and
 //! before the read sets a watch. A read that exceeds its limit can therefore be abandoned and repeated later. The
-//! check of a long ACL is charged after it is done, so the next step ends the read with an estimate that includes both.
+//! exception is the check of a long ACL, which is charged after it is done. If that exceeds the limit, the next step
+//! abandons the read, so the estimate includes the costs of both the check and that step.
 
 use std::sync::Arc;
 

@@ -42,7 +42,7 @@ pub(super) struct ParsedArgs {
     warnings: Vec<String>,
     /// The znode against which relative paths are resolved. Empty after a `cd` has failed in a script.
     directory: String,
-    /// The last path whose trailing slash was removed.
+    /// The last path argument that was given with a trailing slash, without that slash.
     pub(super) trimmed_path: Option<String>,
 }
 
