@@ -353,19 +353,21 @@ mod tests {
     /// Regression test: `snapshot verify --replay` printed `ok` for a directory from which a server refuses to start.
     #[test]
     fn replay_reports_a_missing_newest_log() {
-        let (disk, limits) = (data_directory(), RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES });
-        let options = SnapshotVerifyOptions { files: vec![DIR.into()], replay: true, logs: None, json: false, limits };
-        let replay = || {
+        let disk = data_directory();
+        let replay = |json| {
+            let limits = RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES };
+            let options = SnapshotVerifyOptions { files: vec![DIR.into()], replay: true, logs: None, json, limits };
             let (mut out, progress) = (Vec::new(), indicatif::ProgressBar::hidden());
             let mut tool = OfflineToolContext { disk: Arc::new(disk.clone()), progress, out: &mut out };
             let is_intact = snapshot_verify::run(&mut tool, &options).unwrap();
             (is_intact, String::from_utf8(out).unwrap())
         };
-        let (is_intact, output) = replay();
+        let (is_intact, output) = replay(false);
         assert!(is_intact, "{output}");
         disk.remove(&log_path(FILES[5])).unwrap();
-        let (is_intact, output) = replay();
+        let (is_intact, output) = replay(false);
         assert!(!is_intact && output.contains("had logged transactions up to 0x300000006"), "{output}");
+        assert!(replay(true).1.contains(r#""expectedLastZxid":"0x300000006""#));
     }
 
     #[test]

@@ -65,7 +65,7 @@ fn verify(
     let lost_end = required_end.filter(|end| *end > recovered.last_zxid);
     let is_intact = report.digests.mismatched == 0 && report.gaps.is_empty() && !has_lost_acls && lost_end.is_none();
     if options.json {
-        print_json(tool.out, snapshot, &recovered, is_intact)?;
+        print_json(tool.out, snapshot, &recovered, is_intact, lost_end)?;
     } else {
         print_text(tool.out, snapshot, &recovered, is_intact, lost_end)?;
     }
@@ -180,9 +180,10 @@ fn print_json(
     snapshot: &CliSelectedSnapshotFile,
     recovered: &RecoveredData,
     is_intact: bool,
+    lost_end: Option<Zxid>,
 ) -> io::Result<()> {
     let (tree, report) = (&recovered.tree, &recovered.report);
-    let object = json!({
+    let mut object = json!({
         "file": snapshot.name(),
         "ok": is_intact,
         "lastZxid": recovered.last_zxid.to_string(),
@@ -204,6 +205,9 @@ fn print_json(
         "gaps": report.gaps.len(),
         "missingAcls": report.missing_acls,
     });
+    if let Some(end) = lost_end {
+        object["expectedLastZxid"] = end.to_string().into();
+    }
     writeln!(out, "{object}")
 }
 
