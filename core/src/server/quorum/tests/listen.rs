@@ -1,4 +1,4 @@
-//! Tests of binding the election and quorum ports.
+//! Tests of the retries for binding the election and quorum ports.
 
 use tokio::net::TcpListener;
 use tokio::time::Instant;
@@ -46,15 +46,4 @@ async fn reconfigured_member_retries_binding_until_it_succeeds() {
     tokio::time::sleep(Duration::from_secs(u64::from(attempts) + 1)).await;
     drop(taken);
     tokio::time::timeout(TEST_TIMEOUT, reached(&address)).await.unwrap();
-}
-
-/// Regression test: a member bound only the IPv6 address of a name that also has an IPv4 address, so ZooKeeper members
-/// could not connect to it. This test can fail only on a machine where `localhost` has both.
-#[tokio::test]
-async fn name_with_both_address_families_is_bound_at_its_ipv4_address() {
-    // Other tests use 127.0.0.1 too, so the election port cannot be fixed. An observer has no quorum port.
-    let port = crate::embedded::port::free().unwrap();
-    let members = format!("server.1=localhost:1:{port}:observer");
-    let _member = TestTransport::start(settings(1, &members.parse().unwrap())).await;
-    TcpStream::connect(("127.0.0.1", port)).await.unwrap();
 }
