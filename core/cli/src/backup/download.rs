@@ -24,7 +24,7 @@ use crate::text::positive;
                   certificate.\n\nExit codes: 0 backup verified and saved, 1 no backup was saved, 2 bad arguments."
 )]
 pub struct BackupOptions {
-    /// File to write; an existing file is replaced only once the new backup is complete
+    /// Regular file to write, not a link or a pipe; an existing file is replaced only once the new backup is complete
     file: PathBuf,
     /// URL of any member's HTTP port
     #[arg(long, alias = "connect", value_name = "URL", default_value = "http://127.0.0.1:8080")]
