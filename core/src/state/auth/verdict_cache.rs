@@ -8,7 +8,7 @@ use crate::wire::{Acl, Id, Perms};
 
 /// The cost up to which a check is neither cached nor counted: about nine digest entries for a client with two ids.
 const MAX_CHEAP_COST: usize = 1024;
-/// The number of entries above which an ACL exceeds `MAX_CHEAP_COST`, even if all its ids are empty.
+/// The number of entries above which an ACL exceeds `MAX_CHEAP_COST`. Each entry encodes to at least 12 bytes.
 const MAX_CHEAP_ENTRIES: usize = MAX_CHEAP_COST / 12;
 /// The number of verdicts at which the cache is cleared. One transaction can notify many clients about many znodes.
 const MAX_VERDICTS: usize = 1 << 16;
