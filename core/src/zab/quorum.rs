@@ -9,7 +9,8 @@ use crate::wire::ensemble::{EnsembleConfig, MemberRole};
 /// The quorum rule of one configuration, like ZooKeeper's `QuorumVerifier`.
 #[derive(Debug, Clone, PartialEq, Eq)]
 pub struct QuorumVerifier {
-    voters: BTreeSet<ServerId>,
+    /// Sorted by id. Every ACK iterates over the voters, which is faster for a vector than for a set.
+    voters: Vec<ServerId>,
     /// The voters' weights in each group, or `None` for a simple majority.
     groups: Option<Vec<BTreeMap<ServerId, i64>>>,
 }
@@ -17,14 +18,14 @@ pub struct QuorumVerifier {
 impl QuorumVerifier {
     /// Creates a simple majority rule over `voters`.
     pub fn majority(voters: BTreeSet<ServerId>) -> Self {
-        QuorumVerifier { voters, groups: None }
+        QuorumVerifier { voters: Vec::from_iter(voters), groups: None }
     }
 
     /// Creates the rule that `ensemble` defines. With groups, a voter outside every group has no weight, and negative
     /// weights count as 0.
     pub fn of(ensemble: &EnsembleConfig) -> Self {
         let participants = ensemble.members.iter().filter(|(_, member)| member.role == MemberRole::Participant);
-        let voters: BTreeSet<ServerId> = participants.map(|(id, _)| *id).collect();
+        let voters: Vec<ServerId> = participants.map(|(id, _)| *id).collect();
         let groups = ensemble.hierarchy.as_ref().map(|hierarchy| {
             let weight = |id: &ServerId| (*id, hierarchy.weights.get(id).copied().unwrap_or(1).max(0));
             hierarchy
@@ -36,8 +37,8 @@ impl QuorumVerifier {
         QuorumVerifier { voters, groups }
     }
 
-    /// Returns all voters, including any with zero weight.
-    pub fn voters(&self) -> &BTreeSet<ServerId> {
+    /// Returns all voters in id order, including any with zero weight.
+    pub fn voters(&self) -> &[ServerId] {
         &self.voters
     }
 

@@ -82,7 +82,10 @@ impl VoterAvailabilityTracker {
 
     /// Forgets which peers had lost data, because they now sync with the leader.
     pub(super) fn on_established(&mut self) {
-        self.without_history.clear();
+        // This runs for every packet, and clearing a B-tree has a cost even if it is empty.
+        if !self.without_history.is_empty() {
+            self.without_history.clear();
+        }
     }
 
     /// Returns the voters that cannot help to elect a leader, if a voter is known to have lost its history and the
