@@ -86,6 +86,7 @@ pub fn split(mut bytes: &[u8]) -> impl Iterator<Item = &[u8]> {
 }
 
 /// Appends a frame to `out`, calling `write` to append the payload.
+#[inline]
 pub fn put(out: &mut BytesMut, write: impl FnOnce(&mut BytesMut)) {
     let start = out.len();
     out.put_int(0);
