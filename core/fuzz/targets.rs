@@ -3,7 +3,7 @@
 //! No target may panic, hang, or allocate out of proportion to its input. A value that decodes must survive an
 //! encode/decode round trip. The fuzzer binaries and the corpus replay test share this file.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
@@ -134,7 +134,7 @@ pub(crate) fn requests(bytes: &[u8]) {
 struct NullSink;
 
 impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &BTreeSet<u64>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &[u64], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
     fn reply(&self, _: u64, _: Bytes, _: bool) {}
 }

@@ -1,6 +1,6 @@
 //! Benchmarks of a standalone replica (from request to reply) and of Zab among three members.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hint::black_box;
 use std::sync::Arc;
 
@@ -23,7 +23,7 @@ const NOW: MonotonicAndWallTime = MonotonicAndWallTime { monotonic_ms: 0, wall_m
 struct NullSink;
 
 impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, frame: Bytes) {
+    fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, frame: Bytes) {
         black_box(frame);
     }
 

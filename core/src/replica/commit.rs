@@ -8,8 +8,6 @@
 //! Syncs, some errors, and reads pipelined between writes have no transaction of their own. They are answered between
 //! two transactions, so a read sees every earlier write of its connection and no later one.
 
-use std::collections::BTreeSet;
-
 use bytes::{Bytes, BytesMut};
 
 use super::extension_writes;
@@ -27,18 +25,28 @@ use crate::wire::txn::{SessionPassword, Txn, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode, WatchEventType, Zxid};
 use crate::zab;
 
+/// The maximum number of elements that each of the [`CommitBuffers`] keeps allocated between batches.
+const MAX_IDLE_CAPACITY: usize = 256;
+
+/// Buffers that every batch of commits reuses, to avoid two allocations. They are empty between batches.
+#[derive(Debug, Default)]
+pub(super) struct CommitBuffers {
+    batch: Vec<PendingTxn>,
+    changes: Vec<TreeChange>,
+}
+
 impl Replica {
     /// Applies a batch of committed transactions under a single write lock on the tree.
     ///
     /// Each transaction's reply, and the replies deferred behind it, are queued before the next transaction is applied.
     /// A watch event therefore never overtakes the reply to an earlier request.
-    pub(super) fn commit(&mut self, batch: Vec<PendingTxn>) {
+    fn commit(&mut self, mut batch: Vec<PendingTxn>) {
         let Some(last) = batch.last().map(|proposal| proposal.record.header.zxid) else { return };
         let shared = std::sync::Arc::clone(&self.shared);
         shared.load().record_commits(batch.iter().map(|txn| &txn.record), self.now.monotonic_ms);
         let mut tree = shared.tree_mut();
-        let mut changes = Vec::new();
-        for PendingTxn { record, origin, deferred } in batch {
+        let mut changes = std::mem::take(&mut self.commit_buffers.changes);
+        for PendingTxn { record, origin, deferred } in batch.drain(..) {
             self.work.add(work::of_txn(&record.txn));
             if record.header.client_id == RELEASE_MARKER_SESSION && matches!(record.txn, Txn::CloseSession { .. }) {
                 self.on_release(&tree);
@@ -59,6 +67,9 @@ impl Replica {
         self.applied = last;
         self.leading.pending.applied(last);
         self.leading.close_queue.applied(last);
+        batch.shrink_to(MAX_IDLE_CAPACITY);
+        changes.shrink_to(MAX_IDLE_CAPACITY);
+        self.commit_buffers = CommitBuffers { batch, changes };
     }
 
     /// If `record` is the failed result of a recursive delete by a client of this member, adds the size of the subtrees
@@ -185,7 +196,7 @@ fn trigger_watches(shared: &SharedReplicaState, header: &TxnHeader, changes: &[T
         };
         // An event about a znode requires read permission on that znode. `NodeChildrenChanged` requires it on the
         // parent.
-        let mut deliver = |watchers: &BTreeSet<u64>, event: WatchEvent<'_>| {
+        let mut deliver = |watchers: &[u64], event: WatchEvent<'_>| {
             let acl = match (event.kind, change) {
                 (
                     WatchEventType::NodeChildrenChanged,
@@ -303,7 +314,7 @@ impl Replica {
     /// Processes the next backlog entry, or the next batch of commits up to the work count `until`. Returns `false` if
     /// the backlog is empty or a commit cannot be applied.
     fn process_next(&mut self, until: u64) -> bool {
-        let mut batch = Vec::new();
+        let mut batch = std::mem::take(&mut self.commit_buffers.batch);
         let mut projected_work = self.work.total();
         while projected_work < until
             && let Some(zab::ZabOutput::Committed { zxid, payload }) =
@@ -325,6 +336,7 @@ impl Replica {
             self.commit(batch);
             return true;
         }
+        self.commit_buffers.batch = batch;
         let Some(output) = self.backlog.pop() else { return false };
         self.work.add(1);
         self.execute_output(output);

@@ -189,7 +189,7 @@ mod tests {
     struct RecordingReplySink(Mutex<Vec<(Bytes, Option<Bytes>)>>);
 
     impl ReplyAndWatchEventSink for RecordingReplySink {
-        fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
+        fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
         fn reply(&self, _: ConnId, frames: Bytes, _: bool) {
             self.0.lock().unwrap().push((frames, None));

@@ -31,7 +31,7 @@ pub trait ReplyAndWatchEventSink: Send + Sync {
     fn deliver(
         &self,
         kind: WatchEventType,
-        connections: &BTreeSet<ConnId>,
+        connections: &[ConnId],
         acl: &Arc<[Acl]>,
         verdicts: &mut AclVerdictCache,
         frame: Bytes,

@@ -1,7 +1,7 @@
 //! Tests of the request pipeline with a minimal host. The server's connection tests cover throttles and statistics.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 
 use super::*;
 use crate::replica::{ConnId, ReplyAndWatchEventSink};
@@ -47,7 +47,7 @@ impl RequestPipelineHost for TestPipelineHost {
 struct NullSink;
 
 impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
 }

@@ -47,18 +47,18 @@ struct RecordedReply {
 }
 
 /// A recorded watch event: the recipients and the frame.
-type RecordedWatchEvent = (BTreeSet<ConnId>, Bytes);
+type RecordedWatchEvent = (Vec<ConnId>, Bytes);
 
 impl ReplyAndWatchEventSink for RecordingSink {
     fn deliver(
         &self,
         _: WatchEventType,
-        connections: &BTreeSet<ConnId>,
+        connections: &[ConnId],
         _: &Arc<[Acl]>,
         _: &mut AclVerdictCache,
         frame: Bytes,
     ) {
-        self.0.lock().unwrap().push((connections.clone(), frame));
+        self.0.lock().unwrap().push((connections.to_vec(), frame));
     }
 
     fn reply(&self, _: ConnId, frames: Bytes, close: bool) {
@@ -307,7 +307,7 @@ fn watch_fires_once_with_the_zxid_of_the_write() {
     let (header, event) = split(&recorded[0].1);
     let event = WatcherEvent::from_bytes(&event).unwrap();
     assert_eq!((header.xid, header.zxid, event.kind, event.path.as_str()), (-1, reply.0.zxid, 1, "/a"));
-    assert_eq!((recorded.len(), &recorded[0].0), (1, &BTreeSet::from([CONN])));
+    assert_eq!((recorded.len(), &recorded[0].0), (1, &vec![CONN]));
 }
 
 #[test]

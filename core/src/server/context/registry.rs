@@ -1,7 +1,6 @@
 //! The registry of client connections, with each connection's outgoing queue and statistics. The replica delivers
 //! replies and watch events through it.
 
-use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
@@ -460,7 +459,7 @@ impl ReplyAndWatchEventSink for ConnectionEventSink {
     fn deliver(
         &self,
         kind: WatchEventType,
-        connections: &BTreeSet<ConnId>,
+        connections: &[ConnId],
         acl: &Arc<[Acl]>,
         verdicts: &mut AclVerdictCache,
         frame: Bytes,

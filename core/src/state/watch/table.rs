@@ -3,7 +3,7 @@
 //! ZooKeeper keeps data watches and child watches in two separate tables. Here there is a single table, and mode bits
 //! record the types of each watch.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::hash::BuildHasher;
 use std::sync::Arc;
 
@@ -40,6 +40,8 @@ const CHILD_MODES: u8 = CHILDREN | PERSISTENT;
 const SHARDS: usize = 256;
 
 /// All watches on one server. Each path is stored once, regardless of the number of watchers.
+///
+/// The methods that trigger watches call `deliver` once per event, with the distinct watchers in id order.
 #[derive(Debug)]
 pub struct WatchTable {
     paths: Vec<WatchPathTable<PathWatchers>>,
@@ -179,21 +181,21 @@ impl WatchTable {
 
     /// Triggers the watches for a created znode: its data watches and its ancestors' recursive watches, and then its
     /// parent's child watches.
-    pub fn created(&mut self, path: &str, deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>)) {
+    pub fn created(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>)) {
         self.fire_data(WatchEventType::NodeCreated, path, deliver);
-        self.fire_children(WatchEventType::NodeChildrenChanged, path::parent(path), &BTreeSet::new(), deliver);
+        self.fire_children(WatchEventType::NodeChildrenChanged, path::parent(path), &[], deliver);
     }
 
     /// Triggers the watches for a deleted znode: its data watches and its ancestors' recursive watches, its child
     /// watches, and then its parent's child watches. Each watcher receives `NodeDeleted` only once.
-    pub fn deleted(&mut self, path: &str, deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>)) {
+    pub fn deleted(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>)) {
         let notified = self.fire_data(WatchEventType::NodeDeleted, path, deliver);
         self.fire_children(WatchEventType::NodeDeleted, path, &notified, deliver);
-        self.fire_children(WatchEventType::NodeChildrenChanged, path::parent(path), &BTreeSet::new(), deliver);
+        self.fire_children(WatchEventType::NodeChildrenChanged, path::parent(path), &[], deliver);
     }
 
     /// Triggers the watches for a znode whose data was set: its data watches and its ancestors' recursive watches.
-    pub fn data_changed(&mut self, path: &str, deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>)) {
+    pub fn data_changed(&mut self, path: &str, deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>)) {
         self.fire_data(WatchEventType::NodeDataChanged, path, deliver);
     }
 
@@ -297,13 +299,15 @@ impl WatchTable {
         &mut self,
         kind: WatchEventType,
         path: &str,
-        deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>),
-    ) -> BTreeSet<WatcherId> {
+        deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>),
+    ) -> Vec<WatcherId> {
         let mut notified = self.trigger(path, DATA_MODES);
         if self.recursive > 0 {
             for watchers in path::ancestors(path).filter_map(|above| self.watchers_of(above)) {
                 notified.extend(watchers.with_mode(RECURSIVE));
             }
+            notified.sort_unstable();
+            notified.dedup();
         }
         if !notified.is_empty() {
             deliver(&notified, WatchEvent { kind, path });
@@ -315,21 +319,22 @@ impl WatchTable {
         &mut self,
         kind: WatchEventType,
         path: &str,
-        except: &BTreeSet<WatcherId>,
-        deliver: &mut dyn FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>),
+        except: &[WatcherId],
+        deliver: &mut dyn FnMut(&[WatcherId], WatchEvent<'_>),
     ) {
         let mut notified = self.trigger(path, CHILD_MODES);
-        notified.retain(|watcher| !except.contains(watcher));
+        notified.retain(|watcher| except.binary_search(watcher).is_err());
         if !notified.is_empty() {
             deliver(&notified, WatchEvent { kind, path });
         }
     }
 
-    /// Returns the watchers of exactly this path that have a mode in `mask`, and clears the one-shot modes in `mask`.
-    fn trigger(&mut self, path: &str, mask: u8) -> BTreeSet<WatcherId> {
+    /// Returns the watchers of exactly this path that have a mode in `mask`, in id order, and clears the one-shot modes
+    /// in `mask`.
+    fn trigger(&mut self, path: &str, mask: u8) -> Vec<WatcherId> {
         let key = self.key(path);
         let shard = &mut self.paths[shard(key)];
-        let Some((_, watchers)) = shard.get_mut(key) else { return BTreeSet::new() };
+        let Some((_, watchers)) = shard.get_mut(key) else { return Vec::new() };
         let notified = watchers.with_mode(mask).collect();
         let fired = mask & ONE_SHOT;
         let mut removed = Vec::new();
@@ -393,8 +398,8 @@ mod tests {
 
     type DeliveredEvents = Vec<(Vec<WatcherId>, WatchEventType, String)>;
 
-    fn record(notified: &mut DeliveredEvents) -> impl FnMut(&BTreeSet<WatcherId>, WatchEvent<'_>) {
-        |watchers, event| notified.push((watchers.iter().copied().collect(), event.kind, event.path.to_owned()))
+    fn record(notified: &mut DeliveredEvents) -> impl FnMut(&[WatcherId], WatchEvent<'_>) {
+        |watchers, event| notified.push((watchers.to_vec(), event.kind, event.path.to_owned()))
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! Runs the production [`RequestPipeline`] for the client connections of a simulated member, in place of a socket task.
 
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::{BTreeMap, VecDeque};
 use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::{Bytes, BytesMut};
@@ -36,7 +36,7 @@ impl ReplyAndWatchEventSink for SimReplicaOutbox {
     fn deliver(
         &self,
         _: WatchEventType,
-        connections: &BTreeSet<ConnId>,
+        connections: &[ConnId],
         _: &Arc<[Acl]>,
         _: &mut AclVerdictCache,
         frame: Bytes,

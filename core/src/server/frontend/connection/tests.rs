@@ -1,7 +1,7 @@
 //! Tests of a client connection. The tests play the replica's part by filling the connection's message queue.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicI64;
 
@@ -30,7 +30,7 @@ use crate::wire::{Acl, OpCode, WatchEventType};
 struct NullSink;
 
 impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &BTreeSet<ConnId>, _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
+    fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
     fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
 }
