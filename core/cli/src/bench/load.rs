@@ -185,7 +185,10 @@ impl ClientLoadWorker {
                     if self.client.has_ended() {
                         break;
                     }
-                    tokio::time::sleep(ERROR_BACKOFF).await;
+                    // If all requests fail, a reply is always ready, and the `select!` above never checks the window.
+                    if tokio::time::timeout(ERROR_BACKOFF, window.closed()).await.is_ok() {
+                        break;
+                    }
                 }
             }
         }
@@ -302,4 +305,33 @@ async fn oldest_reply(
 pub(super) fn count_error(errors: &mut BTreeMap<String, u64>, error: &Error) {
     let name = error.code().map_or_else(|| "CLOSED".to_owned(), |code| code.to_string());
     *errors.entry(name).or_default() += 1;
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+
+    /// Runs a connection whose measurement is already over. Every request fails at once, because its path is invalid.
+    async fn run_failing_requests(depth: usize) -> BenchConnectionStats {
+        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "create"]);
+        let options = BenchOptions::from_arg_matches(&matches).unwrap();
+        let (workload, directory) = (BenchWorkload::Create, "relative".to_owned());
+        let requests = BenchRequestGenerator::new(&options, workload, Vec::new().into(), &Bytes::new(), directory, 0);
+        let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
+        let (window, controller) = MeasurementWindow::new();
+        drop(controller);
+        let (worker, stats) = (ClientLoadWorker { client, requests, depth }, BenchConnectionStats::new().unwrap());
+        let run = worker.run(RequestPacing::ClosedLoop, stats, window, Arc::default());
+        tokio::time::timeout(Duration::from_secs(1), run).await.unwrap()
+    }
+
+    /// Regression test: if every request failed, the next error was always ready after the backoff. The connection
+    /// never noticed the end of the measurement, so the benchmark ran forever and ignored Ctrl-C.
+    #[tokio::test(start_paused = true)]
+    async fn measurement_ends_although_every_request_fails() {
+        assert!(run_failing_requests(2).await.errors.contains_key("BADARGUMENTS"));
+    }
 }
