@@ -26,7 +26,8 @@ use super::{BenchError, connect, server_error};
 /// Upper bound of the latency histogram, in nanoseconds. Longer latencies are recorded as this value.
 const MAX_LATENCY_NS: u64 = 60_000_000_000;
 
-/// Delay after a failed request, so that a connection does not spin while the server is down.
+/// Delay after every `--depth` failed requests, so that a connection does not spin. A lost connection fails all its
+/// requests at once, and a delay after each of them would add to the measured pause.
 const ERROR_BACKOFF: Duration = Duration::from_millis(10);
 
 /// Time limit for the requests still in flight when the measurement ends.
@@ -160,6 +161,7 @@ impl ClientLoadWorker {
         ops: Arc<AtomicU64>,
     ) -> BenchConnectionStats {
         let mut in_flight = InFlightBenchRequests::with_capacity(self.depth);
+        let mut failures = 0_usize;
         loop {
             while in_flight.len() < self.depth
                 && let Some(due) = pace.take_due()
@@ -185,8 +187,11 @@ impl ClientLoadWorker {
                     if self.client.has_ended() {
                         break;
                     }
+                    failures += 1;
                     // If all requests fail, a reply is always ready, and the `select!` above never checks the window.
-                    if tokio::time::timeout(ERROR_BACKOFF, window.closed()).await.is_ok() {
+                    if failures.is_multiple_of(self.depth)
+                        && tokio::time::timeout(ERROR_BACKOFF, window.closed()).await.is_ok()
+                    {
                         break;
                     }
                 }
@@ -333,5 +338,13 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn measurement_ends_although_every_request_fails() {
         assert!(run_failing_requests(2).await.errors.contains_key("BADARGUMENTS"));
+    }
+
+    /// Regression test: a connection backed off after each failed request. A lost connection fails all requests in
+    /// flight, so the reported pause was at least `--depth` times the backoff, however fast the failover was.
+    #[tokio::test(start_paused = true)]
+    async fn requests_that_fail_together_share_one_backoff() {
+        // The run ends at its first backoff. By then, all failed requests but the last have been replaced.
+        assert_eq!(run_failing_requests(100).await.created, 199);
     }
 }
