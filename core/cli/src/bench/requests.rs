@@ -10,9 +10,11 @@ use menagerie_core::wire::{CreateMode, Stat};
 
 use super::options::{BenchOptions, BenchWorkload};
 
-/// The request generator of one connection. The same options and seed produce the same sequence.
+/// The request generator of one connection. The same options and connection index produce the same sequence.
 pub(super) struct BenchRequestGenerator {
     workload: BenchWorkload,
+    /// The index of the connection within the run.
+    connection: u64,
     /// The fraction of reads in `mixed`, as `(reads, total)`.
     read_fraction: (u32, u32),
     keys: Arc<[String]>,
@@ -33,11 +35,12 @@ impl BenchRequestGenerator {
         keys: Arc<[String]>,
         data: &Bytes,
         directory: String,
-        seed: u64,
+        connection: u64,
     ) -> Self {
-        let rng = fastrand::Rng::with_seed(seed);
+        let rng = fastrand::Rng::with_seed(connection);
         Self {
             workload,
+            connection,
             read_fraction: options.read_fraction(),
             keys,
             path: String::new(),
@@ -51,7 +54,8 @@ impl BenchRequestGenerator {
     /// Sends the next request through `client`.
     pub(super) fn send_next(&mut self, client: &Client) -> PendingBenchRequest {
         if self.workload == BenchWorkload::Lock {
-            return PendingBenchRequest::Lock(Box::pin(acquire_and_release(client.clone(), self.directory.clone())));
+            let cycle = acquire_and_release(client.clone(), self.directory.clone(), self.connection);
+            return PendingBenchRequest::Lock(Box::pin(cycle));
         }
         match self.choose() {
             UnsentBenchRequest::Get(path) => PendingBenchRequest::Get(client.get_data(path)),
@@ -90,12 +94,21 @@ impl BenchRequestGenerator {
 }
 
 /// Acquires and releases the lock `directory` by ZooKeeper's lock recipe: each contender watches its predecessor.
-async fn acquire_and_release(client: Client, directory: String) -> Result<(), Error> {
-    let own = client.create(&format!("{directory}/e-"), "", CreateMode::EphemeralSequential).await?.path;
-    let own_name = own.rsplit('/').next().unwrap_or_default();
-    while let Some(predecessor) =
-        client.get_children(&directory).await?.into_iter().filter(|name| name.as_str() < own_name).max()
-    {
+///
+/// A failed attempt may leave its znode in the queue. The names start with `connection`, so that the next attempt can
+/// find and delete that znode.
+async fn acquire_and_release(client: Client, directory: String, connection: u64) -> Result<(), Error> {
+    let prefix = format!("{connection}-");
+    let own = client.create(&format!("{directory}/{prefix}"), "", CreateMode::EphemeralSequential).await?.path;
+    let own_sequence = sequence(&own);
+    loop {
+        let mut ahead = client.get_children(&directory).await?;
+        ahead.retain(|name| sequence(name) < own_sequence);
+        if let Some(orphan) = ahead.iter().find(|name| name.starts_with(&prefix)) {
+            client.delete(&format!("{directory}/{orphan}"), -1).await?;
+            continue;
+        }
+        let Some(predecessor) = ahead.iter().max_by_key(|name| sequence(name)) else { break };
         match client.get_data_and_watch(&format!("{directory}/{predecessor}")).await {
             Ok((.., deleted)) => drop(deleted.changed().await),
             Err(error) if error.is_no_node() => {}
@@ -103,6 +116,11 @@ async fn acquire_and_release(client: Client, directory: String) -> Result<(), Er
         }
     }
     client.delete(&own, -1).await
+}
+
+/// Returns the sequence number at the end of a contender's name or path. All have ten digits, so they sort as text.
+fn sequence(name: &str) -> &str {
+    name.rsplit('-').next().unwrap_or_default()
 }
 
 /// The operation, path and data of a request that has not been sent yet.
@@ -136,5 +154,38 @@ impl PendingBenchRequest {
             Self::Ephemeral(call) => return Ok(Some(Self::Delete(client.delete(&call.await?.path, -1)))),
         }
         Ok(None)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use std::time::Duration;
+
+    use clap::{Args, FromArgMatches};
+    use menagerie_core::embedded::Server;
+    use menagerie_core::wire::{Acl, Perms};
+
+    use super::*;
+
+    /// Regression test: a failed request, as during a failover, left the connection's znode in the lock's queue. All
+    /// connections then waited for that znode until the end of the run, which was reported as a pause of the server.
+    #[tokio::test(flavor = "multi_thread")]
+    async fn lock_workload_continues_after_a_failed_release() {
+        let server = Server::start().await.unwrap();
+        let client = Client::connect(server.connect_string()).await.unwrap();
+        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "lock"]);
+        let options = BenchOptions::from_arg_matches(&matches).unwrap();
+        let (workload, lock) = (BenchWorkload::Lock, "/lock".to_owned());
+        let mut requests = BenchRequestGenerator::new(&options, workload, Vec::new().into(), &Bytes::new(), lock, 0);
+        client.create("/lock", "", CreateMode::Persistent).await.unwrap();
+        let without_delete = Perms::READ.union(Perms::CREATE).union(Perms::ADMIN);
+        for (perms, succeeds) in [(without_delete, false), (Perms::ALL, true)] {
+            client.set_acl("/lock", vec![Acl::world(perms)], -1).await.unwrap();
+            let mut cycle = requests.send_next(&client);
+            let result = tokio::time::timeout(Duration::from_secs(30), cycle.wait_for_reply(&client)).await.unwrap();
+            assert_eq!(result.is_ok(), succeeds);
+        }
+        assert!(client.get_children("/lock").await.unwrap().is_empty());
     }
 }
