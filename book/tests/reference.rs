@@ -133,20 +133,34 @@ async fn leader_reports_every_metric_on_the_monitoring_page() -> Result {
         assert!(mntr.lines().any(|line| line.split('\t').next() == Some(name)), "{name}");
     }
 
-    // Run the page's `awk` command, which converts `mntr` output for a metrics collector.
-    let (_, convert) = page.split_once("2181 | awk").ok_or("no such command")?;
-    let convert = convert.split(" > ").next().ok_or("no redirection")?;
-    let mut awk = Command::new("sh");
-    awk.args(["-c", &format!("awk{convert}")]).stdin(Stdio::piped()).stdout(Stdio::piped());
-    let mut awk = awk.spawn()?;
-    awk.stdin.take().ok_or("no input")?.write_all(mntr.as_bytes())?;
-    let text = String::from_utf8(awk.wait_with_output()?.stdout)?;
+    let text = convert_for_node_exporter(&mntr)?;
     for line in text.lines() {
         assert!(line.split_once(' ').is_some_and(|(_, value)| value.parse::<f64>().is_ok()), "{line}");
     }
     assert!(text.lines().count() > 100, "{text}");
     ensemble.stop().await;
     Ok(())
+}
+
+/// Regression test: `mntr` puts namespaces such as `hadoop-ha` into metric names. The command kept their hyphens and
+/// dots, which are invalid in a Prometheus name, so the whole file could not be parsed.
+#[test]
+fn node_exporter_command_writes_valid_metric_names() -> Result {
+    let text = convert_for_node_exporter("zk_avg_my-app.v2_read_per_namespace\t-1.5\n")?;
+    assert_eq!(text, "zk_avg_my_app_v2_read_per_namespace -1.5\n");
+    Ok(())
+}
+
+/// Runs the monitoring page's `awk` command on the output of `mntr`.
+fn convert_for_node_exporter(mntr: &str) -> Result<String> {
+    let page = page("../operating/monitoring.md")?;
+    let (_, convert) = page.split_once("2181 | awk").ok_or("no such command")?;
+    let convert = convert.split(" > ").next().ok_or("no redirection")?;
+    let mut awk = Command::new("sh");
+    awk.args(["-c", &format!("awk{convert}")]).stdin(Stdio::piped()).stdout(Stdio::piped());
+    let mut awk = awk.spawn()?;
+    awk.stdin.take().ok_or("no input")?.write_all(mntr.as_bytes())?;
+    Ok(String::from_utf8(awk.wait_with_output()?.stdout)?)
 }
 
 #[test]
