@@ -278,12 +278,13 @@ pub(super) fn own_gauges(context: &ServerContext) -> impl Iterator<Item = (&'sta
 }
 
 /// Returns the counters that ZooKeeper does not have.
-pub(super) fn own_counters(context: &ServerContext) -> [(&'static str, u64); 10] {
+pub(super) fn own_counters(context: &ServerContext) -> [(&'static str, u64); 11] {
     let scrub = &context.metrics.scrub;
     [
         ("data_size_limit_refusals", context.shared.counters().data_limit_refusals()),
         ("low_space_purges", context.metrics.low_space_purges.get()),
         ("slow_requests", context.metrics.activity.slow_requests.get()),
+        ("slow_readers_closed", context.metrics.slow_readers_closed.get()),
         ("watch_events", context.metrics.activity.count(OpCodeMetricGroup::WatchEvent)),
         ("held_proposals", context.metrics.held_proposals.get()),
         ("tree_outvoted", context.shared.counters().outvoted()),
@@ -301,7 +302,7 @@ fn is_backpressured(handle: &ConnectionHandle) -> bool {
 
 /// Returns Menagerie's own metrics: queue depths, event-loop maxima and backpressure counts, roughly in the order in
 /// which a request and its reply pass through the server.
-pub(super) fn queues(context: &ServerContext) -> [(&'static str, u64); 14] {
+pub(super) fn queues(context: &ServerContext) -> [(&'static str, u64); 13] {
     let handles = context.registry.all();
     let sum = |of: &dyn Fn(&ConnectionHandle) -> usize| -> u64 { handles.iter().map(|handle| of(handle) as u64).sum() };
     let metrics = &context.metrics;
@@ -319,6 +320,5 @@ pub(super) fn queues(context: &ServerContext) -> [(&'static str, u64); 14] {
         ("outgoing_queue_max_bytes", handles.iter().map(|handle| handle.queued().1 as u64).max().unwrap_or(0)),
         ("connections_write_blocked", sum(&|handle| usize::from(handle.writing.load(Ordering::Relaxed)))),
         ("client_watches_max_bytes", context.shared.watches().max_client_bytes() as u64),
-        ("slow_readers_closed", metrics.slow_readers_closed.get()),
     ]
 }

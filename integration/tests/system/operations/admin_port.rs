@@ -55,6 +55,17 @@ async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the number of closed slow readers only increases, but was exported as a gauge.
+#[tokio::test(flavor = "multi_thread")]
+async fn closed_slow_readers_are_exported_as_a_counter() -> TestResult {
+    let home = tempfile::tempdir()?;
+    let server = Server::start(config(&home, 0)).await?;
+    let metrics = AdminHttpClient(server.admin_address().ok_or("no HTTP port")?.port()).get("/metrics")?.text();
+    assert!(metrics.contains("# TYPE menagerie_slow_readers_closed_total counter\n"), "{metrics}");
+    server.stop().await;
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn port_in_use_fails_startup_only_if_explicitly_configured() -> TestResult {
     let (home, taken) = (tempfile::tempdir()?, TcpListener::bind("127.0.0.1:0")?);
