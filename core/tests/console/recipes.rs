@@ -29,3 +29,16 @@ async fn schedule_and_kazoo_semaphore_are_each_listed_as_one_recipe() {
     assert!(page.contains("@daily in UTC") && page.contains("3 ticks: the starting deadline passed"), "{page}");
     console.server.stop().await;
 }
+
+/// Regression test: the console read only the first 16 KiB of a schedule's status. With about 80 records in the
+/// history, the JSON was cut off, and the schedule was shown as not in use.
+#[tokio::test(flavor = "multi_thread")]
+async fn schedule_with_a_long_history_is_shown() {
+    let console = ConsoleTestServer::start("").await;
+    let (head, record) = STATUS.trim_end_matches("]}").split_once('[').unwrap();
+    let status = format!("{head}[{}]}}", vec![record; 200].join(","));
+    create_with_parents(&console.client().await, "/report", status, CreateMode::Persistent).await;
+    let page = console.send("GET", "recipe?path=/report", "Host: localhost\r\n", "");
+    assert!(page.contains("600 missed"), "{page}");
+    console.server.stop().await;
+}

@@ -6,14 +6,15 @@ use bytes::Bytes;
 
 use super::context::ConsoleRequest;
 use super::error::ConsoleError;
-use crate::inspect::recipes::RecipeScanZnodeSource;
+use crate::inspect::recipes::{RecipeScanZnodeSource, is_schedule_status};
 use crate::wire::Stat;
 
 /// Rows per page of a list.
 pub(super) const PAGE_SIZE: usize = 50;
 /// Names read per acquisition of the tree lock, which blocks writers.
 const BATCH_SIZE: usize = 1024;
-/// Maximum bytes of a znode's data that are read to inspect a recipe.
+/// Maximum bytes of a znode's data that are read to inspect a recipe. A schedule's status is read completely, because
+/// truncated JSON cannot be parsed.
 const MAX_DATA_BYTES: usize = 16 << 10;
 
 /// Selects a page of the sorted child names.
@@ -118,7 +119,8 @@ impl RecipeScanZnodeSource for AclFilteredTree<'_> {
         let one = |path: &String| {
             let read = ignore_missing(self.request.read(path, |node| {
                 let data = node.data().unwrap_or_default();
-                (Bytes::copy_from_slice(&data[..data.len().min(MAX_DATA_BYTES)]), node.stat())
+                let length = if is_schedule_status(data) { data.len() } else { data.len().min(MAX_DATA_BYTES) };
+                (Bytes::copy_from_slice(&data[..length]), node.stat())
             }))?;
             self.spend(read.as_ref().map_or(0, |(data, _)| data.len())).map(|()| read)
         };
