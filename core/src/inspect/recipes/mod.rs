@@ -247,12 +247,15 @@ fn assign_roles<'a>(
         ContenderName::parse(name).and_then(|contender| Some((position(name, contender)?, (contender.kind, name))))
     };
     let mut queue: Vec<(ContenderSortKey, (ContenderKind, &str))> = names.into_iter().filter_map(of).collect();
-    queue.sort_by_key(|(position, _)| *position);
+    // A Curator writer that also takes the read lock gives both znodes the same position (CURATOR-621).
+    queue.sort_by_key(|(key, (kind, _))| (*key, *kind == ContenderKind::Read));
+    let first = queue.first().map(|(key, _)| *key);
     let mut only_readers = true;
-    let roles = queue.into_iter().enumerate().map(|(position, (_, (kind, name)))| {
+    let roles = queue.into_iter().enumerate().map(|(position, (key, (kind, name)))| {
         only_readers &= kind == ContenderKind::Read;
         let role = match recipe {
             RecipeKind::Latch(_) if position == 0 => RecipeZnodeRole::Leads,
+            RecipeKind::ReadWriteLock(_) if Some(key) == first => RecipeZnodeRole::Holds,
             _ if position == 0 || only_readers => RecipeZnodeRole::Holds,
             _ => RecipeZnodeRole::Waits,
         };
@@ -355,6 +358,17 @@ mod tests {
             roles.iter().map(|(role, _)| *role).collect::<Vec<_>>(),
             [RecipeZnodeRole::Holds, RecipeZnodeRole::Waits]
         );
+    }
+
+    /// Regression test: a Curator writer that also takes the read lock gives both znodes the same sequence number. If
+    /// the read znode's name sorted first, the writer was shown as waiting.
+    #[test]
+    fn writer_that_also_reads_holds_both_locks() {
+        let names = [named("__READ__", 1), named("__WRIT__", 1), named("__READ__", 2)];
+        let lock = RecipeKind::ReadWriteLock(DetectedRecipeLibrary::Curator);
+        let roles = assign_roles(lock, names.iter().map(String::as_str), &BTreeMap::new());
+        let expected = [(RecipeZnodeRole::Holds, 1), (RecipeZnodeRole::Holds, 0), (RecipeZnodeRole::Waits, 2)];
+        assert_eq!(roles, expected.map(|(role, at)| (role, names[at].as_str())));
     }
 
     #[test]
