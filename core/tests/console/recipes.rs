@@ -42,3 +42,23 @@ async fn schedule_with_a_long_history_is_shown() {
     assert!(page.contains("600 missed"), "{page}");
     console.server.stop().await;
 }
+
+/// Regression test: waiting items were sorted by name, so items with IDs were numbered in the order of their IDs.
+#[tokio::test(flavor = "multi_thread")]
+async fn queue_items_are_listed_in_delivery_order() {
+    let console = ConsoleTestServer::start("").await;
+    let client = console.client().await;
+    let native = "items/item-100000000-000000000000";
+    for (queue, first, second) in [
+        ("/ids", "queue-|b|0000000000".to_owned(), "queue-|a|0000000001".to_owned()),
+        ("/native", format!("{native}|b|0000000000"), format!("{native}|a|0000000001")),
+        ("/delays", "queue-|19000000000|0000000001".to_owned(), "queue-|19000000001|0000000000".to_owned()),
+    ] {
+        for name in [&first, &second] {
+            create_with_parents(&client, &format!("{queue}/{name}"), "", CreateMode::Persistent).await;
+        }
+        let page = console.send("GET", &format!("recipe?path={queue}"), "Host: localhost\r\n", "");
+        assert!(page.find(&first).unwrap() < page.find(&second).unwrap(), "{page}");
+    }
+    console.server.stop().await;
+}

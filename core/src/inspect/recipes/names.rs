@@ -117,6 +117,17 @@ pub(super) fn item_framework(name: &str) -> Option<DetectedRecipeLibrary> {
     (is_kazoo && position(number).is_some()).then_some(DetectedRecipeLibrary::Kazoo)
 }
 
+/// Returns the key by which a queue item is sorted: its name without its ID, which does not affect the delivery order.
+///
+/// Curator's ID queue and delay queue both use `queue-|<text>|<sequence>`. The text is taken as a due time if it has
+/// the form of one: 11 hexadecimal digits for a current time, or 8 for a time near zero.
+pub(super) fn item_sort_key(name: &str) -> (&str, &str) {
+    let Some((head, sequence)) = name.rsplit_once('|') else { return (name, "") };
+    let (stem, text) = head.split_once('|').unwrap_or((head, ""));
+    let is_time = matches!(text.len(), 8 | 11) && text.bytes().all(|byte| matches!(byte, b'0'..=b'9' | b'A'..=b'F'));
+    (if stem == "queue-" && is_time { head } else { stem }, sequence)
+}
+
 /// Returns the path of the Kazoo semaphore whose waiters would queue at `lock_path`.
 pub fn kazoo_semaphore_path(lock_path: &str) -> Option<&str> {
     lock_path.strip_suffix(KAZOO_SEMAPHORE_SUFFIX).filter(|semaphore| path::validate(semaphore).is_ok())

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 
+use super::names::item_sort_key;
 use super::schedule::StoredScheduleStatus;
 use super::tasks::{self, MasterWorkerZnodeFields};
 use super::{
@@ -208,7 +209,8 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
 
     /// Lists the items of a queue. A taken item is represented by its lock znode, whose owner identifies the consumer.
     async fn queue(&self, items: &str, locks: &str) -> Result<Vec<(RecipeZnodeRole, String)>, Z::Error> {
-        let (taken, names) = (self.names(locks).await?, self.names(items).await?);
+        let (taken, mut names) = (self.names(locks).await?, self.names(items).await?);
+        names.sort_by(|a, b| item_sort_key(a).cmp(&item_sort_key(b)));
         let waiting = names.iter().filter(|name| is_item(name) && taken.binary_search(name).is_err());
         let waiting = waiting.map(|name| (RecipeZnodeRole::Waits, path::join(items, name)));
         let taken =
