@@ -90,3 +90,14 @@ fn check_sorting(browser: &mut HeadlessBrowser) {
     browser.click("Writes/s");
     browser.wait_for_text(&["Paths Path", "/read/often", "/written"]);
 }
+
+/// Regression test: the console said "Healthy" although it could not look for stuck locks or heavy clients.
+#[tokio::test(flavor = "multi_thread")]
+async fn member_without_tracking_is_not_shown_as_healthy() {
+    let console = ConsoleTestServer::start("tracking.enabled=false").await;
+    let page = console.send("GET", "", "Host: localhost\r\n", "");
+    assert!(page.starts_with("200") && !page.contains("Healthy"), "{page}");
+    // A busy test machine can cause a finding, which replaces both sentences.
+    assert_eq!(page.contains("Could not check everything on server."), page.contains("No problems found"), "{page}");
+    console.server.stop().await;
+}

@@ -19,9 +19,15 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
     let observations = members.iter().filter_map(|member| observation(member, member.is_this && knows_of_damage));
     let separate = conflict(request, members).as_deref().map(DiagnosticFinding::separate_ensembles);
     let findings: Vec<_> = separate.into_iter().chain(diagnose(&observations.collect::<Vec<_>>())).collect();
+    let unchecked = members.iter().filter(|member| member.report().is_none_or(|report| !report.is_tracking));
+    let unchecked = unchecked.map(MemberDisplayStatus::label).collect::<Vec<_>>().join(", ");
     html! {
         section.card id="findings" { ul.findings aria-label="Findings" {
-            @if findings.is_empty() { li { (badge("good", "Healthy")) "No problems found." } }
+            @if findings.is_empty() && unchecked.is_empty() {
+                li { (badge("good", "Healthy")) "No problems found." }
+            } @else if findings.is_empty() {
+                li { (badge("warn", "Incomplete")) "No problems found. Could not check everything on " (unchecked) "." }
+            }
             @for finding in &findings {
                 li {
                     (badge(if finding.kind.is_critical() { "bad" } else { "warn" }, finding.kind.title()))
