@@ -38,17 +38,13 @@ pub(super) const BOOLEANS: &[(&str, &[&str])] = &[
     ("admin.enableServer", &["ZOO_ADMINSERVER_ENABLED", "ZOO_ENABLE_ADMIN_SERVER"]),
 ];
 
-/// The official image's defaults for `zoo.cfg`, plus an admin server on all interfaces, and unlimited retries for
-/// binding the election port, because a container may start before its host name resolves.
-const DEFAULTS: [(&str, &str); 7] = [
-    ("dataDir", "/data"),
-    ("dataLogDir", "/datalog"),
-    ("tickTime", "2000"),
-    ("initLimit", "5"),
-    ("syncLimit", "2"),
-    ("admin.serverAddress", "0.0.0.0"),
-    ("electionPortBindRetry", "0"),
-];
+/// The official image's defaults for `zoo.cfg`. These keys have no effect as JVM flags.
+const DEFAULTS: [(&str, &str); 5] =
+    [("dataDir", "/data"), ("dataLogDir", "/datalog"), ("tickTime", "2000"), ("initLimit", "5"), ("syncLimit", "2")];
+
+/// Defaults that a JVM flag can replace: an admin server on all interfaces, and unlimited retries for binding the
+/// election port, because a container may start before its host name resolves.
+const FLAG_DEFAULTS: [(&str, &str); 2] = [("admin.serverAddress", "0.0.0.0"), ("electionPortBindRetry", "0")];
 
 /// The volume path of Bitnami's image. If it exists, its `data` subdirectory becomes the default data directory, so
 /// that a user switching from that image does not start with an empty tree.
@@ -86,7 +82,7 @@ impl ZooCfgBuilder {
     }
 
     /// Consumes the `ZOO_CFG_*` variables, which override the keys set so far, and then applies the defaults. An entry
-    /// of `DEFAULTS` is skipped if the JVM `flags` set its key.
+    /// of `FLAG_DEFAULTS` is skipped if the JVM `flags` set its key.
     pub(super) fn finish(&mut self, variables: &mut EnvVariables, flags: &str) -> Result<(), ConfigError> {
         self.set_pairs("ZOO_CFG_EXTRA", &variables.take(&["ZOO_CFG_EXTRA"])?.unwrap_or_default())?;
         for name in variables.names_with_prefix("ZOO_CFG_") {
@@ -194,7 +190,8 @@ impl ZooCfgBuilder {
                 self.set_default(key, &format!("{BITNAMI_VOLUME}/data"));
             }
         }
-        for (key, value) in DEFAULTS.into_iter().filter(|(key, _)| !flags.contains(&format!("-Dzookeeper.{key}="))) {
+        let not_in_flags = FLAG_DEFAULTS.into_iter().filter(|(key, _)| !flags.contains(&format!("-Dzookeeper.{key}=")));
+        for (key, value) in DEFAULTS.into_iter().chain(not_in_flags) {
             self.set_default(key, value);
         }
         if self.values.contains_key("dynamicConfigFile") {

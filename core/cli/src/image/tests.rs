@@ -36,6 +36,18 @@ fn defaults_match_the_official_image() {
     );
 }
 
+/// Regression test: a JVM flag for a key that is read only from `zoo.cfg` removed the image's default for that key. A
+/// member then did not start for lack of `initLimit`, and a server did not read the transaction logs in `/datalog`.
+#[test]
+fn flags_without_effect_keep_the_defaults() {
+    let config = fresh(
+        "ZOO_SERVERS=a:1:2,b:1:2,c:1:2|JVMFLAGS=-Dzookeeper.dataLogDir=/datalog -Dzookeeper.tickTime=2000 \
+         -Dzookeeper.initLimit=5 -Dzookeeper.syncLimit=2",
+    );
+    assert_eq!((config.tick_time_ms, config.init_limit_ticks, config.sync_limit_ticks), (2000, Some(5), Some(2)));
+    assert_eq!(config.data_log_dir, Path::new("/datalog"));
+}
+
 #[test]
 fn both_forms_of_the_server_list_give_the_same_ensemble() {
     let official = fresh("ZOO_MY_ID=2|ZOO_SERVERS=server.1=a:1:2;2181 server.2=b:1:2;2181\nserver.3=[::1]:1:2;2181");
