@@ -508,6 +508,28 @@ fn health_uses_the_secure_port_and_explains_a_failed_handshake() {
     assert!(message.contains("TLS handshake failed") && !message.contains("is it running"), "{message}");
 }
 
+/// Regression test: in the image, only the server read `JVMFLAGS_FILE`. If that file named the JAAS file, the health
+/// check rejected the `zoo.cfg` of a running server.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn health_reads_the_flags_file_of_the_image() {
+    let (home, server) = (tempfile::tempdir().unwrap(), Server::start().await.unwrap());
+    let (jaas, flags) = (home.path().join("jaas.conf"), home.path().join("flags"));
+    fs::write(&jaas, "Server { x.DigestLoginModule required user_a=\"b\"; };").unwrap();
+    fs::write(&flags, format!("-Djava.security.auth.login.config={}\n", jaas.display())).unwrap();
+    let settings = format!(
+        "dataDir={}\n{}sessionRequireClientSASLAuth=true\n\
+         authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider",
+        home.path().display(),
+        client_port(server.address().port())
+    );
+    fs::write(home.path().join("zoo.cfg"), settings).unwrap();
+    let mut command = menagerie();
+    command.args(["health", "--timeout", "60000"]).env("ZOO_CONF_DIR", home.path()).env("JVMFLAGS_FILE", flags);
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    server.stop().await;
+}
+
 /// Returns a PEM file with a self-signed certificate and its key.
 fn self_signed(purposes: Vec<rcgen::ExtendedKeyUsagePurpose>) -> tempfile::NamedTempFile {
     let mut params = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap();

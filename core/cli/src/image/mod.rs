@@ -37,11 +37,17 @@ pub fn configure() -> Result<ServerConfig, ConfigError> {
 }
 
 /// Returns the JVM flags from the environment: `SERVER_JVMFLAGS` followed by `JVMFLAGS`. If `ZOO_CONF_DIR` is set, as
-/// in the container image, `KAFKA_OPTS` and `EXTRA_ARGS` precede them.
+/// in the container image, `KAFKA_OPTS` and `EXTRA_ARGS` precede them, and `NAME_FILE` overrides `NAME`.
 pub fn jvm_flags() -> String {
     let is_image = std::env::var_os(CONF_DIR).is_some();
     let names = KAFKA_FLAG_VARIABLES.into_iter().filter(|_| is_image).chain(FLAG_VARIABLES);
-    names.map(|name| std::env::var(name).unwrap_or_default()).collect::<Vec<_>>().join(" ")
+    let mut variables = EnvVariables::from_env();
+    let flags = names.filter_map(|name| {
+        // An unreadable file is reported by `configure`.
+        let in_image = if is_image { variables.take(&[name]).ok().flatten() } else { None };
+        in_image.or_else(|| std::env::var(name).ok())
+    });
+    flags.collect::<Vec<_>>().join(" ")
 }
 
 /// Returns the log filter that corresponds to `ZOO_LOG_LEVEL` or `ZOOKEEPER_LOG4J_ROOT_LOGLEVEL`. The default is
