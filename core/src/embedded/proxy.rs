@@ -89,7 +89,7 @@ async fn accept(
     }
 }
 
-/// Forwards one connection until either side closes it, then closes both sides. Connects to `target` only once both
+/// Forwards one connection until `target` closes it or a reply cannot be delivered. Connects to `target` only once both
 /// directions are open.
 async fn forward(inbound: TcpStream, target: SocketAddr, mut state_rx: watch::Receiver<ProxyLinkState>) -> Option<()> {
     state_rx.wait_for(|link_state| link_state.to_target && link_state.from_target).await.ok()?;
@@ -100,9 +100,15 @@ async fn forward(inbound: TcpStream, target: SocketAddr, mut state_rx: watch::Re
     }
     let ((inbound_read, inbound_write), (outbound_read, outbound_write)) =
         (inbound.into_split(), outbound.into_split());
+    let requests = async {
+        // The copy drops `outbound_write` when it ends, which passes on the EOF. The client may still wait for a reply.
+        copy_while_open(inbound_read, outbound_write, state_rx.clone(), |link_state| link_state.to_target).await;
+        std::future::pending::<Option<()>>().await
+    };
+    let replies = copy_while_open(outbound_read, inbound_write, state_rx.clone(), |link_state| link_state.from_target);
     tokio::select! {
-        end = copy_while_open(inbound_read, outbound_write, state_rx.clone(), |link_state| link_state.to_target) => end,
-        end = copy_while_open(outbound_read, inbound_write, state_rx, |link_state| link_state.from_target) => end,
+        end = requests => end,
+        end = replies => end,
     }
 }
 
@@ -118,5 +124,29 @@ async fn copy_while_open(
         // A blocked link also delays EOF.
         state_rx.wait_for(open).await.ok()?;
         to.write_all(buffer.get(..length?)?).await.ok()?;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    /// Regression test: a client that shut down its side after a four-letter word, as `nc -N` does, got no answer from
+    /// a member of an embedded ensemble.
+    #[tokio::test]
+    async fn reply_reaches_a_client_that_has_stopped_sending() {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await.unwrap();
+        let proxy = NetworkPartitionProxy::open(listener.local_addr().unwrap()).await.unwrap();
+        let mut client = TcpStream::connect(proxy.address()).await.unwrap();
+        client.write_all(b"ruok").await.unwrap();
+        client.shutdown().await.unwrap();
+        let (mut target, _) = listener.accept().await.unwrap();
+        let mut received = String::new();
+        target.read_to_string(&mut received).await.unwrap();
+        target.write_all(b"imok").await.unwrap();
+        drop(target);
+        client.read_to_string(&mut received).await.unwrap();
+        assert_eq!(received, "ruokimok");
     }
 }
