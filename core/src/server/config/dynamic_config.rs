@@ -7,8 +7,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 
 use super::directories::disk;
+use super::zoo_cfg::dynamic_file_version;
 use crate::properties;
-use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
 
 /// `zoo.cfg` keys that are removed when the dynamic configuration is written.
 const SUPERSEDED_KEYS: [&str; 2] = ["dynamicConfigFile", "peerType"];
@@ -41,18 +42,26 @@ impl DynamicConfigFiles {
 
     /// Writes the active membership to `<zoo.cfg>.dynamic.<version>` and points `zoo.cfg` at it. As in ZooKeeper,
     /// earlier dynamic files are kept, and a `zoo.cfg` that lists the members itself is saved as `<zoo.cfg>.bak`.
+    ///
+    /// Unlike in ZooKeeper, a joining observer keeps its initial list until it is added, because a server cannot start
+    /// with a list that omits it. A server that lists itself as a voter does not, because several such servers could
+    /// restart and form a separate quorum.
     pub(crate) fn activate(&self, members: &EnsembleConfig) -> io::Result<()> {
         let dynamic = self.path_with_suffix(&format!(".dynamic.{:x}", members.version));
-        let text = members.to_string();
-        let lines = text.lines().filter(|line| !line.starts_with("version="));
-        self.write(&dynamic, (lines.collect::<Vec<_>>().join("\n") + "\n").as_bytes())?;
         let old = read(&self.config_file)?;
         let own = members.members.get(&self.server_id);
         let dynamic = std::path::absolute(&dynamic)?;
         let (mut new, previous_file) = rewrite(&old, &dynamic, own)?;
         if let Some(previous) = self.previous_member(&old, previous_file.as_deref()) {
+            let is_initial_list = previous_file.as_deref().map_or(0, dynamic_file_version) == 0;
+            if own.is_none() && is_initial_list && previous.role == MemberRole::Observer {
+                return Ok(());
+            }
             keep_client_addresses(&mut new, previous, own)?;
         }
+        let text = members.to_string();
+        let lines = text.lines().filter(|line| !line.starts_with("version="));
+        self.write(&dynamic, (lines.collect::<Vec<_>>().join("\n") + "\n").as_bytes())?;
         if previous_file.is_none() {
             self.write(&self.path_with_suffix(".bak"), &old)?;
         }
@@ -221,6 +230,31 @@ mod tests {
         DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
         let read = zoo_cfg::load(&config, "").unwrap();
         assert_eq!(read.client_address, Some("127.0.0.1:2187".parse().unwrap()));
+    }
+
+    /// Regression test: a joining server replaced its member list with the leader's, which omits it. It could then not
+    /// restart before `reconfig` had added it.
+    #[test]
+    fn joining_observer_can_restart_before_it_is_added() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = directory.path().join("zoo.cfg");
+        std::fs::write(directory.path().join("myid"), "4").unwrap();
+        let install = |role: &str| {
+            let text = format!("{CFG}server.4=d:1:2:{role}\ndataDir={}\n", directory.path().display());
+            std::fs::write(&config, text).unwrap();
+        };
+        let restart_after = |version: i64, own: &str| {
+            let list = format!("server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2\n{own}");
+            let members = EnsembleConfig { version, ..list.parse().unwrap() };
+            DynamicConfigFiles::new(config.clone(), 4).activate(&members).unwrap();
+            zoo_cfg::load(&config, "").ok().map(|read| read.ensemble.unwrap().version)
+        };
+        install("observer");
+        assert_eq!(restart_after(1, ""), Some(0));
+        assert_eq!(restart_after(2, "server.4=d:1:2:observer"), Some(2));
+        assert_eq!(restart_after(3, ""), None, "a removed member must not start");
+        install("participant");
+        assert_eq!(restart_after(1, ""), None, "a server must not keep a list that wrongly gives it a vote");
     }
 
     /// Regression test: after a reconfig, a TLS-only member opened a plaintext port or failed to restart.

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use super::values::InvalidConfigValue;
-use super::{parse_properties, reject_trailing_comment};
+use super::{dynamic_file_version, parse_properties, reject_trailing_comment};
 use crate::properties::PropertyEntry;
 use crate::server::config::ConfigError;
 use crate::wire::ensemble::EnsembleConfig;
@@ -19,7 +19,7 @@ pub(super) fn resembles_server_line(property: &PropertyEntry) -> bool {
         && EnsembleConfig::default().set("server.1", &property.value).is_ok()
 }
 
-/// Parses a dynamic configuration file. Its version is the hexadecimal suffix of the file name.
+/// Parses a dynamic configuration file.
 pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<EnsembleConfig, ConfigError> {
     let name = file.display().to_string();
     let properties = parse_properties(&name, bytes)?;
@@ -35,8 +35,7 @@ pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<EnsembleConfig, 
     properties
         .iter()
         .try_for_each(|property| reject_trailing_comment(&format!("{name}:{}", property.line), property))?;
-    let version = name.rsplit_once('.').and_then(|(_, suffix)| i64::from_str_radix(suffix, 16).ok());
-    build(&name, &properties, version.unwrap_or(0))
+    build(&name, &properties, dynamic_file_version(file))
 }
 
 /// Builds an `EnsembleConfig` from the keys. `ConfigDraft::finish` validates it as a whole.

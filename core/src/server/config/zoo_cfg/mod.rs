@@ -79,6 +79,12 @@ pub(super) fn load(file: &Path, flags: &str) -> Result<ServerConfig, ConfigError
     Ok(ServerConfig { config_file: Some(file.to_owned()), ..config })
 }
 
+/// Returns the version of a dynamic configuration file: the hexadecimal suffix of its name, or 0 if there is none.
+pub(super) fn dynamic_file_version(file: &Path) -> i64 {
+    let name = file.to_string_lossy();
+    name.rsplit_once('.').and_then(|(_, suffix)| i64::from_str_radix(suffix, 16).ok()).unwrap_or(0)
+}
+
 /// Parses `<clientPort> <dataDir> [tickTime] [maxClientCnxns]`, ZooKeeper's short form for starting a standalone
 /// server. As in ZooKeeper, the server listens on all addresses.
 ///
