@@ -319,6 +319,21 @@ fn status_names_a_missing_reconfig_enabled() {
     service.assert_command("status", 1, "reconfigEnabled=true");
 }
 
+/// Regression test: `health` failed with `there is no server.1` for a running server that `reconfig` had removed or not
+/// yet added, so its container was reported as unhealthy.
+#[test]
+fn health_queries_a_server_that_its_member_list_omits() {
+    let clients = client_port(port::free().unwrap());
+    let service = SystemdServiceProcess::start(&clients);
+    // Write the files that a removed member leaves behind.
+    let home = service.home.path();
+    let list = home.join("zoo.cfg.dynamic.100000005");
+    fs::write(&list, "server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n").unwrap();
+    let settings = format!("{clients}initLimit=10\nsyncLimit=5\ndynamicConfigFile={}\n", list.display());
+    fs::write(home.join("zoo.cfg"), format!("dataDir={}\n{settings}", home.display())).unwrap();
+    service.assert_command("health", 0, "healthy");
+}
+
 /// Regression test: `status` exited with 0 for a member in read-only mode, so `--wait` did not wait for a quorum.
 #[test]
 fn status_fails_for_a_read_only_member() {

@@ -54,7 +54,7 @@ impl TargetServerOptions {
         let (builder, config) = match (&self.server, self.config.clone().or_else(image::existing_config_file)) {
             (Some(hosts), _) => (Client::builder().hosts(hosts), None),
             (None, Some(file)) => {
-                let config = ServerConfig::from_args_and_flags(&[file.display().to_string()], &image::jvm_flags())?;
+                let config = ServerConfig::of_running_server(&file, &image::jvm_flags())?;
                 (local_server(&config, tls.is_some())?, Some(config))
             }
             (None, None) => {

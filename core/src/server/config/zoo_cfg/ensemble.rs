@@ -66,7 +66,7 @@ impl ConfigDraft {
         match config.server_id {
             None => Err(self
                 .contradiction(format!("{} is missing: it holds this server's number N of server.N", file.display()))),
-            Some(id) if !ensemble.members.contains_key(&id) => {
+            Some(id) if !self.may_be_unlisted && !ensemble.members.contains_key(&id) => {
                 let list =
                     self.dynamic_config_file.as_ref().map_or_else(|| self.file.clone(), |it| it.display().to_string());
                 Err(self.contradiction(format!(

@@ -58,6 +58,17 @@ impl ServerConfig {
             _ => from_positional(args),
         }
     }
+
+    /// Loads the configuration file of a running server, in order to query that server. The member list may omit the
+    /// server, because a joining or removed server keeps running. Do not start a server with the result.
+    ///
+    /// # Errors
+    /// Same as [`ServerConfig::from_args`].
+    #[doc(hidden)]
+    pub fn of_running_server(file: &Path, flags: &str) -> Result<Self, ConfigError> {
+        let draft = ConfigDraft::parse(&file.display().to_string(), &read(file)?, flags)?;
+        load_referenced_files(file, ConfigDraft { may_be_unlisted: true, ..draft })
+    }
 }
 
 /// Loads a configuration file, the files that it refers to, and `myid` in its `dataDir`. Blocks to read them and to
@@ -66,7 +77,11 @@ impl ServerConfig {
 /// # Errors
 /// A [`ConfigError`] if a file cannot be read or has invalid or conflicting settings.
 pub(super) fn load(file: &Path, flags: &str) -> Result<ServerConfig, ConfigError> {
-    let mut draft = ConfigDraft::parse(&file.display().to_string(), &read(file)?, flags)?;
+    load_referenced_files(file, ConfigDraft::parse(&file.display().to_string(), &read(file)?, flags)?)
+}
+
+/// Completes `draft`, which was parsed from `file`, with the dynamic configuration, the JAAS file and `myid`.
+fn load_referenced_files(file: &Path, mut draft: ConfigDraft) -> Result<ServerConfig, ConfigError> {
     let dynamic = match &draft.dynamic_config_file {
         Some(file) => Some(members::read_dynamic(file, &read(file)?)?),
         None => None,
@@ -144,6 +159,8 @@ struct ConfigDraft {
     members: Vec<PropertyEntry>,
     /// The first ignored line that looks like a `server.N` line with a misspelled key.
     misspelled_member: Option<PropertyEntry>,
+    /// Whether a member list that omits this server is accepted.
+    may_be_unlisted: bool,
 }
 
 impl ConfigDraft {
@@ -170,6 +187,7 @@ impl ConfigDraft {
             dynamic_config_file: None,
             members: Vec::new(),
             misspelled_member: None,
+            may_be_unlisted: false,
         };
         let mut properties = parse_properties(file, bytes)?;
         let in_flags = jvm_flags::settings(flags).into_iter();
