@@ -186,7 +186,8 @@ async fn exchange(
     send(stream, QuorumAuthStatus::InProgress, Some(token)).await?;
     let answer = receive(stream, input).await.map_err(|error| {
         io::Error::other(format!(
-            "the login was not answered ({error}): set quorum.auth.enableSasl=true on the other member too"
+            "the login was not answered ({error}): check that the other member is running, has \
+             quorum.auth.enableSasl=true, and has the same sslQuorum setting"
         ))
     })?;
     if answer.status == expected { Ok(answer.token.unwrap_or_default()) } else { Err(io::Error::other(refused)) }

@@ -5,6 +5,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use super::*;
 use crate::security::sasl::DigestLogin;
 use crate::server::config::QuorumAuthMechanism;
+use crate::server::quorum::security::PeerStream;
 use crate::wire::HostPort;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{ElectionGreeting, QUORUM_AUTH_MAGIC};
@@ -114,6 +115,19 @@ async fn login_is_rejected_immediately_if_sasl_is_disabled() {
     eager.quorum.notify(1, &vote(2, 1));
     eager.until_input(ZabInput::ElectionLinkDown { peer: 1 }).await;
     plain.quorum.stop().await;
+}
+
+/// Regression test: every unanswered login was blamed on `quorum.auth.enableSasl`, also if the other member required
+/// TLS, or was down behind a proxy that accepts connections.
+#[tokio::test]
+async fn unanswered_login_names_each_likely_cause() {
+    let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut stream = PeerStream::Left(TcpStream::connect(listener.local_addr().unwrap()).await.unwrap());
+    let (mut accepted, _) = listener.accept().await.unwrap();
+    accepted.shutdown().await.unwrap();
+    let auth = settings_with_auth(1, &ensemble("127.0.0", 1), SaslRolloutStep::Outgoing, "secret").auth.unwrap();
+    let error = auth.log_in(&mut stream, "127.0.0.1").await.unwrap_err().to_string();
+    assert!(["is running", "sslQuorum", "enableSasl"].iter().all(|cause| error.contains(cause)), "{error}");
 }
 
 /// Matches ZooKeeper 3.8.0: the login follows the greeting on the election port, and comes first on the quorum port.
