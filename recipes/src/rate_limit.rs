@@ -43,6 +43,7 @@
 //!
 //! `<path>` holds the time up to which permits have been granted, as decimal microseconds since the Unix epoch. Each
 //! write also creates a receipt, an ephemeral child `_r_<uuid>` that exists for one round trip and makes retries safe.
+//! An empty znode means that no permit has been granted yet.
 //!
 //! # Test coverage
 //!
@@ -252,7 +253,7 @@ impl RateLimit {
     }
 
     fn decode(&self, data: &Bytes) -> Result<Duration, Error> {
-        let digits = std::str::from_utf8(data).ok();
+        let digits = if data.is_empty() { Some("0") } else { std::str::from_utf8(data).ok() };
         let time = digits.and_then(|digits| digits.parse().ok()).map(Duration::from_micros);
         time.ok_or_else(|| Error::Malformed {
             path: self.path.clone(),

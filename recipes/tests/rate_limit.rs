@@ -154,3 +154,16 @@ async fn try_acquire_does_not_wait_behind_a_waiting_caller() -> TestResult {
     }
     Ok(())
 }
+
+/// Regression test: every call failed with `Malformed` if the limiter's znode had been created without data, for
+/// example as the parent of another limiter.
+#[tokio::test]
+async fn limiter_can_be_the_parent_of_another_limiter() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    for name in ["api/alice", "api"] {
+        let limit = RateLimit::at(service.path(name), 1, HOUR).on(&client);
+        assert!(limit.try_acquire().await?, "{name}");
+        assert!(!limit.try_acquire().await?, "{name}");
+    }
+    Ok(())
+}

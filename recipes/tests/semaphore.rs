@@ -151,6 +151,21 @@ async fn waiters_follow_changes_of_a_shared_permit_count() -> TestResult {
     Ok(())
 }
 
+/// Regression test: an empty znode as the shared limit caused `Malformed`, although that is how Kazoo's `Counter`
+/// stores its initial 0.
+#[tokio::test]
+async fn empty_shared_limit_counts_as_zero() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let count = service.path("count");
+    service.create_znode(&count).await?;
+    client.sync(&count).await?;
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Shared(count)).on(&client);
+    assert!(pool.try_acquire().await?.is_none());
+    pool.resize(1).await?;
+    assert!(pool.try_acquire().await?.is_some());
+    Ok(())
+}
+
 /// Regression test: a contender read the shared limit, lost its connection, and then compared the old limit with the
 /// current leases. It got a permit although none had been free at any time.
 #[tokio::test]

@@ -18,7 +18,8 @@ use crate::common::error::Error;
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
 pub enum CounterLayout {
-    /// 8 bytes, big-endian. Used by Curator's `DistributedAtomicLong`.
+    /// 8 bytes, big-endian. Used by Curator's `DistributedAtomicLong`. An empty znode is rejected: it may be another
+    /// recipe's container parent, which the server would delete together with the count.
     #[default]
     Long,
     /// 4 bytes, big-endian. Used by Curator's `SharedCount` and `DistributedAtomicInteger`, and by Kazoo's `Counter`

@@ -29,8 +29,8 @@ pub enum SemaphoreLimit {
     Fixed(u32),
     /// A limit that is read from the znode at this path, and can change at run time.
     ///
-    /// The data is 4 big-endian bytes, as written by Curator's `SharedCount`. A negative number counts as zero. Waiters
-    /// notice changes.
+    /// The data is 4 big-endian bytes, as written by Curator's `SharedCount`. A negative number counts as zero, and so
+    /// does an empty znode, which Kazoo's `Counter` creates. Waiters notice changes.
     Shared(String),
 }
 
@@ -51,15 +51,16 @@ impl WatchedPermitLimit {
 /// Reads the current limit.
 ///
 /// # Errors
-/// `NONODE` if the znode of a shared limit is missing, and [`Error::Malformed`] if its data is not 4 bytes long.
+/// `NONODE` if the znode of a shared limit is missing, and [`Error::Malformed`] unless it has 0 or 4 bytes of data.
 pub(super) async fn read(client: &Client, permits: &SemaphoreLimit) -> Result<WatchedPermitLimit, Error> {
     let limit_path = match permits {
         SemaphoreLimit::Fixed(permits) => return Ok(WatchedPermitLimit { permits: *permits as usize, watch: None }),
         SemaphoreLimit::Shared(limit_path) => limit_path,
     };
     let (data, _, watch) = until_answered(|| client.get_data_and_watch(limit_path)).await?;
-    let bytes = <[u8; 4]>::try_from(&data[..])
-        .map_err(|_| Error::Malformed { path: limit_path.clone(), detail: "expected a 4-byte integer" })?;
+    let bytes = if data.is_empty() { Ok([0; 4]) } else { <[u8; 4]>::try_from(&data[..]) };
+    let bytes =
+        bytes.map_err(|_| Error::Malformed { path: limit_path.clone(), detail: "expected a 4-byte integer" })?;
     let permits = usize::try_from(i32::from_be_bytes(bytes)).unwrap_or(0);
     Ok(WatchedPermitLimit { permits, watch: Some(watch) })
 }
