@@ -19,6 +19,10 @@ use crate::values;
 /// The number of signals that can wait to be forwarded to a run.
 const MAX_PENDING_SIGNALS: usize = 16;
 
+/// The maximum number of times that one leader restarts a tick's command after outages, so that a command that stalls
+/// its host cannot block the schedule.
+const MAX_RESTARTS: u32 = 2;
+
 /// The options of `cron`.
 #[derive(Debug, clap::Args)]
 pub(crate) struct CronCliOptions {
@@ -46,7 +50,7 @@ pub(crate) struct CronCliOptions {
     #[arg(long, value_name = "DURATION", value_parser = values::positive_duration)]
     timeout: Option<Duration>,
 
-    /// Run a tick again if its runner died or lost the leadership; a failed run is never repeated
+    /// Run a tick again after a crash, a lost leadership or an outage; a failed run is never repeated
     #[arg(long)]
     retry_interrupted: bool,
 
@@ -109,30 +113,44 @@ pub(crate) async fn cron(
     }
 }
 
+/// Runs the command for one tick.
+///
+/// The schedule restarts a run only in a new leadership. The leadership can survive an outage that stops the command,
+/// so this function restarts the command in that case.
 async fn run_tick(
     options: &CronCliOptions,
     session: &RunCliSession,
     tick: ScheduleTick,
-    signals: broadcast::Receiver<Signal>,
+    mut signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {
-    tokio::select! {
-        biased;
-        () = tick.stop_requested() => return Err("the run was stopped before the command started".into()),
-        // `signals` misses a signal that arrived while the tick's start was being written.
-        () = tick.shutdown_requested() => return Err("the runner shut down before the command started".into()),
-        () = session.confirm() => {}
+    let mut restarts_left = if options.retry_interrupted { MAX_RESTARTS } else { 0 };
+    loop {
+        tokio::select! {
+            biased;
+            () = tick.stop_requested() => return Err("the run was stopped before the command started".into()),
+            // `signals` misses a signal that arrived while the tick's start was being written.
+            () = tick.shutdown_requested() => return Err("the runner shut down before the command started".into()),
+            () = session.confirm() => {}
+        }
+        let mut command = options.command.build();
+        command.stdin(Stdio::null()).env(PATH_VARIABLE, &options.path);
+        command.env("MENAGERIE_TICK", tick.scheduled().to_string());
+        command.env(TOKEN_VARIABLE, tick.token().number().to_string());
+        let mut job = RunningCommand::start(command).await?;
+        let doubt = tokio::select! {
+            biased;
+            doubt = session.doubt_or(tick.lost()) => doubt,
+            result = wait_or_stop(&mut job, &tick, options.timeout, &mut signals) => return result,
+        };
+        // A command that was already being stopped, for example after its timeout, must not run again.
+        let was_shutting_down = job.is_shutting_down();
+        job.stop(doubt.kill_at).await;
+        if restarts_left == 0 || was_shutting_down || tick.lost().loss().is_some() {
+            return Err(format!("the command was stopped: {}", doubt.reason).into());
+        }
+        restarts_left -= 1;
+        note!("stopped the command: {}; its tick will run again", doubt.reason);
     }
-    let mut command = options.command.build();
-    command.stdin(Stdio::null()).env(PATH_VARIABLE, &options.path).env("MENAGERIE_TICK", tick.scheduled().to_string());
-    command.env(TOKEN_VARIABLE, tick.token().number().to_string());
-    let mut job = RunningCommand::start(command).await?;
-    let doubt = tokio::select! {
-        biased;
-        doubt = session.doubt_or(tick.lost()) => doubt,
-        result = wait_or_stop(&mut job, &tick, options.timeout, signals) => return result,
-    };
-    job.stop(doubt.kill_at).await;
-    Err(format!("the command was stopped: {}", doubt.reason).into())
 }
 
 /// Forwards signals until the command exits, and fails unless its exit code is 0. Stops the command after `limit`, or
@@ -141,7 +159,7 @@ async fn wait_or_stop(
     job: &mut RunningCommand,
     tick: &ScheduleTick,
     limit: Option<Duration>,
-    mut signals: broadcast::Receiver<Signal>,
+    signals: &mut broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {
     let mut timed_out = pin!(sleep(limit.unwrap_or_default()));
     let reason = loop {

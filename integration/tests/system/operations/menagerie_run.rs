@@ -150,6 +150,21 @@ async fn cron_exits_if_sigterm_arrives_while_it_records_a_start() -> TestResult 
     Ok(())
 }
 
+/// Regression test: if the session survived an outage that had stopped the command, `--retry-interrupted` did not
+/// repeat the run.
+#[test]
+fn cron_repeats_a_run_that_a_short_outage_stopped() -> TestResult {
+    // If a slow machine makes the runner lose the leadership, the next leadership repeats the run instead.
+    let script = r"
+        echo 'echo $MENAGERIE_TICK >>ticks; [ -e pid ] && exec touch again' >job
+        echo 'echo $$ >new; mv new pid; exec sleep 600' >>job
+        menagerie-run cron /s '* * * * * *' --retry-interrupted --session-timeout 2s -- sh job &
+        await pid; kill -STOP $SERVER; gone $(cat pid); kill -CONT $SERVER
+        await again; kill $!; wait
+        head -n 2 ticks | uniq | wc -l";
+    check(script, "1\n")
+}
+
 /// Regression test: `cron` and `leader` noticed a mistyped command only at the first tick or after a failover.
 #[test]
 fn cron_and_leader_check_their_command_at_startup() -> TestResult {
