@@ -96,13 +96,16 @@ impl LeadershipGuard {
     /// is `true`.
     ///
     /// ```
-    /// # use menagerie_recipes::{Election, Error};
+    /// # use menagerie_recipes::{Election, Error, GuardedWorkError};
     /// # menagerie_recipes::testing::doc_example(async |client| {
     /// let mut leadership = Election::campaign("/leader", "a").on(&client).await?;
     /// # async fn work() -> Result<(), Error> { Ok(()) }
-    /// while leadership.run(work()).await.is_err() {
+    /// let mut outcome = leadership.run(work()).await;
+    /// while matches!(outcome, Err(GuardedWorkError::Lost { .. })) {
     ///     leadership.regain().await?;
+    ///     outcome = leadership.run(work()).await;
     /// }
+    /// outcome?;
     /// # Ok(()) });
     /// ```
     pub async fn regain(&mut self) -> Result<(), Error> {
@@ -210,7 +213,7 @@ impl LeaderContext {
     /// # let _ = context.lost().await;
     /// # client.sync("/").await?;
     /// let result = context.fenced().set_data("/config", "new", Version::Any).commit().await;
-    /// assert!(matches!(result, Err(Error::Lost { .. })), "the `Leadership` guard was dropped");
+    /// assert!(matches!(result, Err(Error::Lost { .. })), "the `LeadershipGuard` was dropped");
     /// # Ok(()) });
     /// ```
     pub fn fenced(&self) -> FencedMulti {

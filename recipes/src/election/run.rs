@@ -109,8 +109,8 @@ where
     /// Runs the election until `shutdown` resolves, and then shuts down gracefully.
     ///
     /// A waiting candidate leaves the queue. A leader is notified through [`LeaderContext::shutdown_requested`], keeps
-    /// the leadership until its work finishes, and then resigns. Returns `Some` if the work returned
-    /// `ControlFlow::Break`, and `None` otherwise.
+    /// the leadership until its work finishes, and then resigns. There is no time limit for the work. Returns `Some` if
+    /// the work returned `ControlFlow::Break`, and `None` otherwise.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -126,7 +126,7 @@ where
     ///         ControlFlow::<()>::Continue(())
     ///     }
     /// });
-    /// run.until(async { stopped.await.unwrap_or(()) }).await?; // or tokio::signal::ctrl_c()
+    /// run.until(async { stopped.await.unwrap_or(()) }).await?; // or `async { drop(tokio::signal::ctrl_c().await) }`
     /// assert!(election.candidates().await?.is_empty());
     /// # Ok(()) });
     /// ```
