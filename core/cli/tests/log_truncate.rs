@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
-use menagerie_core::storage::{DAMAGED_FILE, RealDisk, TxnLog, TxnLogOptions, WATERMARKS_FILE};
+use menagerie_core::storage::{DAMAGED_FILE, Disk, LogIterator, RealDisk, TxnLog, TxnLogOptions, WATERMARKS_FILE};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{CreateTxn, DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use menagerie_core::wire::{Acl, Zxid};
@@ -146,6 +146,31 @@ fn truncate_accepts_a_snapshot_after_a_multi_on_the_root() {
     command.args(["log", "truncate", "--to", "0x1", "--dry-run", "--snapshots"]).arg(&snapshots).arg(&logs);
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
+}
+
+/// Regression test: if ZooKeeper had logged transactions again after a log roll, only the newer file was truncated.
+#[test]
+fn truncate_removes_transactions_that_are_in_two_logs() {
+    let home = tempfile::tempdir().unwrap();
+    let (dir, tree) = (home.path(), DataTree::new());
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    snapshot::write(&RealDisk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    for zxids in [1..=6, 4..=7] {
+        let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
+        let mut log = TxnLog::open(Arc::clone(&disk), dir, options);
+        for zxid in zxids.map(Zxid) {
+            let txn = Txn::Delete { path: "/a".to_owned() };
+            let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+            log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+        }
+        log.sync().unwrap();
+    }
+    let output = menagerie().args(["log", "truncate", "--to", "0x5", "--no-backup"]).arg(dir).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    let mut log = LogIterator::from_zxid(&disk, dir, Zxid::ZERO, 1 << 20).unwrap();
+    let left: Vec<_> = std::iter::from_fn(|| log.next_entry().unwrap()).map(|entry| entry.zxid.0).collect();
+    assert_eq!(left, [1, 2, 3, 4, 5]);
 }
 
 /// Regression test: if `--snapshots` was forgotten, the error said that every snapshot in the log directory is newer.

@@ -9,10 +9,10 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use super::disk::write_atomically;
-use super::file_names::{list_file_names, log_files, log_name};
+use super::disk::{exists, write_atomically};
+use super::file_names::{list_file_names, log_name};
 use super::log_format::{MIN_ENTRY_BYTES, RECORD_HEADER_BYTES, header, zxid_of};
-use super::{Disk, Error, LogReader, move_aside};
+use super::{Disk, Error, LogReader, logs_to_truncate, move_aside};
 use crate::wire::Zxid;
 use crate::wire::jute::Encode;
 
@@ -67,15 +67,15 @@ impl<'a> DiscardedHistoryDir<'a> {
         move_aside(self.disk, dir, &self.name, files).map(drop)
     }
 
-    /// Moves the logs that start after `to` here, and copies the later transactions of the log that contains `to`. The
-    /// caller then truncates that log.
+    /// Moves the logs that follow the one with `to` here, and copies the later transactions of that log. The caller
+    /// then truncates it.
     pub(super) fn add_log_tail(&self, disk: &Arc<dyn Disk>, dir: &Path, to: Zxid, limit: usize) -> Result<(), Error> {
-        let mut logs = log_files(self.disk, dir)?;
+        let (last, later) = logs_to_truncate(disk, dir, to, limit)?;
         // Move one file at a time, newest first, so that a crash cannot leave a gap.
-        while let Some((_, path)) = logs.pop_if(|(first, _)| *first > to) {
+        for path in later {
             self.add(dir, &[path])?;
         }
-        let Some((_, path)) = logs.last() else { return Ok(()) };
+        let Some(path) = &last else { return Ok(()) };
         let (end, _) = LogReader::open(disk, path, limit)?.find_end_offset(to)?;
         self.copy_records(path, end, &dir.join(&self.name))
     }
@@ -113,7 +113,11 @@ impl<'a> DiscardedHistoryDir<'a> {
         let first = head.get(RECORD_HEADER_BYTES..).and_then(zxid_of);
         let Some(first) = first.filter(|first| *first > Zxid::ZERO) else { return Ok(()) };
         self.disk.create_dir_all(aside).map_err(Error::io("create", aside))?;
-        let (copy, len) = (aside.join(log_name(first)), self.disk.len(path).map_err(Error::io("read", path))?);
+        let (mut copy, len) = (aside.join(log_name(first)), self.disk.len(path).map_err(Error::io("read", path))?);
+        // If ZooKeeper has logged `first` twice, a log that was just moved here may have the same name.
+        if exists(self.disk, &copy)? {
+            copy.as_mut_os_string().push(".tail");
+        }
         write_atomically(self.disk, &copy, |file| {
             file.write_all(&header().to_bytes()).map_err(Error::io("write", &copy))?;
             // Stop at the preallocated hole.

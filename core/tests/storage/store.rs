@@ -241,6 +241,28 @@ fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
     at_every_operation(LOG, |fixture| fixture.install(7, &image), check(directories));
 }
 
+/// Regression test: if ZooKeeper had logged transactions again after a log roll, a truncation left their first copies
+/// in the older file, or overwrote the newer file after moving it aside.
+#[test]
+fn truncation_removes_transactions_that_are_in_two_logs() {
+    for to in [3, 4, 5] {
+        let mut fixture = StoreFixture::new(LOG);
+        // `log.1` ends at 5. Replace `log.6` with a file that starts at 4.
+        let mut entries = LogIterator::from_zxid(&fixture.disk, Path::new(LOG), Zxid(4), 1 << 20).unwrap();
+        fixture.store = open(&fixture.disk, LOG);
+        while let Some(entry) = entries.next_entry().unwrap() {
+            fixture.store.append(entry.zxid, &entry.bytes).unwrap();
+        }
+        fixture.store.sync().unwrap();
+        fixture.disk.remove(&Path::new(LOG).join("log.6")).unwrap();
+        let newer = fixture.mem.contents(&Path::new(LOG).join("log.4")).unwrap();
+        fixture.store.truncate(Zxid(to)).unwrap();
+        assert_eq!(state(&fixture.recover().unwrap()), fixture.states[to as usize]);
+        let aside = Path::new(LOG).join(format!("truncated.{to}/log.4"));
+        assert_eq!(fixture.mem.contents(&aside).unwrap(), newer, "{to}");
+    }
+}
+
 #[test]
 fn only_the_latest_superseded_data_is_kept() {
     let mut fixture = StoreFixture::new(LOG);

@@ -10,7 +10,7 @@ use menagerie_core::storage::disk::WritableFile;
 use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
     Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot, check_file_locations,
-    commit_marker, forget_history, lock, log_files, snapshot_files,
+    commit_marker, forget_history, lock, logs_to_truncate, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -29,7 +29,7 @@ struct TruncatePlan {
     watermarks: Vec<PathBuf>,
     /// Snapshots to remove because they reflect later transactions, newest first.
     snapshots: Vec<PathBuf>,
-    /// Logs to remove because they contain only later transactions, newest first.
+    /// Logs to remove because they contain only later or repeated transactions, newest first.
     logs: Vec<PathBuf>,
     /// The log to truncate, if any, as `(path, new length, current length)`.
     cut: Option<(PathBuf, u64, u64)>,
@@ -164,10 +164,10 @@ fn plan(
     }
     let base = base_snapshot(tool.disk.as_ref(), snap_dir, to, max_buffer, |path| tool.start_progress(path))?;
     let (base, snapshots) = (base.zxid, base.later);
-    let logs = log_files(tool.disk.as_ref(), log_dir)?;
+    let (last, logs) = logs_to_truncate(&tool.disk, log_dir, to, max_buffer)?;
     check_replay(tool, log_dir, base, to, max_buffer)?;
     let (mut cut, mut is_found) = (None, base == to);
-    if let Some((_, path)) = logs.iter().rev().find(|(first, _)| *first <= to) {
+    if let Some(path) = &last {
         tool.start_progress(path);
         let (end, found) = truncation_offset(tool, path, to, base == to, max_buffer)?;
         is_found |= found;
@@ -184,7 +184,7 @@ fn plan(
     Ok(TruncatePlan {
         watermarks: watermarks.into_iter().filter(|path| tool.disk.len(path).is_ok()).collect(),
         snapshots,
-        logs: logs.into_iter().rev().filter(|(first, _)| *first > to).map(|(_, path)| path).collect(),
+        logs,
         cut,
     })
 }

@@ -11,12 +11,13 @@ mod torn;
 use std::borrow::Cow;
 use std::fmt;
 use std::io::{self, BufReader, Read};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 
 use super::error::unreasonable_length;
+use super::file_names::log_files;
 use super::log_format::{FILE_HEADER_BYTES, RECORD_END, RECORD_HEADER_BYTES, header, parse_record_header, zxid_of};
 use super::record_scan::{self, NextValidRecordSearchResult};
 use super::{Disk, Error, checksum};
@@ -25,6 +26,34 @@ use crate::wire::jute::{Decode, Encode};
 use crate::wire::txn::TxnRecord;
 
 const READ_BUFFER_BYTES: usize = 256 << 10;
+
+/// Returns the log in `dir` that a truncation after `to` must cut, and the logs that it must remove, newest first.
+///
+/// A ZooKeeper 3.8.0 follower may log transactions again after a log roll. If the preceding log also reaches `to`, that
+/// log is the one to cut. A preceding log that cannot be read is left alone.
+///
+/// # Errors
+/// Returns [`Error::Io`] if the directory cannot be listed.
+pub fn logs_to_truncate(
+    disk: &Arc<dyn Disk>,
+    dir: &Path,
+    to: Zxid,
+    max_entry: usize,
+) -> Result<(Option<PathBuf>, Vec<PathBuf>), Error> {
+    let reaches_target = |path: &Path| -> Result<bool, Error> {
+        let mut reader = LogReader::open(disk, path, max_entry)?;
+        reader.skip_before(to)?;
+        reader.find_end_offset(to)?;
+        Ok(reader.last >= to)
+    };
+    let mut logs = log_files(disk.as_ref(), dir)?;
+    let mut kept = logs.partition_point(|(first, _)| *first <= to);
+    while kept > 1 && reaches_target(&logs[kept - 2].1).unwrap_or(false) {
+        kept -= 1;
+    }
+    let later = logs.drain(kept..).rev().map(|(_, path)| path).collect();
+    Ok((logs.pop().map(|(_, path)| path), later))
+}
 
 /// An encoded transaction read from a log file.
 #[derive(Debug, Clone)]

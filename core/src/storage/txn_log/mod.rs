@@ -9,7 +9,7 @@ use bytes::BytesMut;
 
 use super::disk::{self, WritableFile};
 use super::log_format::{RECORD_END, header};
-use super::log_reader::LogReader;
+use super::log_reader::{LogReader, logs_to_truncate};
 use super::{DEFAULT_MAX_ENTRY_BYTES, Disk, Error, checksum, file_names};
 use crate::wire::Zxid;
 use crate::wire::jute::{Encode, JuteWrite};
@@ -171,15 +171,13 @@ impl TxnLog {
     }
 
     fn truncate_files(&self, to: Zxid) -> Result<(), Error> {
-        let mut files = file_names::log_files(self.disk.as_ref(), &self.dir)?;
-        while files.last().is_some_and(|(first, _)| *first > to) {
-            if let Some((_, path)) = files.pop() {
-                self.disk.remove(&path).map_err(Error::io("remove", &path))?;
-                // Make each deletion durable before the next, newest first, so that a crash cannot leave a gap.
-                disk::sync_parent(self.disk.as_ref(), &path)?;
-            }
+        let (last, later) = logs_to_truncate(&self.disk, &self.dir, to, self.options.max_entry_bytes)?;
+        for path in &later {
+            self.disk.remove(path).map_err(Error::io("remove", path))?;
+            // Make each deletion durable before the next, newest first, so that a crash cannot leave a gap.
+            disk::sync_parent(self.disk.as_ref(), path)?;
         }
-        if let Some((_, path)) = files.last() {
+        if let Some(path) = &last {
             let mut reader = LogReader::open(&self.disk, path, self.options.max_entry_bytes)?;
             let (end, _) = reader.find_end_offset(to)?;
             self.disk.truncate(path, end).map_err(Error::io("truncate", path))?;
