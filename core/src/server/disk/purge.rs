@@ -1,10 +1,14 @@
-//! Determines the schedule for purging old snapshots and logs, and logs it at startup.
+//! Determines when old snapshots and logs are purged, and how many snapshots a purge keeps.
 
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use crate::server::config::directories::disk;
 use crate::server::config::{PurgeInterval, ServerConfig};
-use crate::storage;
+use crate::storage::snapshot::{SnapshotReader, appears_complete};
+use crate::storage::{self, SnapshotFile};
 
 const HOUR: Duration = Duration::from_hours(1);
 
@@ -14,6 +18,69 @@ pub(crate) struct PurgeSchedule {
     /// Time from startup to the first purge.
     pub(crate) delay: Duration,
     pub(crate) interval: Duration,
+}
+
+/// Finds damaged compressed snapshots, which [`storage::purge`] counts as complete. ZooKeeper leaves one behind if it
+/// stops while writing. A check decompresses the whole file, so its result is cached.
+pub(super) struct CompressedSnapshotChecker {
+    max_entry_bytes: usize,
+    /// Whether a file is intact, by its path and its length in bytes.
+    results: Mutex<BTreeMap<(PathBuf, u64), bool>>,
+}
+
+impl CompressedSnapshotChecker {
+    pub(super) fn new(config: &ServerConfig) -> Self {
+        CompressedSnapshotChecker { max_entry_bytes: config.max_entry_bytes(), results: Mutex::default() }
+    }
+
+    /// Records a snapshot that this server has just written, so that it is never read for a check.
+    pub(super) fn mark_intact(&self, path: PathBuf, bytes: u64) {
+        self.results().insert((path, bytes), true);
+    }
+
+    /// Returns the count with which [`storage::purge`] keeps `wanted` usable snapshots in `dir`. Blocks on file I/O.
+    pub(super) fn retain_count(&self, dir: &Path, wanted: usize) -> Result<usize, storage::Error> {
+        let disk = disk();
+        self.results().retain(|(path, _), _| disk.len(path).is_ok());
+        let files = storage::snapshot_files(disk.as_ref(), dir)?;
+        if files.len() <= wanted || files.iter().all(|file| file.compression.is_none()) {
+            return Ok(wanted);
+        }
+        let (mut usable, mut damaged) = (0, 0);
+        for file in files.iter().rev() {
+            if usable < wanted && appears_complete(disk.as_ref(), file)? {
+                if file.compression.is_none() || self.is_intact(file)? {
+                    usable += 1;
+                } else {
+                    damaged += 1;
+                }
+            }
+        }
+        Ok(wanted + damaged)
+    }
+
+    fn is_intact(&self, file: &SnapshotFile) -> Result<bool, storage::Error> {
+        let key = (file.path.clone(), disk().len(&file.path).map_err(storage::Error::io("read", &file.path))?);
+        if let Some(is_intact) = self.results().get(&key) {
+            return Ok(*is_intact);
+        }
+        let read = SnapshotReader::open(disk().as_ref(), file, self.max_entry_bytes).and_then(|mut reader| {
+            while reader.next_item()?.is_some() {}
+            Ok(())
+        });
+        if let Err(error) = &read {
+            tracing::warn!(%error, "cannot read a snapshot; it does not count towards autopurge.snapRetainCount");
+        }
+        // An I/O error may be transient.
+        if read.as_ref().err().is_none_or(storage::Error::is_corruption) {
+            self.results().insert(key, read.is_ok());
+        }
+        Ok(read.is_ok())
+    }
+
+    fn results(&self) -> MutexGuard<'_, BTreeMap<(PathBuf, u64), bool>> {
+        self.results.lock().unwrap_or_else(PoisonError::into_inner)
+    }
 }
 
 /// Returns the purge schedule, or `None` if purging is off. Blocks on file I/O.

@@ -8,7 +8,7 @@ use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
 use super::missing::MissingFileCheckState;
-use super::purge::PurgeSchedule;
+use super::purge::{CompressedSnapshotChecker, PurgeSchedule};
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
@@ -29,6 +29,7 @@ pub(crate) struct Snapshotter {
     snapshot_dir: PathBuf,
     log_dir: PathBuf,
     retain: usize,
+    checker: CompressedSnapshotChecker,
     options: SnapshotOptions,
     purge: Option<PurgeSchedule>,
     busy: AtomicBool,
@@ -75,6 +76,7 @@ impl Snapshotter {
             snapshot_dir: version_dir(&config.data_dir),
             log_dir: version_dir(&config.data_log_dir),
             retain: config.autopurge_snap_retain_count as usize,
+            checker: CompressedSnapshotChecker::new(config),
             options: SnapshotOptions {
                 digest: config.digest_enabled,
                 last_zxid: config.serialize_last_zxid,
@@ -284,19 +286,31 @@ impl Snapshotter {
             snapshot::write_once_logged(disk.as_ref(), dir, cursor, &sessions, &self.options, with_tree, is_logged)?;
         self.metrics.snapshot_time.add(u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX));
         tracing::info!(file = %written.path.display(), "snapshot written");
+        if self.purge.is_some() && self.options.compression.is_some() {
+            self.checker.mark_intact(written.path, written.bytes);
+        }
         Ok(())
     }
 
     /// Purges old snapshots and logs now, if purging is enabled.
     pub(crate) fn purge(&self) {
         if self.purge.is_some() {
-            let mut version = lock(&self.files);
-            let purged = storage::purge(disk().as_ref(), &self.snapshot_dir, &self.log_dir, self.retain);
-            *version += u64::from(!purged.as_ref().is_ok_and(Vec::is_empty));
-            match purged {
-                Ok(removed) => tracing::info!(files = removed.len(), "purged old snapshots and logs"),
-                Err(error) => tracing::warn!(%error, "cannot purge old snapshots and logs"),
-            }
+            self.purge_unless(|| false);
+        }
+    }
+
+    fn purge_unless(&self, is_stopped: impl FnOnce() -> bool) {
+        // This can take long, so it runs without the lock, which a sync with the leader needs.
+        let count = self.checker.retain_count(&self.snapshot_dir, self.retain);
+        if is_stopped() {
+            return;
+        }
+        let mut version = lock(&self.files);
+        let purged = count.and_then(|count| storage::purge(disk().as_ref(), &self.snapshot_dir, &self.log_dir, count));
+        *version += u64::from(!purged.as_ref().is_ok_and(Vec::is_empty));
+        match purged {
+            Ok(removed) => tracing::info!(files = removed.len(), "purged old snapshots and logs"),
+            Err(error) => tracing::warn!(%error, "cannot purge old snapshots and logs"),
         }
     }
 
@@ -310,7 +324,7 @@ impl Snapshotter {
             while stopped.recv_timeout(delay) == Err(mpsc::RecvTimeoutError::Timeout)
                 && let Some(snapshotter) = weak.upgrade()
             {
-                snapshotter.purge();
+                snapshotter.purge_unless(|| stopped.try_recv() == Err(mpsc::TryRecvError::Disconnected));
                 delay = interval;
             }
         };
@@ -372,7 +386,53 @@ impl SnapshotPacer {
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::collections::BTreeMap;
+
+    use bytes::Bytes;
+
     use super::*;
+    use crate::replica::{ConnId, ReplyAndWatchEventSink};
+    use crate::state::auth::AclVerdictCache;
+    use crate::storage::snapshot::Compression;
+    use crate::wire::{Acl, WatchEventType};
+
+    struct NullSink;
+
+    impl ReplyAndWatchEventSink for NullSink {
+        fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
+
+        fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
+    }
+
+    /// Regression test: a truncated compressed snapshot counted towards `autopurge.snapRetainCount`, so a purge could
+    /// delete every usable snapshot.
+    #[test]
+    fn truncated_compressed_snapshots_do_not_count_as_retained() {
+        for format in [Compression::Gzip, Compression::Snappy] {
+            let home = tempfile::tempdir().unwrap();
+            let config = ServerConfig {
+                data_dir: home.path().to_owned(),
+                data_log_dir: home.path().to_owned(),
+                snapshot_compression: Some(format),
+                ..ServerConfig::default()
+            };
+            let dir = version_dir(home.path());
+            std::fs::create_dir(&dir).unwrap();
+            let shared = SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink));
+            let schedule = PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX };
+            let snapshotter = Snapshotter::new(&config, Some(schedule), Arc::new(shared), Arc::default());
+            snapshotter.write().unwrap();
+            let path = |zxid: i64| dir.join(format!("snapshot.{zxid}.{}", format.suffix()));
+            let intact = std::fs::read(path(0)).unwrap();
+            for zxid in 1..=6 {
+                let length = if zxid <= 3 { intact.len() } else { intact.len() / 2 };
+                std::fs::write(path(zxid), &intact[..length]).unwrap();
+            }
+            snapshotter.purge();
+            assert_eq!([0, 1, 2, 3].map(|zxid| path(zxid).exists()), [false, true, true, true], "{format:?}");
+        }
+    }
 
     #[test]
     fn sleeps_three_times_the_work_time_within_bounds() {
