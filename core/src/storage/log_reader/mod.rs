@@ -29,8 +29,8 @@ const READ_BUFFER_BYTES: usize = 256 << 10;
 
 /// Returns the log in `dir` that a truncation after `to` must cut, and the logs that it must remove, newest first.
 ///
-/// A ZooKeeper 3.8.0 follower may log transactions again after a log roll. If the preceding log also reaches `to`, that
-/// log is the one to cut. A preceding log that cannot be read is left alone.
+/// A ZooKeeper 3.8.0 follower may log transactions again after a log roll. If the preceding log is intact and has the
+/// same transactions up to `to`, that log is the one to cut. Otherwise it is left alone.
 ///
 /// # Errors
 /// Returns [`Error::Io`] if the directory cannot be listed.
@@ -40,15 +40,29 @@ pub fn logs_to_truncate(
     to: Zxid,
     max_entry: usize,
 ) -> Result<(Option<PathBuf>, Vec<PathBuf>), Error> {
-    let reaches_target = |path: &Path| -> Result<bool, Error> {
-        let mut reader = LogReader::open(disk, path, max_entry)?;
-        reader.skip_before(to)?;
-        reader.find_end_offset(to)?;
-        Ok(reader.last >= to)
+    let can_replace = |older: &Path, newer: &Path| -> Result<bool, Error> {
+        // Logs rarely overlap, so first check that without reading every record.
+        let mut probe = LogReader::open(disk, older, max_entry)?;
+        probe.skip_before(to)?;
+        probe.find_end_offset(to)?;
+        if probe.last < to {
+            return Ok(false);
+        }
+        let (mut older, mut newer) =
+            (LogReader::open(disk, older, max_entry)?, LogReader::open(disk, newer, max_entry)?);
+        let mut repeated = newer.next_entry()?;
+        while older.last < to
+            && let Some(original) = older.next_entry()?
+        {
+            if repeated.as_ref().is_some_and(|entry| entry.bytes == original.bytes) {
+                repeated = if newer.last < to { newer.next_entry()? } else { None };
+            }
+        }
+        Ok(repeated.is_none_or(|entry| entry.zxid > to))
     };
     let mut logs = log_files(disk.as_ref(), dir)?;
     let mut kept = logs.partition_point(|(first, _)| *first <= to);
-    while kept > 1 && reaches_target(&logs[kept - 2].1).unwrap_or(false) {
+    while kept > 1 && can_replace(&logs[kept - 2].1, &logs[kept - 1].1).unwrap_or(false) {
         kept -= 1;
     }
     let later = logs.drain(kept..).rev().map(|(_, path)| path).collect();

@@ -54,6 +54,33 @@ fn read(bytes: &[u8]) -> Result<(Vec<i64>, LogFileEndState), Error> {
     Ok((zxids, reader.end().unwrap().clone()))
 }
 
+/// Returns a disk with a log file in `/log` for each slice of zxids. A negative zxid stands for a record with the same
+/// positive zxid but other contents.
+fn directory(logs: &[&[i64]]) -> (MemDisk, Arc<dyn Disk>) {
+    let mem = MemDisk::new();
+    for zxids in logs {
+        let mut bytes = header().to_bytes().to_vec();
+        bytes.extend(zxids.iter().flat_map(|zxid| record(&entry(zxid.abs(), if *zxid < 0 { 99 } else { 100 }))));
+        mem.insert_file(Path::new(&format!("/log/log.{:x}", zxids[0].abs())), &bytes);
+    }
+    (mem.clone(), Arc::new(mem))
+}
+
+/// Regression test: a truncation removed the newer of two overlapping logs although the older one could not replace it.
+#[test]
+fn truncation_keeps_a_log_that_the_preceding_log_cannot_replace() {
+    let cut = |disk: &Arc<dyn Disk>| logs_to_truncate(disk, Path::new("/log"), Zxid(5), LIMIT).unwrap().0.unwrap();
+    for older in [&[1, 2, 3, 4, 9], &[1, 2, 3, 4, -5]] {
+        assert_eq!(cut(&directory(&[older, &[4, 5, 6]]).1), Path::new("/log/log.4"), "{older:?}");
+    }
+    let ((mem, disk), older) = (directory(&[&[1, 2, 3, 4, 5, 6], &[4, 5, 6]]), Path::new("/log/log.1"));
+    assert_eq!(cut(&disk), older);
+    let mut bytes = mem.contents(older).unwrap();
+    bytes[FILE_HEADER_BYTES + RECORD_HEADER_BYTES + MIN_ENTRY_BYTES + 10] ^= 1;
+    mem.insert_file(older, &bytes);
+    assert_eq!(cut(&disk), Path::new("/log/log.4"));
+}
+
 #[test]
 fn trailing_zeros_are_ignored() {
     let (mut bytes, _) = file();
