@@ -39,7 +39,8 @@ impl CompressedSnapshotChecker {
     }
 
     /// Returns the count with which [`storage::purge`] keeps `wanted` usable snapshots in `dir`. Blocks on file I/O.
-    pub(super) fn retain_count(&self, dir: &Path, wanted: usize) -> Result<usize, storage::Error> {
+    /// Unless `may_read` is set, a compressed snapshot without a cached result counts as unusable.
+    pub(super) fn retain_count(&self, dir: &Path, wanted: usize, may_read: bool) -> Result<usize, storage::Error> {
         let disk = disk();
         self.results().retain(|(path, _), _| disk.len(path).is_ok());
         let files = storage::snapshot_files(disk.as_ref(), dir)?;
@@ -49,7 +50,7 @@ impl CompressedSnapshotChecker {
         let (mut usable, mut damaged) = (0, 0);
         for file in files.iter().rev() {
             if usable < wanted && appears_complete(disk.as_ref(), file)? {
-                if file.compression.is_none() || self.is_intact(file)? {
+                if file.compression.is_none() || self.is_intact(file, may_read)? {
                     usable += 1;
                 } else {
                     damaged += 1;
@@ -59,10 +60,13 @@ impl CompressedSnapshotChecker {
         Ok(wanted + damaged)
     }
 
-    fn is_intact(&self, file: &SnapshotFile) -> Result<bool, storage::Error> {
+    fn is_intact(&self, file: &SnapshotFile, may_read: bool) -> Result<bool, storage::Error> {
         let key = (file.path.clone(), disk().len(&file.path).map_err(storage::Error::io("read", &file.path))?);
         if let Some(is_intact) = self.results().get(&key) {
             return Ok(*is_intact);
+        }
+        if !may_read {
+            return Ok(false);
         }
         let read = SnapshotReader::open(disk().as_ref(), file, self.max_entry_bytes).and_then(|mut reader| {
             while reader.next_item()?.is_some() {}

@@ -292,19 +292,23 @@ impl Snapshotter {
         Ok(())
     }
 
-    /// Purges old snapshots and logs now, if purging is enabled.
+    /// Purges old snapshots and logs now, if purging is enabled. Decompressing a snapshot would stall the disk thread,
+    /// so one that is not yet checked does not count as retained.
     pub(crate) fn purge(&self) {
         if self.purge.is_some() {
-            self.purge_unless(|| false);
+            self.purge_retaining(self.checker.retain_count(&self.snapshot_dir, self.retain, false));
         }
     }
 
     fn purge_unless(&self, is_stopped: impl FnOnce() -> bool) {
         // This can take long, so it runs without the lock, which a sync with the leader needs.
-        let count = self.checker.retain_count(&self.snapshot_dir, self.retain);
-        if is_stopped() {
-            return;
+        let count = self.checker.retain_count(&self.snapshot_dir, self.retain, true);
+        if !is_stopped() {
+            self.purge_retaining(count);
         }
+    }
+
+    fn purge_retaining(&self, count: Result<usize, storage::Error>) {
         let mut version = lock(&self.files);
         let purged = count.and_then(|count| storage::purge(disk().as_ref(), &self.snapshot_dir, &self.log_dir, count));
         *version += u64::from(!purged.as_ref().is_ok_and(Vec::is_empty));
@@ -406,7 +410,7 @@ mod tests {
     }
 
     /// Regression test: a truncated compressed snapshot counted towards `autopurge.snapRetainCount`, so a purge could
-    /// delete every usable snapshot.
+    /// delete every usable snapshot. The check for that must not run on the disk thread, where it would stall writes.
     #[test]
     fn truncated_compressed_snapshots_do_not_count_as_retained() {
         for format in [Compression::Gzip, Compression::Snappy] {
@@ -430,6 +434,8 @@ mod tests {
                 std::fs::write(path(zxid), &intact[..length]).unwrap();
             }
             snapshotter.purge();
+            assert!(path(0).exists(), "the disk thread's purge has read a snapshot");
+            snapshotter.purge_unless(|| false);
             assert_eq!([0, 1, 2, 3].map(|zxid| path(zxid).exists()), [false, true, true, true], "{format:?}");
         }
     }
