@@ -20,6 +20,9 @@ use crate::security::tls::{ReloadingTlsConnector, TlsClientStream};
 
 /// Delay before the next address of a host name is tried in parallel.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
+/// Delay after the first address in one attempt out of four. Without it, a near server that has no quorum would win
+/// every attempt against distant ones. It is below the one-second timeout of a `srvr` probe.
+const LONG_FIRST_ADDRESS_DELAY: Duration = Duration::from_millis(750);
 
 /// A bidirectional byte stream, such as a TLS stream, a Unix socket, or one end of a [`tokio::io::duplex`].
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -139,16 +142,18 @@ async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
     let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     fastrand::shuffle(&mut addresses);
     addresses.sort_by_key(|address| address.is_ipv6() != prefers_ipv6);
-    connect_in_order(addresses, connect).await
+    let first_delay = if fastrand::u8(..4) == 0 { LONG_FIRST_ADDRESS_DELAY } else { NEXT_ADDRESS_DELAY };
+    connect_in_order(addresses, first_delay, connect).await
 }
 
 /// Connects to the first address that accepts. Attempts are staggered and run in parallel, because a host name may
-/// resolve to machines that are down.
+/// resolve to machines that are down. The second attempt starts after `first_delay` at the latest.
 async fn connect_in_order<S, F: Future<Output = io::Result<S>>>(
     addresses: Vec<SocketAddr>,
+    first_delay: Duration,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<S> {
-    let (mut opening, mut untried) = (Vec::new(), addresses.into_iter());
+    let (mut opening, mut untried, mut delay) = (Vec::new(), addresses.into_iter(), first_delay);
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     loop {
         let address = untried.next();
@@ -157,7 +162,8 @@ async fn connect_in_order<S, F: Future<Output = io::Result<S>>>(
         }
         opening.extend(address.map(|address| Box::pin(connect(address))));
         let opened = next_completed(&mut opening);
-        let opened = if untried.len() == 0 { Ok(opened.await) } else { timeout(NEXT_ADDRESS_DELAY, opened).await };
+        let opened = if untried.len() == 0 { Ok(opened.await) } else { timeout(delay, opened).await };
+        delay = NEXT_ADDRESS_DELAY;
         match opened {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => failure = error,
@@ -282,7 +288,8 @@ mod tests {
             ([Some(0), Some(5), Some(1)], Some(2)),
             ([Some(0), Some(0), Some(0)], None),
         ] {
-            let opened = connect_in_order(addresses.clone(), |address| connect(address, delays_ms)).await;
+            let opened =
+                connect_in_order(addresses.clone(), NEXT_ADDRESS_DELAY, |address| connect(address, delays_ms)).await;
             assert_eq!(opened.ok(), first, "{delays_ms:?}");
         }
         assert!(connect_to_any(Vec::new(), |address| connect(address, [None; 3])).await.is_err());
@@ -302,5 +309,22 @@ mod tests {
             ports.insert(opened.await.unwrap());
         }
         assert_eq!(ports.into_iter().collect::<Vec<_>>(), [1, 3, 4], "the resolver prefers IPv4 here");
+    }
+
+    /// Regression test: an address that accepted at once won every attempt against one that needed more than 250 ms. If
+    /// its server had no quorum, the client never connected. The chance that 500 attempts miss one is below 1e-28.
+    #[tokio::test(start_paused = true)]
+    async fn slow_address_wins_some_attempts_against_a_fast_one() {
+        let addresses: Vec<SocketAddr> = [1, 600].into_iter().map(|port: u16| ([10, 0, 0, 1], port).into()).collect();
+        // The port is the time to accept, in milliseconds.
+        let connect = |address: SocketAddr| async move {
+            tokio::time::sleep(Duration::from_millis(u64::from(address.port()))).await;
+            Ok::<_, io::Error>(address.port())
+        };
+        let mut ports = std::collections::BTreeSet::new();
+        for _ in 0..500 {
+            ports.insert(connect_to_any(addresses.clone(), connect).await.unwrap());
+        }
+        assert_eq!(ports.into_iter().collect::<Vec<_>>(), [1, 600]);
     }
 }
