@@ -111,8 +111,11 @@ impl Client {
 
     /// Waits until the server has caught up with the leader.
     ///
-    /// Reads issued after this call see every write that was acknowledged to any client before it. Requests execute in
-    /// call order, so the sync does not have to be awaited first. `path` must be valid, but has no other effect.
+    /// If this call succeeds, reads issued after it see every write that was acknowledged to any client before it.
+    /// `path` must be valid, but has no other effect.
+    ///
+    /// Requests execute in call order, so a read can be issued before the sync is awaited. Check the sync's result
+    /// before using the read's: after a connection loss, the read may succeed on another server that lags.
     pub fn sync(&self, path: &str) -> Call<()> {
         self.path_only(OpCode::Sync, path, |meta, result| meta.decode::<PathRecord>(result).map(|_| ()))
     }
