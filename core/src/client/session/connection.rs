@@ -175,19 +175,24 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Returns how long a host may take to respond once the connection is open.
     pub(super) fn handshake_timeout(&self) -> Duration {
         let hosts = self.hosts.count();
+        let is_known = self.id != 0 && self.is_global;
+        let growth = 2_u32.pow((self.handshake_timeouts / hosts).min(6));
         if hosts == 1 {
-            return self.timeout.clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
+            // One host may stand for several servers, through DNS or a load balancer. Starting at a twelfth lets three
+            // attempts begin in the third of the session timeout that remains after a read timeout.
+            let first = if is_known && self.connections > 0 { self.timeout / 12 } else { self.timeout };
+            let max = self.timeout.clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
+            return max.min(first.max(MIN_HANDSHAKE_TIMEOUT) * growth);
         }
         // After a read timeout, a third of the session timeout remains, so one handshake must not take longer than
         // that.
         let max = (self.timeout / hosts.max(3)).clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
-        let is_known = self.id != 0 && self.is_global;
         let first = if is_known {
             RECONNECT_HANDSHAKE_BUDGET / (hosts.saturating_sub(1) / 2).max(1)
         } else {
             NEW_SESSION_HANDSHAKE_TIMEOUT
         };
-        max.min(first * 2_u32.pow((self.handshake_timeouts / hosts).min(6)))
+        max.min(first * growth)
     }
 
     /// Handles the server's response to the connect request.

@@ -104,6 +104,22 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
     }
 }
 
+/// Regression test: with one host name for several servers, a handshake with a hung server could take the whole session
+/// timeout, so the session expired before another server was tried.
+#[test]
+fn single_host_is_retried_before_the_session_expires() {
+    let mut harness = SessionHarness::connected(1);
+    // The read timeout leaves a third of the session timeout.
+    let connects = simulate(&mut harness, &[HostBehavior::Hangs], TIMEOUT);
+    assert_eq!(connects, 3);
+    // A server that is only slow still gets the whole session timeout in the end.
+    simulate(&mut harness, &[HostBehavior::Hangs], TIMEOUT * 2);
+    harness.advance_until_connecting();
+    harness.open();
+    harness.advance(TIMEOUT - SECOND);
+    assert_eq!(harness.log(), Vec::<String>::new());
+}
+
 /// Ten thousand reconnecting clients must not overload servers that are restarting.
 #[test]
 fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
@@ -241,7 +257,8 @@ fn early_expiry_is_distinguished_from_a_timeout() {
         let mut harness = SessionHarness::connected(1);
         harness.fail_connection();
         simulate(&mut harness, &[HostBehavior::Refuses], away);
-        simulate(&mut harness, &[HostBehavior::Hangs], SECOND);
+        harness.advance_until_connecting();
+        harness.open();
         harness.grant(Duration::ZERO, false);
         assert_eq!((harness.state(), harness.session.snapshot().expired_early), (SessionState::Expired, is_early));
     }
