@@ -73,7 +73,7 @@ impl ClientBuilder {
     ///
     /// Each attempt resolves the host name again. If the name has several addresses, they are tried in random order.
     /// The next address is tried in parallel after 250 ms, and the first to accept is used, even if that server has no
-    /// quorum. In one attempt out of four, the first address gets 750 ms, so that distant servers are reached too. If a
+    /// quorum. The address of the previous connection is tried last, once the others have failed or had 700 ms. If a
     /// server can take longer than that to accept, list the servers separately instead of under one name.
     ///
     /// The chroot appears once, after the last host. If it does not exist, the client [reports

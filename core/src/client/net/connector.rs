@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::{TcpStream, lookup_host};
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout};
 
 use super::login::{SaslExchange, SaslMechanism};
 use crate::wire::HostPort;
@@ -20,9 +20,9 @@ use crate::security::tls::{ReloadingTlsConnector, TlsClientStream};
 
 /// Delay before the next address of a host name is tried in parallel.
 const NEXT_ADDRESS_DELAY: Duration = Duration::from_millis(250);
-/// Delay after the first address in one attempt out of four. Without it, a near server that has no quorum would win
-/// every attempt against distant ones. It is below the one-second timeout of a `srvr` probe.
-const LONG_FIRST_ADDRESS_DELAY: Duration = Duration::from_millis(750);
+/// Head start of the other addresses over the previous connection's address. Without it, a near server that has no
+/// quorum would win every attempt against distant ones. It is below the one-second timeout of a `srvr` probe.
+const PREVIOUS_ADDRESS_DELAY: Duration = Duration::from_millis(700);
 
 /// A bidirectional byte stream, such as a TLS stream, a Unix socket, or one end of a [`tokio::io::duplex`].
 pub trait Duplex: AsyncRead + AsyncWrite + Send + Unpin {}
@@ -56,6 +56,9 @@ pub(crate) struct ServerConnector {
     pub(crate) tls: Option<ReloadingTlsConnector>,
     /// SASL mechanism to authenticate with on each connection.
     pub(crate) login: Option<Arc<dyn SaslMechanism>>,
+    /// Address of the session's latest connection. It is tried last, because a new connection normally means that this
+    /// server has failed.
+    pub(crate) previous: Option<SocketAddr>,
 }
 
 /// A newly opened stream and the SASL exchange to run on it, if any.
@@ -120,7 +123,7 @@ impl ServerConnector {
                 // Resolver errors have no distinct `ErrorKind`, so mark them as `NotFound`.
                 let addresses: Vec<_> =
                     found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?.collect();
-                let stream = connect_to_any(addresses, TcpStream::connect).await?;
+                let stream = connect_to_any(addresses, self.previous, TcpStream::connect).await?;
                 // The client batches requests itself, so Nagle's algorithm would only add latency.
                 stream.set_nodelay(true)?;
                 Ok(ClientStream::Tcp(stream))
@@ -130,30 +133,32 @@ impl ServerConnector {
     }
 }
 
-/// Connects to a random address of a host name, preferring the address family that the resolver listed first.
+/// Connects to a random address of a host name, preferring the address family that the resolver listed first. Within
+/// its family, `previous` is tried last.
 ///
 /// One name may stand for a whole ensemble, and a server without a quorum still accepts connections. In a fixed order,
 /// every attempt would go to that server. ZooKeeper's `StaticHostProvider` also picks at random.
 #[expect(clippy::disallowed_methods, reason = "simulations use a custom transport, which does not get here")]
 async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
     mut addresses: Vec<SocketAddr>,
+    previous: Option<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<S> {
     let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
     fastrand::shuffle(&mut addresses);
-    addresses.sort_by_key(|address| address.is_ipv6() != prefers_ipv6);
-    let first_delay = if fastrand::u8(..4) == 0 { LONG_FIRST_ADDRESS_DELAY } else { NEXT_ADDRESS_DELAY };
-    connect_in_order(addresses, first_delay, connect).await
+    addresses.sort_by_key(|address| (address.is_ipv6() != prefers_ipv6, Some(*address) == previous));
+    // A previous address of the other family suggests that the preferred family is unreachable, so do not delay it.
+    connect_in_order(addresses, previous.filter(|address| address.is_ipv6() == prefers_ipv6), connect).await
 }
 
 /// Connects to the first address that accepts. Attempts are staggered and run in parallel, because a host name may
-/// resolve to machines that are down. The second attempt starts after `first_delay` at the latest.
+/// resolve to machines that are down. The addresses before `previous` get a longer head start.
 async fn connect_in_order<S, F: Future<Output = io::Result<S>>>(
     addresses: Vec<SocketAddr>,
-    first_delay: Duration,
+    previous: Option<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<S> {
-    let (mut opening, mut untried, mut delay) = (Vec::new(), addresses.into_iter(), first_delay);
+    let (mut opening, mut untried, began) = (Vec::new(), addresses.into_iter(), Instant::now());
     let mut failure = io::Error::new(io::ErrorKind::NotFound, "the name has no address");
     loop {
         let address = untried.next();
@@ -162,8 +167,13 @@ async fn connect_in_order<S, F: Future<Output = io::Result<S>>>(
         }
         opening.extend(address.map(|address| Box::pin(connect(address))));
         let opened = next_completed(&mut opening);
-        let opened = if untried.len() == 0 { Ok(opened.await) } else { timeout(delay, opened).await };
-        delay = NEXT_ADDRESS_DELAY;
+        let opened = match untried.as_slice().first().copied() {
+            None => Ok(opened.await),
+            next if next == previous => {
+                timeout(PREVIOUS_ADDRESS_DELAY.saturating_sub(began.elapsed()).max(NEXT_ADDRESS_DELAY), opened).await
+            }
+            Some(_) => timeout(NEXT_ADDRESS_DELAY, opened).await,
+        };
         match opened {
             Ok(Ok(stream)) => return Ok(stream),
             Ok(Err(error)) => failure = error,
@@ -288,11 +298,10 @@ mod tests {
             ([Some(0), Some(5), Some(1)], Some(2)),
             ([Some(0), Some(0), Some(0)], None),
         ] {
-            let opened =
-                connect_in_order(addresses.clone(), NEXT_ADDRESS_DELAY, |address| connect(address, delays_ms)).await;
+            let opened = connect_in_order(addresses.clone(), None, |address| connect(address, delays_ms)).await;
             assert_eq!(opened.ok(), first, "{delays_ms:?}");
         }
-        assert!(connect_to_any(Vec::new(), |address| connect(address, [None; 3])).await.is_err());
+        assert!(connect_to_any(Vec::new(), None, |address| connect(address, [None; 3])).await.is_err());
     }
 
     /// Regression test: every attempt went to the first address of a host name. If that server accepted connections but
@@ -305,26 +314,25 @@ mod tests {
             .collect();
         let mut ports = std::collections::BTreeSet::new();
         for _ in 0..200 {
-            let opened = connect_to_any(addresses.clone(), |address| std::future::ready(Ok(address.port())));
+            let opened = connect_to_any(addresses.clone(), None, |address| std::future::ready(Ok(address.port())));
             ports.insert(opened.await.unwrap());
         }
         assert_eq!(ports.into_iter().collect::<Vec<_>>(), [1, 3, 4], "the resolver prefers IPv4 here");
     }
 
-    /// Regression test: an address that accepted at once won every attempt against one that needed more than 250 ms. If
-    /// its server had no quorum, the client never connected. The chance that 500 attempts miss one is below 1e-28.
+    /// Regression test: a server that accepted connections but hung or had no quorum could be chosen again and again.
+    /// It won every attempt against servers that needed more than 250 ms to accept.
     #[tokio::test(start_paused = true)]
-    async fn slow_address_wins_some_attempts_against_a_fast_one() {
-        let addresses: Vec<SocketAddr> = [1, 600].into_iter().map(|port: u16| ([10, 0, 0, 1], port).into()).collect();
+    async fn previous_address_wins_only_if_no_other_accepts() {
+        let address = |port: u16| SocketAddr::from(([10, 0, 0, 1], port));
         // The port is the time to accept, in milliseconds.
         let connect = |address: SocketAddr| async move {
             tokio::time::sleep(Duration::from_millis(u64::from(address.port()))).await;
             Ok::<_, io::Error>(address.port())
         };
-        let mut ports = std::collections::BTreeSet::new();
-        for _ in 0..500 {
-            ports.insert(connect_to_any(addresses.clone(), connect).await.unwrap());
+        for (other, winner) in [(2, 2), (600, 600), (60_000, 1)].repeat(20) {
+            let opened = connect_to_any(vec![address(1), address(other)], Some(address(1)), connect).await;
+            assert_eq!(opened.unwrap(), winner);
         }
-        assert_eq!(ports.into_iter().collect::<Vec<_>>(), [1, 600]);
     }
 }

@@ -359,6 +359,7 @@ impl SessionDriver {
             SessionIoEvent::Connected(host, (stream, sasl_exchange)) => {
                 self.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&host.host);
                 self.server = stream.peer();
+                self.connector.previous = self.server;
                 let previous = std::mem::replace(&mut self.stream_state, ClientStreamState::Open(stream));
                 if let ClientStreamState::Down(mut attempts) = previous {
                     // If this host hangs, each further attempt to it would cost another handshake timeout.
