@@ -203,11 +203,12 @@ const LOGIN_REQUIRED: &str = "a server connected without authenticating, but quo
 /// Fails if `input` starts with an unexpected SASL login, which would otherwise be misreported as an oversized or
 /// unknown packet.
 pub(super) fn reject_unexpected_login(input: &[u8]) -> io::Result<()> {
-    if input.starts_with(&QUORUM_AUTH_MAGIC) { Err(io::Error::other(SASL_DISABLED)) } else { Ok(()) }
+    if input.starts_with(&QUORUM_AUTH_MAGIC) { Err(io::Error::other(UNEXPECTED_LOGIN)) } else { Ok(()) }
 }
 
-const SASL_DISABLED: &str = "another member tried to authenticate, but SASL is disabled here: set \
-    quorum.auth.enableSasl=true on all members before quorum.auth.learnerRequireSasl on any";
+const UNEXPECTED_LOGIN: &str = "another member tried to authenticate, but either SASL is disabled here (set \
+    quorum.auth.enableSasl=true on all members before quorum.auth.learnerRequireSasl on any), or its login started \
+    over a second late while quorum.auth.serverRequireSasl is off (it will retry)";
 
 /// Returns true if the stream starts with a SASL login. Other data, or the end of the stream, is left for the next
 /// reader.

@@ -152,3 +152,11 @@ async fn login_wire_format_matches_zookeeper() {
         assert!(challenge.ends_with("\",charset=utf-8,algorithm=md5-sess"), "{challenge}");
     }
 }
+
+/// Regression test: an optional login that started over a second late was blamed on `quorum.auth.enableSasl` alone,
+/// although that setting was on.
+#[test]
+fn unexpected_login_may_be_a_late_one() {
+    let error = crate::server::quorum::login::reject_unexpected_login(&QUORUM_AUTH_MAGIC).unwrap_err().to_string();
+    assert!(error.contains("enableSasl") && error.contains("late"), "{error}");
+}
