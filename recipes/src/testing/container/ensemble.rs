@@ -173,7 +173,8 @@ impl DockerEnsemble {
 
     /// Replaces a member with a new container of `image` on the same data, as one step of a rolling upgrade.
     ///
-    /// Does not wait until the member serves clients.
+    /// The new container is neither disconnected nor in the `side` of a partition, even if the old one was. With a
+    /// `disk_size`, the data is lost. Does not wait until the member serves clients.
     pub async fn replace(&mut self, id: ServerId, image: &MenagerieImage) -> Result {
         self.stop_member(id).await?;
         let DockerEnsembleMember { port, volume, .. } = self.member(id)?;
@@ -191,6 +192,8 @@ impl DockerEnsemble {
     }
 
     /// Disconnects a member from its peers and from clients until [`DockerEnsemble::heal`] is called.
+    ///
+    /// [`DockerEnsemble::partition`] and [`DockerEnsemble::change_addresses`] also reconnect it, so call them first.
     pub async fn disconnect(&self, id: ServerId) -> Result {
         self.engine.attach(self.container(id)?.id(), &[]).await
     }
