@@ -68,8 +68,8 @@ impl ClientBuilder {
     /// quickly. If a connection attempt has not completed after 750 ms divided by the number of hosts (at least 100
     /// ms), the client tries the next host in parallel. If there are other hosts to try, a server that accepts the
     /// connection gets up to 800 ms to complete the handshake, or up to 3 s for a new session. A single host may stand
-    /// for several servers, so on a reconnect it gets a twelfth of the session timeout (500 ms to 10 s). These
-    /// handshake timeouts grow when all servers are slow.
+    /// for several servers, so on a reconnect it gets a quarter of the session's remaining time (500 ms to 10 s).
+    /// These handshake timeouts grow when all servers are slow.
     ///
     /// Each attempt resolves the host name again. If the name has several addresses, they are tried in random order.
     /// The next address is tried in parallel after 250 ms, and the first to accept is used, even if that server has no

@@ -133,7 +133,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             self.attempts = 0;
         }
         if let ConnectionState::Up { last_received, .. } = self.connection_state {
-            self.outage = Some(OutageState::since(last_received, self.timeout));
+            self.outage = Some(OutageState::since(last_received, now, self.timeout));
         }
         // Leave `Up` first, so that the calls below queue no requests for the lost connection.
         self.connection_state = ConnectionState::Waiting { until: now };
@@ -178,9 +178,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         let is_known = self.id != 0 && self.is_global;
         let growth = 2_u32.pow((self.handshake_timeouts / hosts).min(6));
         if hosts == 1 {
-            // One host may stand for several servers, through DNS or a load balancer. Starting at a twelfth lets three
-            // attempts begin in the third of the session timeout that remains after a read timeout.
-            let first = if is_known && self.connections > 0 { self.timeout / 12 } else { self.timeout };
+            // One host may stand for several servers, through DNS or a load balancer. Starting at a quarter of the
+            // remaining time lets three attempts begin before the session expires.
+            let outage = self.outage.as_ref().filter(|_| is_known && self.connections > 0);
+            let first = outage.map_or(self.timeout, |outage| outage.time_left / 4);
             let max = self.timeout.clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
             return max.min(first.max(MIN_HANDSHAKE_TIMEOUT) * growth);
         }

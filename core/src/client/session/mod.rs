@@ -282,7 +282,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             attempts: 0,
             round_began: now,
             handshake_timeouts: 0,
-            outage: Some(OutageState::since(now, session_timeout)),
+            outage: Some(OutageState::since(now, now, session_timeout)),
             expired_early: false,
             backoff: backoff(seed, session_timeout),
             pending: ClientRequestQueue::new(),

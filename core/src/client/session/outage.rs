@@ -17,6 +17,8 @@ const PROBE_AFTER: Duration = Duration::from_secs(2);
 #[derive(Debug)]
 pub(super) struct OutageState {
     began: ClientSessionElapsedTime,
+    /// The part of the session timeout that remained when the outage was noticed.
+    pub(super) time_left: Duration,
     warnings: WarningBackoff,
     /// When the next round of `srvr` probes starts.
     probe_at: ClientSessionElapsedTime,
@@ -25,10 +27,11 @@ pub(super) struct OutageState {
 }
 
 impl OutageState {
-    /// Creates the state for an outage that started at `began`.
-    pub(super) fn since(began: ClientSessionElapsedTime, timeout: Duration) -> Self {
+    /// Creates the state for an outage that started at `began` and is noticed at `now`.
+    pub(super) fn since(began: ClientSessionElapsedTime, now: ClientSessionElapsedTime, timeout: Duration) -> Self {
         let probe_at = began + PROBE_AFTER.min(timeout / 2);
-        OutageState { began, warnings: WarningBackoff::new(timeout), probe_at, to_probe: Vec::new() }
+        let time_left = (began + timeout).saturating_sub(now);
+        OutageState { began, time_left, warnings: WarningBackoff::new(timeout), probe_at, to_probe: Vec::new() }
     }
 
     pub(super) fn began(&self) -> ClientSessionElapsedTime {
