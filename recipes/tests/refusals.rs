@@ -179,6 +179,21 @@ async fn partition_member_fails_if_its_release_is_refused() -> TestResult {
     Ok(())
 }
 
+/// Regression test: `leave` and `run_until` reported success although the release of an item was refused, so that no
+/// other member could acquire that item.
+#[tokio::test]
+async fn partition_leave_reports_a_refused_release() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, path) = (service.client().await?, service.path("shards"));
+    let mut shares = Partitioner::join(&path, "a", ["red"]).on(&client).rebalance_delay(Duration::ZERO).await?;
+    let share = soon("a share arrives", shares.next()).await?.ok_or("the stream ended")??;
+    service.set_permissions(&format!("{path}/items/red"), "crwa").await?;
+    let work = async move { share.recalled().await };
+    let (left, ()) = soon("the member leaves", futures_util::future::join(shares.leave(), work)).await?;
+    assert!(matches!(&left, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{left:?}");
+    Ok(())
+}
+
 /// Regression test: a deposed master that could not delete `/master` rejoined the election, and waited forever for the
 /// deletion of its own znode.
 #[tokio::test]

@@ -86,10 +86,14 @@ impl PartitionItemTasks {
         }));
     }
 
-    /// Recalls all items and waits for their tasks to finish.
-    async fn recall_all(&mut self) {
+    /// Recalls all items and waits for their tasks to finish. Fails if the server rejects the release of an item.
+    async fn recall_all(&mut self) -> Result<(), Error> {
         self.set_assigned(BTreeSet::new());
-        while self.running.next().await.is_some() {}
+        let mut refusal = None;
+        while let Some((_, outcome)) = self.running.next().await {
+            refusal = refusal.or(outcome.err().filter(|error| !is_loss(error)));
+        }
+        refusal.map_or(Ok(()), Err)
     }
 }
 
@@ -138,8 +142,8 @@ impl PartitionMemberTask {
     /// Deletes the member's znode and recalls its shares. The other members get each item as soon as it is released.
     async fn leave(mut self) -> Result<(), Error> {
         self.publish_no_items();
-        let (left, ()) = join(self.node.remove(), self.item_tasks.recall_all()).await;
-        left
+        let (left, released) = join(self.node.remove(), self.item_tasks.recall_all()).await;
+        left.and(released)
     }
 
     /// Clears the published items at the end of the membership, because the receivers can outlive it.

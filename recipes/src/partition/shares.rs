@@ -177,8 +177,8 @@ impl PartitionShareStream {
     /// znode is deleted and every share has been released, or revoked because `release_within` elapsed.
     ///
     /// # Errors
-    /// - [`Error::Client`] if the server rejects the deletion of the member's znode. After `NOAUTH`, it is retried
-    ///   in the background.
+    /// - [`Error::Client`] if the server rejects the deletion of the member's znode or of an item's lock znode. After
+    ///   `NOAUTH`, the deletion is retried in the background.
     /// - The error that ended the membership, if it had already failed.
     ///
     /// # Cancel safety
