@@ -341,3 +341,19 @@ async fn task_has_linked_spans_and_metrics() -> TestResult {
     assert_eq!([&run["link"], &run["follows"], &run["trace"]], [&submit["link"][..], "task.submit", "00-abc-01"]);
     Ok(())
 }
+
+/// Regression test: the gauges of a former master kept their last values, so its process reported a backlog forever.
+#[tokio::test]
+async fn former_master_resets_its_backlog_gauges() -> TestResult {
+    let subscriber = RecordingSubscriber::default();
+    let _guard = set_subscriber(subscriber.clone());
+    let cluster = MasterWorkerFixture::start().await?;
+    let master = cluster.master("m1").await?;
+    cluster.tasks().await?.submit_raw("echo", "").await?;
+    let backlog = async || Ok(subscriber.values("gauge.menagerie_recipes.task_backlog").pop());
+    eventually("the backlog is reported", backlog, |last| last.as_deref() == Some("1")).await?;
+    master.shut_down().await?;
+    assert_eq!(subscriber.values("gauge.menagerie_recipes.task_backlog").pop().as_deref(), Some("0"));
+    assert_eq!(subscriber.values("gauge.menagerie_recipes.task_age_seconds").pop().as_deref(), Some("0.0"));
+    Ok(())
+}

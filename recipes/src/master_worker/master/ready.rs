@@ -104,6 +104,15 @@ impl ReadyTaskQueues {
     }
 }
 
+impl Drop for ReadyTaskQueues {
+    /// Resets the backlog metrics at the end of the master's term, because a gauge keeps its last value.
+    fn drop(&mut self) {
+        for kind in self.kinds() {
+            metrics::task_backlog(kind, 0, Duration::ZERO);
+        }
+    }
+}
+
 /// Returns the earliest ready time among the first tasks of each priority.
 fn oldest_head(queue: &UnassignedTaskQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
