@@ -13,7 +13,7 @@ use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
-use menagerie_recipes::election::CandidateRole;
+use menagerie_recipes::election::{CandidateRole, LeaderContext};
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{Counter, Election, Error, Group, Lock, Partitioner, PersistentNodeStatus, Queue, Topic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -208,6 +208,47 @@ async fn deposed_master_fails_if_its_release_is_refused() -> TestResult {
     let _task = tasks.submit_raw("echo", "").await?;
     let refused = soon("the master returns", &mut master.run).await??;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    Ok(())
+}
+
+/// Regression test: a worker and a master reported a clean shutdown although their znodes remained and blocked their
+/// successors.
+#[tokio::test]
+async fn worker_and_master_shutdown_reports_a_refused_release() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (mut master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    master.joined(1).await?;
+    worker.registered().await?;
+    cluster.set_permissions("workers", "crwa").await?;
+    cluster.set_permissions("", "crwa").await?;
+    worker.request_shutdown();
+    let drained = soon("the worker returns", &mut worker.run).await??;
+    master.request_shutdown();
+    let resigned = soon("the master returns", &mut master.run).await??;
+    for ended in [drained, resigned] {
+        assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
+    }
+    Ok(())
+}
+
+/// Regression test: a leader reported a clean shutdown although its znode remained and blocked the other candidates.
+#[tokio::test]
+async fn election_shutdown_reports_a_refused_release() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, path) = (service.client().await?, service.path("leader"));
+    service.create_znode(&path).await?;
+    service.set_permissions(&path, "crwa").await?;
+    let work = |leader: LeaderContext| async move {
+        leader.shutdown_requested().await;
+        ControlFlow::<()>::Continue(())
+    };
+    let run = Election::run(&path, "host-1", work).on(&client);
+    let mut role = run.role();
+    let elected = async move {
+        drop(role.wait_for(|role| matches!(role, CandidateRole::Leader { .. })).await);
+    };
+    let ended = soon("the run ends", Box::pin(run.until(elected))).await?;
+    assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
     Ok(())
 }
 

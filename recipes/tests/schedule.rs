@@ -283,6 +283,22 @@ async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a runner reported a clean shutdown although its znode remained, so that no other runner took over.
+#[tokio::test]
+async fn runner_shutdown_reports_a_refused_release() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule).await?;
+    hourly.runners.shutdown().await;
+    let (stop, stopped) = oneshot::channel::<()>();
+    hourly.add_runner(async move { stopped.await.unwrap_or(()) });
+    let (_tick, finish) = hourly.run_at(HOUR).await?;
+    service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
+    drop((stop, finish));
+    let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;
+    assert!(matches!(&ended, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{ended:?}");
+    Ok(())
+}
+
 /// Regression test: after a long outage, a runner that was asked to shut down first counted every missed tick.
 #[tokio::test]
 async fn shutdown_does_not_wait_until_a_long_outage_is_counted() -> TestResult {

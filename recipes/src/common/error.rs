@@ -233,6 +233,11 @@ impl Error {
         }
     }
 
+    /// Returns `true` if a request failed although its session continues. After a release, the znode then still exists.
+    pub(crate) fn is_rejection(&self) -> bool {
+        matches!(self, Error::Client(source) if !is_session_over(source))
+    }
+
     /// Creates the error for a lost hold or wait queue entry at `path`. Session expiry maps to `Error::SessionExpired`.
     pub(crate) fn lost(path: impl Into<String>, loss: LossReason) -> Self {
         match loss {

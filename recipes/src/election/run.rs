@@ -276,7 +276,7 @@ where
         set_role(CandidateRole::Absent);
         match leadership.resign().await {
             // The znode still exists, so another campaign would wait behind it, possibly forever.
-            Err(error @ Error::Client(_)) if done.is_continue() && !shutdown.is_requested() => return Err(error),
+            Err(error) if error.is_rejection() && done.is_continue() => return Err(error),
             Err(error) => debug!(%error, "resignation failed"),
             Ok(()) => {}
         }

@@ -129,7 +129,7 @@ impl Schedule {
         }
         match released.await {
             // The znode still exists, so another campaign would wait behind it, possibly forever.
-            Err(error @ Error::Client(_)) if was_disconnected && !shutdown.is_requested() => return Err(error),
+            Err(error) if error.is_rejection() && (was_disconnected || ended.is_ok()) => return Err(error),
             Err(error) => debug!(path = self.path, %error, "cannot release the schedule's leadership"),
             Ok(()) => {}
         }

@@ -121,7 +121,7 @@ impl Master {
     /// # Errors
     /// Fails if the name or the root is invalid, if the client has ended, or if the master cannot determine the current
     /// assignments, for example because an ACL prevents it from reading a worker's inbox. Also fails if the server
-    /// rejects the deletion of a deposed master's znode.
+    /// rejects the deletion of the master's znode at the end of a term.
     ///
     /// # Cancel safety
     /// Dropping the future resigns, and removes the master's znode and watches.
@@ -181,7 +181,7 @@ impl Master {
         match flush(shutdown, won.held.release()).await {
             Some(Err(error)) if error.is_session_over() && !shutdown.is_requested() => Err(error),
             // The znode still exists, so another election would wait for it until the session ends.
-            Some(Err(error @ Error::Client(_))) if !shutdown.is_requested() => Err(error),
+            Some(Err(error)) if error.is_rejection() => Err(error),
             _ => end,
         }
     }

@@ -285,6 +285,8 @@ impl Worker {
         let _remove_inbox = end.is_ok().then(|| client.delete(&paths.inbox(&self.name), Version::Any));
         match flush(shutdown, held.release()).await {
             Some(Err(error)) if error.is_session_over() => Err(error),
+            // The znode still exists, so another worker with this name would wait for it until the session ends.
+            Some(Err(error)) if error.is_rejection() && end.is_ok() => Err(error),
             _ => end,
         }
     }
