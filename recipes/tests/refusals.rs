@@ -14,6 +14,7 @@ use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::{CandidateRole, LeaderContext};
+use menagerie_recipes::master_worker::{Master, TaskClient};
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{Counter, Election, Error, Group, Lock, Partitioner, PersistentNodeStatus, Queue, Topic};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -336,7 +337,7 @@ async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestR
             [&[0; 4][..], &60_000_i32.to_be_bytes(), &1_i64.to_be_bytes(), &[0, 0, 0, 16], &[0; 16], &[1]].concat()
         } else {
             let is = |op: &OpCode| frame[4..8] == op.code().to_be_bytes();
-            let is_read = [OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2].iter().any(is);
+            let is_read = [OpCode::Exists, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2].iter().any(is);
             let has_no_error = [OpCode::Sync, OpCode::AddWatch].iter().any(is);
             let error = if is_read { ErrorCode::NoNode } else { ErrorCode::NotReadOnly };
             let code = if has_no_error { 0 } else { error.code() };
@@ -348,6 +349,7 @@ async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestR
 }
 
 /// Regression test: recipes repeated a write that a read-only server refused 50 times a second, or without any pause.
+/// That included the start of a master and the submit of a task.
 #[tokio::test]
 async fn recipes_back_off_on_a_read_only_server() -> TestResult {
     let count_requests = async |recipe| {
@@ -360,6 +362,8 @@ async fn recipes_back_off_on_a_read_only_server() -> TestResult {
                     .await
                     .is_err(),
                 "counter" => timeout(WINDOW, Counter::at("/a").on(&client).add(1)).await.is_err(),
+                "master" => timeout(WINDOW, Box::pin(Master::new().on(&client).run())).await.is_err(),
+                "submit" => timeout(WINDOW, TaskClient::new().on(&client).submit_raw("echo", "")).await.is_err(),
                 _ => timeout(WINDOW, Lock::acquire("/a").on(&client)).await.is_err(),
             };
             assert!(is_waiting, "{recipe}");
@@ -370,7 +374,8 @@ async fn recipes_back_off_on_a_read_only_server() -> TestResult {
             counted = work => counted,
         }
     };
-    let counts = futures_util::future::try_join_all(["topic", "counter", "lock"].map(count_requests)).await?;
+    let recipes = ["topic", "counter", "master", "submit", "lock"];
+    let counts = futures_util::future::try_join_all(recipes.map(count_requests)).await?;
     assert!(counts.iter().all(|(_, requests)| *requests <= 15), "{counts:?}");
     Ok(())
 }

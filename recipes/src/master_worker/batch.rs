@@ -5,10 +5,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error, MultiBuilder, MultiOpOutcome, MultiReadOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, Stat};
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::common::error::is_session_over;
-use crate::common::retry::{RETRY_DELAY, until_answered};
+use crate::common::retry::{pause_after, until_answered};
 
 /// The maximum number of items in one multi. An item is the list of operations for one task.
 pub(super) const MAX_WRITE_ITEMS: usize = 256;
@@ -182,7 +182,7 @@ impl AdaptiveMultiSender {
             return Ok(self.locate_rejection(index, prefix.len(), items, error));
         }
         if error.is_retryable() {
-            sleep(RETRY_DELAY).await;
+            pause_after(&error).await;
             return Ok(TaskBatchOutcome::Retry);
         }
         match items.len() {
@@ -284,7 +284,7 @@ impl ZnodeBatchReader {
                 Err(error) => error,
             };
             if error.is_retryable() {
-                sleep(RETRY_DELAY).await;
+                pause_after(&error).await;
             } else if is_session_over(&error) || paths.len() == 1 {
                 return Err(error);
             }

@@ -6,7 +6,7 @@ use menagerie_core::client::{self, Client};
 use menagerie_core::wire::path::join;
 use uuid::Uuid;
 
-use crate::common::retry::RETRY_DELAY;
+use crate::common::retry::pause_after;
 use crate::reliable_write::parents::{self, ParentPolicy};
 
 /// The name prefix of task znodes.
@@ -85,7 +85,7 @@ impl MasterWorkerPaths {
 pub(super) async fn ensure_directory(client: &Client, directory: &str) -> Result<(), client::Error> {
     loop {
         match parents::ensure(client, directory, ParentPolicy::Persistent).await {
-            Err(error) if error.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
+            Err(error) if error.is_retryable() => pause_after(&error).await,
             outcome => return outcome,
         }
     }

@@ -25,7 +25,7 @@ use super::event::{MasterEvent, MasterWorkerEventCallback};
 use super::paths::MasterWorkerPaths;
 use super::record::{MAX_DURATION, check_word, default_name};
 use crate::common::error::{Error, LossReason};
-use crate::common::retry::{Backoff, RETRY_DELAY, until_answered};
+use crate::common::retry::{Backoff, pause_after, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::flush;
@@ -237,7 +237,7 @@ async fn read_election(
         }
         // A version check treats -1 as "any version", so write again to advance the version to 0.
         match client.set_data(&paths.assign, data, Version::Is(-1)).await {
-            Err(error) if error.is_retryable() => tokio::time::sleep(RETRY_DELAY).await,
+            Err(error) if error.is_retryable() => pause_after(&error).await,
             Err(error) if !error.is_bad_version() && !error.may_have_applied() => return Err(error.into()),
             _ => {}
         }

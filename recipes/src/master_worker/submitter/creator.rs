@@ -8,12 +8,12 @@ use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiOpOutcome};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
-use tokio::time::{Instant, sleep, timeout};
+use tokio::time::{Instant, timeout};
 
 use super::receipt::{self, LostMultiOutcome, UsedSubmitReceipts};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
-use crate::common::retry::{RETRY_DELAY, until_answered};
+use crate::common::retry::{pause_after, until_answered};
 use crate::master_worker::batch::{AdaptiveMultiSender, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
@@ -219,7 +219,7 @@ impl<'a> TaskCreator<'a> {
                 Err(error) if error.is_no_node() => self.paths.ensure(self.client).await?,
                 Err(error) if error.is_retryable() => {
                     self.receipts.add(path);
-                    sleep(RETRY_DELAY).await;
+                    pause_after(&error).await;
                 }
                 Err(error) => return Err(error),
             }
