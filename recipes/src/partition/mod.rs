@@ -34,6 +34,8 @@
 //! - If a member is only disconnected, it gets the same items again, with the same fencing tokens, after it releases
 //!   the shares that were reported as lost.
 //! - A holder that is slow to release an item does not delay the handover of other items.
+//! - A member that may not read another member's znode fails with `NOAUTH`. It cannot know that member's weight, and a
+//!   guess could leave items without a holder. Give all members ACLs that let them read each other's znodes.
 //!
 //! # Fencing
 //!
