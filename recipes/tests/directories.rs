@@ -186,3 +186,47 @@ async fn recipe_znodes_get_the_clients_acl() -> TestResult {
     assert_eq!(code, Some(ErrorCode::NoAuth));
     Ok(())
 }
+
+/// Regression test: at the path `/`, a topic and a queue with the native or Kazoo layout built invalid paths such as
+/// `//messages`.
+#[tokio::test]
+async fn recipes_work_at_the_root_of_a_chroot() -> TestResult {
+    let service = TestService::start().await?;
+    let tenants = service.path("tenants");
+    service.create_znode(&tenants).await?;
+    let tenants = service.client().await?.chroot(&tenants)?;
+    let recipes = ["lock", "rw", "semaphore", "election", "group", "sequence", "topic", "native", "kazoo", "curator"];
+    for recipe in recipes {
+        let chroot = format!("/{recipe}");
+        tenants.create(&chroot, "", CreateMode::Persistent).await?;
+        let client = tenants.chroot(&chroot)?;
+        soon(recipe, Box::pin(use_at_root(recipe, &client))).await?.map_err(|error| format!("{recipe}: {error}"))?;
+    }
+    Ok(())
+}
+
+async fn use_at_root(recipe: &str, client: &Client) -> TestResult {
+    match recipe {
+        "lock" => Lock::acquire("/").on(client).await?.release().await?,
+        "rw" => RwLock::read("/").on(client).await?.release().await?,
+        "semaphore" => drop(Semaphore::at("/", SemaphoreLimit::Fixed(2)).on(client).acquire_many(2).await?),
+        "election" => drop(Election::campaign("/", "host-1").on(client).await?),
+        "group" => drop(Group::join("/", "host-1").on(client).await?),
+        "sequence" => assert_eq!(Sequence::next("/").on(client).await?.number, 0),
+        "topic" => {
+            let topic = Topic::<u32>::at("/").on(client);
+            topic.publish(&1).await?;
+            assert_eq!(topic.len().await?, 1);
+        }
+        "native" => use_queue_at_root(QueueLayout::Native, client).await?,
+        "kazoo" => use_queue_at_root(QueueLayout::Kazoo, client).await?,
+        _ => use_queue_at_root(QueueLayout::Curator, client).await?,
+    }
+    Ok(())
+}
+
+async fn use_queue_at_root(layout: QueueLayout, client: &Client) -> TestResult {
+    let queue = Queue::<String>::at("/").on(client).layout(layout);
+    queue.put(&"item".to_owned()).await?;
+    Ok(queue.take().await?.ack().await?)
+}

@@ -100,8 +100,7 @@ impl QueueConfig {
     /// If the items are direct children of the queue's znode, the directory is a sibling of that znode. Otherwise other
     /// libraries would mistake it for an item.
     fn auxiliary_dir(&self, name: &str) -> String {
-        let separator = if self.layout.directory().is_none() { '-' } else { '/' };
-        format!("{}{separator}{name}", self.root)
+        if self.layout.directory().is_none() { format!("{}-{name}", self.root) } else { path::join(&self.root, name) }
     }
 
     /// Lists all items, claimed or not. Returns an empty list if the directory does not exist.

@@ -45,6 +45,9 @@
 //! By default the items directory is persistent, and so is the locks directory if other libraries use it. Directories
 //! that only this crate uses are container znodes.
 //!
+//! For a queue at `/`, use the native or the Kazoo layout. The others keep directories such as `<queue>-locks` next to
+//! the queue's znode. At `/` these become its children, and count towards the limit of [`Queue::bounded`].
+//!
 //! # Test coverage
 //!
 //! Tested with lost replies, session expiry and deleted directories, and alongside Curator processes that get killed.

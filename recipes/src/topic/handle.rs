@@ -151,7 +151,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
         let span = debug_span!("topic.publish", path = self.path);
         let payload = &payload;
         let publish = |client: Client| async move {
-            let (messages, receipts) = (self.messages(), format!("{}/receipts", self.path));
+            let (messages, receipts) = (self.messages(), path::join(&self.path, "receipts"));
             let name = path::join(&messages, MESSAGE_PREFIX);
             let series = SequentialZnodeSeries {
                 client: &client,
@@ -223,7 +223,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
     }
 
     fn messages(&self) -> String {
-        format!("{}/messages", self.path)
+        path::join(&self.path, "messages")
     }
 
     /// Returns how the messages directory is created. It is never a container: recreating it would restart the
