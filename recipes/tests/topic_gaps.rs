@@ -102,3 +102,24 @@ async fn gap_after_sequence_overflow_is_reported() -> TestResult {
     }
     Ok(())
 }
+
+/// Regression test: after a restore from a backup, a subscriber whose token was ahead of the restored sequence counter
+/// skipped the new messages and reported no gap.
+#[tokio::test]
+async fn gap_after_a_restore_is_reported() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let topic = Topic::<i32>::at(service.path("topic")).on(&client).retention(TopicRetentionPolicy::Last(4));
+    publish_all(&topic, 0..10).await?;
+    let epoch = client.get_data(&service.path("topic/messages")).await?.1.czxid.0;
+    // Publish without trimming from here on, so that message 6 stays the oldest one.
+    let topic = topic.retention(TopicRetentionPolicy::Forever);
+    // The first token names the newest message. The second names one that does not exist yet, as after a restore.
+    for (sequence, published, expected) in [(9, 10..11, (10, 0, true)), (11, 11..13, (6, 1, false))] {
+        let start = TopicStartPosition::Token(format!("{epoch:x}:{sequence}").parse()?);
+        let mut subscription = topic.subscribe(start).await?;
+        publish_all(&topic, published).await?;
+        let message = next(&mut subscription).await?;
+        assert_eq!((message.payload, message.missed, message.is_missed_exact), expected);
+    }
+    Ok(())
+}

@@ -32,8 +32,7 @@ impl TopicPosition {
     /// Returns the position for `from` in a directory with the given `Stat` and messages.
     pub(super) fn start(from: TopicStartPosition, directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) -> Self {
         let after = |sequence: SequenceNumber| listed.range(sequence..).next().map(|(sequence, _)| *sequence);
-        let newest = listed.last_key_value().map_or(0, |(sequence, _)| sequence + 1);
-        let end = newest.max(number::children_created(directory));
+        let end = end_of(directory, listed);
         let (epoch, next) = match from {
             TopicStartPosition::Now => (directory.czxid.0, end),
             TopicStartPosition::Beginning => (directory.czxid.0, after(0).unwrap_or(end)),
@@ -50,16 +49,26 @@ impl TopicPosition {
         // The first synthetic number of a directory is derived from the directory's own zxid.
         let successor = successor.max(synthetic_number(Zxid(epoch), 0));
         let mut position = TopicPosition { epoch, next, successor, gap: SkippedTopicMessages::default() };
-        position.enter(directory);
+        position.enter(directory, listed);
         position
     }
 
-    /// Moves to the start of `directory` if it was recreated, because its sequence numbers then restart.
-    pub(super) fn enter(&mut self, directory: &Stat) {
+    /// Moves to the start of `directory` if its sequence numbers went back, because it was recreated or restored from a
+    /// backup. `listed` holds its messages.
+    pub(super) fn enter(&mut self, directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) {
+        let end = end_of(directory, listed);
+        // After the overflow, every message so far has a number below the one that is derived from the last append.
+        let limit = if is_from_counter(end) { end } else { end.max(synthetic_number(directory.mzxid, 0)) };
         if self.epoch != directory.czxid.0 {
-            (self.epoch, self.next, self.successor) = (directory.czxid.0, 0, synthetic_number(directory.czxid, 0));
-            self.gap.is_open_ended = true;
+            self.next = 0;
+        } else if self.next > limit {
+            // Any retained message may have been published after the restore.
+            self.next = listed.first_key_value().map_or(end, |(sequence, _)| *sequence);
+        } else {
+            return;
         }
+        (self.epoch, self.successor) = (directory.czxid.0, synthetic_number(directory.czxid, 0));
+        self.gap.is_open_ended = true;
     }
 
     /// Moves past the message with the given number and czxid, and returns its token.
@@ -69,4 +78,9 @@ impl TopicPosition {
         (self.next, self.successor) = (sequence + 1, synthetic_number(czxid, 0));
         TopicResumeToken { epoch: self.epoch, sequence }
     }
+}
+
+/// Returns the lowest number that the next message in `directory` can have.
+fn end_of(directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) -> SequenceNumber {
+    listed.last_key_value().map_or(0, |(sequence, _)| sequence + 1).max(number::children_created(directory))
 }

@@ -56,8 +56,8 @@ pub struct TopicMessage<T> {
     pub missed: u32,
     /// Whether `missed` is exact.
     ///
-    /// Messages cannot be counted if their directory was deleted, or after a topic has had 2³¹ messages. If any may
-    /// have been lost that way, this is `false` and `missed` is at least 1.
+    /// Messages cannot be counted if their directory was deleted or restored from a backup, or after a topic has had
+    /// 2³¹ messages. If any may have been lost that way, this is `false` and `missed` is at least 1.
     pub is_missed_exact: bool,
 }
 
@@ -212,7 +212,7 @@ impl<T: Send + 'static> TopicReader<T> {
             let may_not_create = |error: &client::Error| error.is_no_node() || error.code() == Some(ErrorCode::NoAuth);
             match self.list().await {
                 Ok(directory) => {
-                    self.position.enter(&directory);
+                    self.position.enter(&directory, &self.listed);
                     self.next_read = self.position.next;
                 }
                 // The directory is missing, and an ACL or the parent policy forbids creating it. The watch fires when a
