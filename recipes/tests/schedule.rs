@@ -283,6 +283,33 @@ async fn shutdown_waits_for_the_run_and_records_it() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a runner that was asked to shut down while it took over still restarted the interrupted runs.
+/// `menagerie-run cron` starts no command during a shutdown, so it recorded them as failed and they never ran again.
+#[tokio::test]
+async fn shutdown_leaves_interrupted_runs_to_the_next_leader() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, Schedule::retry_interrupted).await?;
+    let _interrupted = hourly.run_at(HOUR).await?;
+    hourly.runners.shutdown().await;
+    wait_for_children(&service, &service.path("hourly/runners"), 0).await?;
+    let before = hourly.outcomes(&[ScheduleTickOutcome::Running]).await?;
+    // The first multi of the new leader records the restart.
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    let (stop, stopped) = oneshot::channel::<()>();
+    hourly.add_runner(async move { stopped.await.unwrap_or(()) });
+    wait_for_fault(&proxy).await?;
+    drop(stop);
+    proxy.heal();
+    tokio::select! {
+        ended = soon("the runner returns", hourly.runners.join_next()) => ended?.ok_or("no runner")???,
+        _ = hourly.started.1.recv() => return Err("the run was restarted during the shutdown".into()),
+    }
+    assert_eq!(hourly.outcomes(&[ScheduleTickOutcome::Running]).await?.history, before.history);
+    hourly.add_runner(pending());
+    assert_eq!(hourly.next_run().await?.0.scheduled(), at(HOUR));
+    Ok(())
+}
+
 /// Regression test: a runner reported a clean shutdown although its znode remained, so that no other runner took over.
 #[tokio::test]
 async fn runner_shutdown_reports_a_refused_release() -> TestResult {

@@ -14,7 +14,7 @@ use tracing::{Instrument, debug, debug_span, warn};
 use super::clock::{ScheduleTimeSource, elapsed};
 use super::config::{Schedule, ScheduleOverlapPolicy};
 use super::runs::{ActiveScheduleRuns, EndedScheduleRun};
-use super::status::{ScheduleStatus, ScheduleTickOutcome};
+use super::status::{ScheduleStatus, ScheduleTickHistoryEntry, ScheduleTickOutcome};
 use super::tick::ScheduleTick;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{self, ResettingBackoff};
@@ -69,7 +69,8 @@ impl Schedule {
     }
 
     /// Like [`Schedule::run`], but starts no more ticks once `shutdown` resolves. It then waits for the active runs,
-    /// records them, and hands over to the next runner. A tick whose start is being written at that moment still runs.
+    /// records them, and hands over to the next runner. A tick whose start is being written at that moment still runs,
+    /// but the restart of an interrupted run is left to the next runner.
     pub async fn run_until<F, W>(
         &self,
         shutdown: impl Future<Output = ()> + Send + 'static,
@@ -217,17 +218,17 @@ impl Schedule {
         }
     }
 
-    /// Adopts the status that the previous leader left. Returns the ticks to start again.
-    fn take_over(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<Vec<Timestamp>, Error> {
+    /// Adopts the status that the previous leader left. Returns the old records of the ticks to start again.
+    fn take_over(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<Vec<ScheduleTickHistoryEntry>, Error> {
         self.apply_settings(status, now)?;
         let mut restarts = Vec::new();
         for record in status.history.iter_mut().filter(|record| record.outcome == ScheduleTickOutcome::Running) {
             warn!(path = self.path, tick = %record.scheduled, runner = record.runner, "scheduled run was interrupted");
             if self.retry_interrupted && record.attempts < MAX_ATTEMPTS {
+                restarts.push(record.clone());
                 record.runner.clone_from(&self.id);
                 record.attempts += 1;
                 record.recorded = now;
-                restarts.push(record.scheduled);
             } else {
                 record.outcome = ScheduleTickOutcome::Interrupted;
             }
@@ -271,8 +272,12 @@ impl ScheduleLeaderTerm<'_> {
         let restarts = schedule.take_over(&mut status, now)?;
         status.trim(schedule.history);
         let mut token = self.write(&status).await?;
-        for scheduled in restarts {
-            self.start(runs, handler, scheduled, token)?;
+        for interrupted in restarts {
+            if self.shutdown.is_requested() {
+                status.undo_restart(interrupted);
+            } else {
+                self.start(runs, handler, interrupted.scheduled, token)?;
+            }
             // Write the status again, so that the next restarted run gets a higher fencing token.
             token = runs.during(self.write(&status)).await?;
         }

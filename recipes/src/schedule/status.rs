@@ -156,6 +156,13 @@ impl ScheduleStatus {
         self.miss_next(following, runner, now, reason);
     }
 
+    /// Puts back the record of an interrupted run, so that the next leader restarts it and no attempt is used up.
+    pub(super) fn undo_restart(&mut self, old: ScheduleTickHistoryEntry) {
+        if let Some(record) = self.history.iter_mut().find(|record| record.scheduled == old.scheduled) {
+            *record = old;
+        }
+    }
+
     fn next_record(&self, outcome: ScheduleTickOutcome, runner: &str, recorded: Timestamp) -> ScheduleTickHistoryEntry {
         let (runner, message) = (runner.to_owned(), String::new());
         ScheduleTickHistoryEntry {
