@@ -332,3 +332,39 @@ async fn unreadable_inbox_does_not_hide_the_tasks() -> TestResult {
     assert_eq!(tasks.list().await?.len(), 1);
     Ok(())
 }
+
+/// Regression test: a client on a lagging member reported that a task or a dead letter did not exist, although another
+/// client had just created it and passed its name on.
+#[tokio::test]
+async fn lagging_member_does_not_hide_a_task_or_a_dead_letter() -> TestResult {
+    let cluster = MasterWorkerFixture::on(TestService::ensemble(3).await?);
+    let service = &cluster.service;
+    let ensemble = service.members().ok_or("no ensemble")?;
+    let leader = ensemble.leader().await;
+    let follower = ensemble.ids().into_iter().find(|id| *id != leader).ok_or("no follower")?;
+    let fast = service.client_at(leader).await?;
+    // Use one session for each call, so that the `sync` of one call cannot delay the read of another.
+    let waiting = cluster.tasks_on(&service.client_at(follower).await?);
+    let watching = cluster.tasks_on(&service.client_at(follower).await?);
+    let requeuing = cluster.tasks_on(&service.client_at(follower).await?);
+    service.lag(follower).await?;
+    // The key keeps `result` from deleting the task before the status stream has read it.
+    let task = cluster.tasks_on(&fast).submit_raw("echo", "").key("k").await?;
+    assert!(task.cancel().await?);
+    fast.create(&cluster.path("dead/task-old"), "echo", CreateMode::Persistent).await?;
+    let (result, status, requeued, ()) = tokio::join!(
+        soon("the outcome arrives", async { waiting.attach_raw(task.name()).await?.result().await }),
+        soon("a status arrives", async { watching.attach_raw(task.name()).await?.status().try_next().await }),
+        soon("the dead letter is requeued", requeuing.requeue_raw("task-old")),
+        async {
+            // Give the lagging member time to answer the reads. The correct result does not depend on this delay.
+            tokio::time::sleep(Duration::from_millis(200)).await;
+            service.catch_up();
+        },
+    );
+    let result = result?;
+    assert!(matches!(result, Err(Error::TaskCancelled { .. })), "{result:?}");
+    assert_eq!(status??, Some(TaskStatus::Cancelled));
+    assert_ne!(requeued??.name(), "task-old");
+    Ok(())
+}

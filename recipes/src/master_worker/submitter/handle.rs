@@ -96,8 +96,7 @@ impl<O> TaskHandle<O> {
     ///
     /// # Errors
     /// - [`Error::TaskFailed`] or [`Error::TaskCancelled`] if that is the task's outcome.
-    /// - [`Error::TaskNotFound`] if the task was collected through another handle or has expired. A `sync` confirms
-    ///   this, so on a read-only server the call waits for a quorum instead.
+    /// - [`Error::TaskNotFound`] if the task was collected through another handle or has expired.
     /// - [`Error::Payload`] if the output cannot be decoded.
     ///
     /// # Cancel safety

@@ -108,7 +108,8 @@ impl TaskClient {
 
     /// Returns a handle to a task that was submitted earlier, possibly by another process.
     ///
-    /// `name` is the value of [`TaskHandle::name`]. This method does not check that the task exists.
+    /// `name` is the value of [`TaskHandle::name`]. This method does not check that the task exists. It waits until
+    /// the client's server has caught up with the leader, so on a read-only server it waits for a quorum.
     #[cfg(feature = "json")]
     pub async fn attach<T: TaskKind>(&self, name: impl Into<String>) -> Result<TaskHandle<T::Output>, Error> {
         self.attach_with(name.into(), kind::decode).await
@@ -121,7 +122,7 @@ impl TaskClient {
         names: impl IntoIterator<Item: Into<String>>,
     ) -> Result<TaskResults<T::Output>, Error> {
         let names = check_names(names);
-        Ok(TaskResults::new(self.driver().await?, names, kind::decode, None))
+        Ok(TaskResults::new(self.synced_driver().await?, names, kind::decode, None))
     }
 
     /// Like [`TaskClient::attach`], but the output is bytes.
@@ -135,7 +136,7 @@ impl TaskClient {
         names: impl IntoIterator<Item: Into<String>>,
     ) -> Result<TaskResults<Bytes>, Error> {
         let names = check_names(names);
-        Ok(TaskResults::new(self.driver().await?, names, DECODE_RAW, None))
+        Ok(TaskResults::new(self.synced_driver().await?, names, DECODE_RAW, None))
     }
 
     /// Returns the name and status of every task that has not been collected, in submission order. Reads every task.
@@ -195,7 +196,7 @@ impl TaskClient {
     /// Deletes the dead letter of `task`, if there is one.
     pub async fn delete_dead_letter(&self, task: &str) -> Result<(), Error> {
         check_name(task)?;
-        let driver = self.driver().await?;
+        let driver = self.synced_driver().await?;
         Ok(delete_dead_letter(&driver.client, &driver.paths.dead_letter(task), Zxid(i64::MAX)).await?)
     }
 
@@ -206,7 +207,7 @@ impl TaskClient {
         decode: TaskOutputDecodeFn<O>,
     ) -> Result<TaskHandle<O>, Error> {
         check_name(task)?;
-        let driver = self.driver().await?;
+        let driver = self.synced_driver().await?;
         let path = driver.paths.dead_letter(task);
         let not_found = || Error::DeadLetterNotFound { task: task.to_owned() };
         // List before reading: if the listed ID child can still be deleted, the data belongs to the same dead letter.
@@ -226,7 +227,15 @@ impl TaskClient {
 
     async fn attach_with<O>(&self, name: String, decode: TaskOutputDecodeFn<O>) -> Result<TaskHandle<O>, Error> {
         check_name(&name)?;
-        Ok(TaskHandle::new(self.driver().await?, name, decode, None))
+        Ok(TaskHandle::new(self.synced_driver().await?, name, decode, None))
+    }
+
+    /// Returns the driver after a `sync`, for calls that take a task's name. The name may come from a client whose
+    /// server is ahead. A lagging server would miss that task, or show an earlier one with the same idempotency key.
+    async fn synced_driver(&self) -> Result<Arc<TaskBatcherHandle>, Error> {
+        let driver = self.driver().await?;
+        until_answered(|| driver.client.sync(&driver.paths.tasks)).await?;
+        Ok(driver)
     }
 
     async fn driver(&self) -> Result<Arc<TaskBatcherHandle>, Error> {
