@@ -363,8 +363,8 @@ async fn run_cleanup(
             debug!(target = ?request.target, "session ended; cleanup not needed");
         }
         Err(error) => {
-            // This holds for a non-ephemeral persistent node and its `touch` child. Another owner may adopt them, so
-            // they must not be deleted much later.
+            // Another owner may adopt the non-ephemeral znode of a `PersistentNode`, or its `touch` child. A late retry
+            // of the delete could then remove the new owner's znode.
             let is_adoptable = request.retry_after_expiry && request.session.is_some();
             if is_denied(error)
                 && !is_adoptable

@@ -38,7 +38,7 @@ impl ScheduleTimeSource {
             .map_err(|error| Error::Invalid(format!("the server's clock is out of range: {error}")))
     }
 
-    /// Sleeps from `now` until `time`, but for at most `MAX_SLEEP` on the server's clock.
+    /// Sleeps from `now` until `time`, for at most `MAX_SLEEP`. With a manual clock, waits until it reaches `time`.
     pub(super) async fn sleep(&self, now: Timestamp, time: Timestamp) {
         let Some(mut manual) = self.manual.clone() else {
             return tokio::time::sleep(elapsed(now, time).min(MAX_SLEEP)).await;

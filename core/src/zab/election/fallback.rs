@@ -98,7 +98,8 @@ pub(super) struct FailedElectionTracker {
     /// The last round in which this member was the best candidate and did not become leader.
     failed_round: i64,
     priority: FallbackElectionPriority,
-    /// The number of turns kept after an interrupted sync, since this member's last failure.
+    /// How often this member has retried as the winner of a fallback election, after its learners' sync was
+    /// interrupted. Reset when it gives up and lets another candidate try.
     sync_retries: u32,
     /// Whether the best vote of the previous round was a fallback vote.
     was_fallback_round: bool,
