@@ -119,7 +119,7 @@ impl ChurnMember {
 
 /// The disruption applied to one member in a round.
 #[derive(Debug, Clone, Copy)]
-enum PartitionMemberFault {
+enum PartitionerMemberFault {
     Leave,
     /// The member's task is aborted, and a new member joins with the same name.
     Abort,
@@ -153,26 +153,26 @@ impl ChurnHarness {
         Ok(member.name)
     }
 
-    async fn disrupt(&mut self, fault: PartitionMemberFault, index: usize) -> TestResult {
+    async fn disrupt(&mut self, fault: PartitionerMemberFault, index: usize) -> TestResult {
         match fault {
-            PartitionMemberFault::Leave => {
+            PartitionerMemberFault::Leave => {
                 let name = self.leave(index).await?;
                 self.join(name).await?;
             }
-            PartitionMemberFault::Abort => {
+            PartitionerMemberFault::Abort => {
                 let member = self.members.remove(index);
                 member.task.abort();
                 self.join(member.name).await?;
                 self.proxies.push(member.proxy);
             }
-            PartitionMemberFault::Disconnect => self.members[index].proxy.cut(),
-            PartitionMemberFault::Partition => {
+            PartitionerMemberFault::Disconnect => self.members[index].proxy.cut(),
+            PartitionerMemberFault::Partition => {
                 self.members[index].proxy.partition().await;
                 let name = self.leave((index + 1) % MEMBERS.len()).await?;
                 self.members.iter().for_each(|member| member.proxy.heal());
                 self.join(name).await?;
             }
-            PartitionMemberFault::Expire => {
+            PartitionerMemberFault::Expire => {
                 let ChurnMember { client, proxy, .. } = &self.members[index];
                 let session = client.bind_session();
                 soon("the session is established", session.states().wait_for(SessionState::is_connected)).await?;
@@ -203,7 +203,7 @@ impl ChurnHarness {
     }
 }
 
-async fn churn(faults: &[PartitionMemberFault]) -> TestResult<Arc<OwnershipOracle>> {
+async fn churn(faults: &[PartitionerMemberFault]) -> TestResult<Arc<OwnershipOracle>> {
     let service = TestService::start().await?;
     let oracle = Arc::new(OwnershipOracle::default());
     let client = service.client().await?;
@@ -243,10 +243,10 @@ async fn churn(faults: &[PartitionMemberFault]) -> TestResult<Arc<OwnershipOracl
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn work_on_an_item_never_overlaps_under_joins_leaves_and_disconnects() -> TestResult {
     let oracle = churn(&[
-        PartitionMemberFault::Leave,
-        PartitionMemberFault::Disconnect,
-        PartitionMemberFault::Abort,
-        PartitionMemberFault::Partition,
+        PartitionerMemberFault::Leave,
+        PartitionerMemberFault::Disconnect,
+        PartitionerMemberFault::Abort,
+        PartitionerMemberFault::Partition,
     ])
     .await?;
     assert_eq!(oracle.max_active.load(Ordering::SeqCst), 1, "work must not overlap unless a session expires");
@@ -256,11 +256,11 @@ async fn work_on_an_item_never_overlaps_under_joins_leaves_and_disconnects() -> 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn fencing_prevents_stale_writes_under_session_expiry() -> TestResult {
     churn(&[
-        PartitionMemberFault::Expire,
-        PartitionMemberFault::Leave,
-        PartitionMemberFault::Partition,
-        PartitionMemberFault::Expire,
-        PartitionMemberFault::Abort,
+        PartitionerMemberFault::Expire,
+        PartitionerMemberFault::Leave,
+        PartitionerMemberFault::Partition,
+        PartitionerMemberFault::Expire,
+        PartitionerMemberFault::Abort,
     ])
     .await?;
     Ok(())

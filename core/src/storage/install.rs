@@ -48,8 +48,8 @@ impl ReceivedSnapshot {
     }
 
     /// Takes the tree and the sessions, leaving empty ones. After
-    /// [`DurableStore::install`](super::DurableStore::install), they equal the state that
-    /// [`DurableStore::reload`](super::DurableStore::reload) would read.
+    /// [`LogAndSnapshotStore::install`](super::LogAndSnapshotStore::install), they equal the state that
+    /// [`LogAndSnapshotStore::reload`](super::LogAndSnapshotStore::reload) would read.
     pub fn take_state(&mut self) -> (DataTree, BTreeMap<i64, i32>) {
         (std::mem::take(&mut self.tree), std::mem::take(&mut self.sessions))
     }
@@ -71,8 +71,8 @@ impl Drop for ReceivedSnapshot {
 /// of the snapshot.
 ///
 /// The file is named after `link` and `zxid`, so this pair must be unique among the snapshots being received. May run
-/// on any thread, concurrently with a [`DurableStore`](super::DurableStore). Memory use is the decoded tree plus one
-/// string or buffer of at most `options.max_entry_bytes`.
+/// on any thread, concurrently with a [`LogAndSnapshotStore`](super::LogAndSnapshotStore). Memory use is the decoded
+/// tree plus one string or buffer of at most `options.max_entry_bytes`.
 ///
 /// # Errors
 /// Returns [`Error::Corrupt`] if the snapshot is invalid or truncated, or [`Error::Io`]. The temporary file is deleted

@@ -8,15 +8,15 @@
 //!  dataLogDir/version-2/log.<zxid>       written by TxnLog, read by LogReader and LogIterator
 //!  dataDir/version-2/snapshot.<zxid>     written by snapshot::write, read by snapshot::read
 //!  dataDir/version-2/currentEpoch …      written by EpochFile, read by read_epochs
-//!  dataDir/version-2/install.<zxid>      a snapshot from the leader that DurableStore::install is installing
-//!  dataDir/version-2/watermarks          a lower bound for the other files' contents, written by DurableStore
+//!  dataDir/version-2/install.<zxid>      a snapshot from the leader that LogAndSnapshotStore::install is installing
+//!  dataDir/version-2/watermarks          a lower bound for the other files' contents, written by LogAndSnapshotStore
 //! ```
 //!
 //! A server opens its directories with [`start`], which decides whether they still hold everything that it has
 //! acknowledged.
 //!
 //! An ensemble member also truncates its log, installs snapshots and updates its epochs. It does so through a
-//! [`DurableStore`], which performs the writes in call order.
+//! [`LogAndSnapshotStore`], which performs the writes in call order.
 //!
 //! Durability guarantee: once [`TxnLog::sync`] has returned, [`recover`] finds all transactions appended before the
 //! call, even after a crash. With `forceSync=no`, this does not hold after a power failure. Unsynced transactions may
@@ -81,7 +81,7 @@ pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport}
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
 pub use scrub::{FileDamage, ScrubDirectories, ScrubPacer};
 pub use startup::{LocalHistoryIntegrity, StartedStorage, StorageStartOptions, start};
-pub use store::{DurableStore, DurableStoreOptions};
+pub use store::{LogAndSnapshotStore, LogAndSnapshotStoreOptions};
 pub use trigger::{RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
 pub use txn_log::{TxnLog, TxnLogOptions};
 pub use watermarks::{WATERMARKS_FILE, durable_zxids};

@@ -13,8 +13,8 @@ use super::epochs::{read_epochs, set_history_lost};
 use super::file_names::{install_name, log_files, snapshot_files};
 use super::watermarks::{DurableZxidWatermarks, WatermarkFileWriter};
 use super::{
-    Disk, DurableStore, DurableStoreOptions, EpochFile, Error, LogReader, RecoveredData, RecoveryReport, commit_marker,
-    damage, disk, install, recovery,
+    Disk, EpochFile, Error, LogAndSnapshotStore, LogAndSnapshotStoreOptions, LogReader, RecoveredData, RecoveryReport,
+    commit_marker, damage, disk, install, recovery,
 };
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
@@ -36,7 +36,7 @@ pub struct StorageStartOptions {
     /// Whether the operator has declared the server new, with the `initialize` marker file.
     pub is_declared_new: bool,
     /// Options for reading and writing the files.
-    pub store: DurableStoreOptions,
+    pub store: LogAndSnapshotStoreOptions,
 }
 
 /// Whether a server's files still hold the transactions that it has acknowledged.
@@ -70,7 +70,7 @@ pub struct StartedStorage {
     /// Whether the member may serve, lead and vote.
     pub history: LocalHistoryIntegrity,
     /// The store for all further writes.
-    pub store: DurableStore,
+    pub store: LogAndSnapshotStore,
 }
 
 /// Recovers the state from `snap_dir` and `log_dir`, which must exist and be locked, and makes it durable. Acts on an
@@ -321,9 +321,9 @@ impl StorageStartupContext<'_> {
         DurableZxidWatermarks::read(self.disk.as_ref(), self.snap_dir)
     }
 
-    fn store(&self) -> DurableStore {
+    fn store(&self) -> LogAndSnapshotStore {
         let (snap_dir, log_dir) = (self.snap_dir.to_owned(), self.log_dir.to_owned());
-        DurableStore::open(Arc::clone(self.disk), snap_dir, log_dir, self.options.store.clone())
+        LogAndSnapshotStore::open(Arc::clone(self.disk), snap_dir, log_dir, self.options.store.clone())
     }
 
     fn mismatch(&self, reason: String) -> Error {

@@ -2,8 +2,8 @@
 //! installation. It runs on the disk thread.
 //!
 //! Code that writes or deletes snapshots concurrently (periodic snapshots and purging) must share a lock with the
-//! callers of [`DurableStore::truncate`], [`DurableStore::install`] and [`DurableStore::reload`]. Otherwise a snapshot
-//! renamed into place during one of these calls could bring back state that was just removed.
+//! callers of [`LogAndSnapshotStore::truncate`], [`LogAndSnapshotStore::install`] and [`LogAndSnapshotStore::reload`].
+//! Otherwise a snapshot renamed into place during one of these calls could bring back state that was just removed.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,9 +18,9 @@ use super::{
 };
 use crate::wire::Zxid;
 
-/// Options for a [`DurableStore`].
+/// Options for a [`LogAndSnapshotStore`].
 #[derive(Debug, Clone, Default)]
-pub struct DurableStoreOptions {
+pub struct LogAndSnapshotStoreOptions {
     /// Options for writing the transaction log.
     pub log: TxnLogOptions,
     /// Options for reading snapshots and logs.
@@ -29,16 +29,16 @@ pub struct DurableStoreOptions {
 
 /// The persistent state of one server: its transaction log, snapshots and, in an ensemble, its epoch files.
 ///
-/// Unless documented otherwise, every write method except [`DurableStore::append`] first makes all appended
+/// Unless documented otherwise, every write method except [`LogAndSnapshotStore::append`] first makes all appended
 /// transactions durable, and any failure stops the store permanently. All later calls then fail with
 /// [`Error::Stopped`], because only a new [`recover`](super::recover) can determine the state of the files after a
 /// failed write.
 #[derive(Debug)]
-pub struct DurableStore {
+pub struct LogAndSnapshotStore {
     disk: Arc<dyn Disk>,
     snap_dir: PathBuf,
     log_dir: PathBuf,
-    options: DurableStoreOptions,
+    options: LogAndSnapshotStoreOptions,
     log: TxnLog,
     /// `None` unless the store was opened by [`start`](super::start).
     watermarks: Option<WatermarkFileWriter>,
@@ -49,19 +49,19 @@ pub struct DurableStore {
     stopped: bool,
 }
 
-impl DurableStore {
+impl LogAndSnapshotStore {
     /// Creates a store for `snap_dir` and `log_dir`, which may be the same directory. Performs no I/O.
     ///
-    /// The directories must exist and must have been recovered, so that an interrupted [`DurableStore::install`] has
-    /// been completed.
+    /// The directories must exist and must have been recovered, so that an interrupted [`LogAndSnapshotStore::install`]
+    /// has been completed.
     pub fn open(
         disk: Arc<dyn Disk>,
         snap_dir: PathBuf,
         log_dir: PathBuf,
-        options: DurableStoreOptions,
-    ) -> DurableStore {
+        options: LogAndSnapshotStoreOptions,
+    ) -> LogAndSnapshotStore {
         let log = TxnLog::open(Arc::clone(&disk), log_dir.clone(), options.log.clone());
-        DurableStore {
+        LogAndSnapshotStore {
             disk,
             snap_dir,
             log_dir,
@@ -76,7 +76,7 @@ impl DurableStore {
 
     /// Makes the store maintain the watermarks. `unrecorded_loss` is the accepted epoch if the history is lost.
     pub(super) fn with_watermarks(self, watermarks: WatermarkFileWriter, unrecorded_loss: Option<u32>) -> Self {
-        DurableStore { watermarks: Some(watermarks), unrecorded_loss, ..self }
+        LogAndSnapshotStore { watermarks: Some(watermarks), unrecorded_loss, ..self }
     }
 
     /// Sets how long later truncations and installations keep the data that they remove. The default is
@@ -85,7 +85,7 @@ impl DurableStore {
         self.retention = retention;
     }
 
-    /// Buffers a transaction, like [`TxnLog::append`]. It is not written until [`DurableStore::sync`].
+    /// Buffers a transaction, like [`TxnLog::append`]. It is not written until [`LogAndSnapshotStore::sync`].
     ///
     /// # Errors
     /// Same as [`TxnLog::append`].

@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::{
-    self, Disk, DurableStore, DurableStoreOptions, Error, LocalHistoryIntegrity, MemDisk, StartedStorage,
+    self, Disk, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk, StartedStorage,
     StorageRecoveryOptions, StorageStartOptions, TxnLog, TxnLogOptions, snapshot,
 };
 use menagerie_core::wire::Zxid;
@@ -24,7 +24,7 @@ const INTACT: LocalHistoryIntegrity = LocalHistoryIntegrity::Intact { accepted: 
 
 fn options() -> StorageStartOptions {
     let log = TxnLogOptions { pre_alloc_bytes: 1024, ..TxnLogOptions::default() };
-    let store = DurableStoreOptions { log, recover: StorageRecoveryOptions::default() };
+    let store = LogAndSnapshotStoreOptions { log, recover: StorageRecoveryOptions::default() };
     StorageStartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
 }
 
@@ -81,7 +81,7 @@ fn is_lost(mem: &MemDisk) -> bool {
 }
 
 /// Performs a member's writes for a SNAP sync with the leader of epoch 4.
-fn resync(mem: &MemDisk, store: &mut DurableStore, history: &TxnGenerator) -> Result<(), Error> {
+fn resync(mem: &MemDisk, store: &mut LogAndSnapshotStore, history: &TxnGenerator) -> Result<(), Error> {
     let mut image = Vec::new();
     let cursor = SnapshotCursor::new(&history.tree);
     snapshot::write_stream(&mut image, cursor, &history.sessions, |visit| visit(&history.tree))?;

@@ -1,5 +1,5 @@
-//! Tests truncation, snapshot installation and epoch updates in `DurableStore`, with a crash and a full disk injected
-//! at every disk operation. Some tests use files written by ZooKeeper.
+//! Tests truncation, snapshot installation and epoch updates in `LogAndSnapshotStore`, with a crash and a full disk
+//! injected at every disk operation. Some tests use files written by ZooKeeper.
 #![cfg(feature = "replica")]
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::{
-    DiscardedHistoryRetention, Disk, DurableStore, DurableStoreOptions, EpochFile, Error, LogIterator, MemDisk,
-    RecoveredData, StorageRecoveryOptions, TxnLogOptions, base_snapshot, purge_superseded, read_epochs,
+    DiscardedHistoryRetention, Disk, EpochFile, Error, LogAndSnapshotStore, LogAndSnapshotStoreOptions, LogIterator,
+    MemDisk, RecoveredData, StorageRecoveryOptions, TxnLogOptions, base_snapshot, purge_superseded, read_epochs,
     receive_snapshot, recover, snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
@@ -34,7 +34,7 @@ struct StoreFixture {
     mem: MemDisk,
     disk: Arc<dyn Disk>,
     log_dir: &'static str,
-    store: DurableStore,
+    store: LogAndSnapshotStore,
     /// The expected state after each transaction, indexed by zxid.
     states: Vec<DurableStoreDump>,
 }
@@ -86,10 +86,10 @@ impl StoreFixture {
     }
 }
 
-fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> DurableStore {
+fn open(disk: &Arc<dyn Disk>, log_dir: &str) -> LogAndSnapshotStore {
     let log = TxnLogOptions { pre_alloc_bytes: 1024, force_sync: true, max_entry_bytes: 1 << 20 };
-    let options = DurableStoreOptions { log, recover: StorageRecoveryOptions::default() };
-    DurableStore::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
+    let options = LogAndSnapshotStoreOptions { log, recover: StorageRecoveryOptions::default() };
+    LogAndSnapshotStore::open(Arc::clone(disk), SNAP.into(), log_dir.into(), options)
 }
 
 fn step(at: i64) -> GeneratedClientOp {

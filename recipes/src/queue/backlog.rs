@@ -98,7 +98,7 @@ struct TrackedQueueContents {
 }
 
 /// The result of searching the backlog for a free item.
-pub(super) enum ItemPickOutcome {
+pub(super) enum FreeQueueItemSearchResult {
     Item(LocalItemReservation),
     /// No item is free. Holds the time until a delayed item is due or the locks must be listed again, if either is.
     Nothing(Option<Duration>),
@@ -162,7 +162,7 @@ impl QueueBacklogCache {
         client: &Client,
         tried: &BTreeSet<String>,
         is_waiting: bool,
-    ) -> Result<ItemPickOutcome, Error> {
+    ) -> Result<FreeQueueItemSearchResult, Error> {
         let mut now_ms = None;
         loop {
             // An error drops the view and its watches, so wake the takes that depend on them.
@@ -184,7 +184,7 @@ impl QueueBacklogCache {
         config: &QueueConfig,
         tried: &BTreeSet<String>,
         now_ms: Option<u64>,
-    ) -> Result<Result<ItemPickOutcome, QueuePickPrerequisite>, Error> {
+    ) -> Result<Result<FreeQueueItemSearchResult, QueuePickPrerequisite>, Error> {
         let mut state = self.state();
         let mut view = state.view.take().unwrap_or_else(|| Box::new(TrackedQueueContents::new(config)));
         let waker = Waker::from(Arc::clone(&self.notifier));
@@ -209,8 +209,8 @@ impl QueueBacklogCache {
         let choice = state.choose(&view.index, tried);
         state.view = Some(view);
         let backlog = Arc::clone(self);
-        Ok(Ok(choice.map_or(ItemPickOutcome::Nothing(due_in), |name| {
-            ItemPickOutcome::Item(LocalItemReservation { name, backlog })
+        Ok(Ok(choice.map_or(FreeQueueItemSearchResult::Nothing(due_in), |name| {
+            FreeQueueItemSearchResult::Item(LocalItemReservation { name, backlog })
         })))
     }
 

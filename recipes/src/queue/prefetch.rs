@@ -8,7 +8,7 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use tokio::sync::oneshot;
 
-use super::backlog::{ItemPickOutcome, LocalItemReservation, QueueBacklogCache};
+use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache};
 use super::delivery::Delivery;
 use super::take::{QueueConsumer, TakeOutcome};
 use crate::common::error::Error;
@@ -85,12 +85,12 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
     async fn fill(&mut self, client: &Client, backlog: &Arc<QueueBacklogCache>) -> Result<Option<Duration>, Error> {
         while self.claims.len() <= self.consumer.config.prefetch {
             match backlog.pick(&self.consumer.config, client, &BTreeSet::new(), self.claims.is_empty()).await? {
-                ItemPickOutcome::Item(reserved) => {
+                FreeQueueItemSearchResult::Item(reserved) => {
                     // The caller is waiting for the first claim, so that one counts as a delivery at once.
                     let is_prefetch = !self.claims.is_empty();
                     self.claims.push_back(spawn_claim(self.consumer.clone(), client, reserved, is_prefetch));
                 }
-                ItemPickOutcome::Nothing(due_in) => return Ok(due_in),
+                FreeQueueItemSearchResult::Nothing(due_in) => return Ok(due_in),
             }
         }
         Ok(None)

@@ -11,7 +11,7 @@ use menagerie_core::wire::{ErrorCode, path};
 use tokio::sync::futures::Notified;
 use tracing::{Instrument, debug_span, warn};
 
-use super::backlog::{ItemPickOutcome, LocalItemReservation, QueueBacklogCache, QueueBacklogKeepAlive};
+use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache, QueueBacklogKeepAlive};
 use super::claim::ItemClaimAttempt;
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
@@ -115,9 +115,11 @@ impl<T> QueueConsumer<T> {
         let mut tried = BTreeSet::new();
         loop {
             let reserved = match backlog.pick(&self.config, client, &tried, is_waiting).await? {
-                ItemPickOutcome::Item(reserved) => reserved,
-                ItemPickOutcome::Nothing(due_in) if tried.is_empty() => return Ok(QueueScanOutcome::Nothing(due_in)),
-                ItemPickOutcome::Nothing(_) => return Ok(QueueScanOutcome::AllMissed),
+                FreeQueueItemSearchResult::Item(reserved) => reserved,
+                FreeQueueItemSearchResult::Nothing(due_in) if tried.is_empty() => {
+                    return Ok(QueueScanOutcome::Nothing(due_in));
+                }
+                FreeQueueItemSearchResult::Nothing(_) => return Ok(QueueScanOutcome::AllMissed),
             };
             tried.insert(reserved.name.clone());
             if let TakeOutcome::Taken(delivery) = self.claim(client, reserved, false).await? {

@@ -13,7 +13,7 @@ use super::request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind,
     UnsentRequest,
 };
-use super::{ClientSession, ConnectionState, SessionOrigin};
+use super::{ClientSession, ConnectionState, NewOrResumedSession};
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
@@ -102,7 +102,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
 
     /// Returns whether the client is resuming a session and has not connected yet.
     fn is_resume_pending(&self) -> bool {
-        self.origin == SessionOrigin::Resumed && self.connections == 0
+        self.origin == NewOrResumedSession::Resumed && self.connections == 0
     }
 
     /// Returns whether the ensemble may still hold the session. A session created on a read-only server ends with its

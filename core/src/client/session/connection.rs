@@ -11,8 +11,8 @@ use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTi
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
-    ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, PendingReservedXidRequests, SessionOrigin, SessionOutput,
-    backoff, rewatch,
+    ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession, PendingReservedXidRequests,
+    SessionOutput, backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
@@ -242,7 +242,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         self.set_state(if read_only { SessionState::ConnectedReadOnly } else { SessionState::Connected });
         // A server that requires authentication renews the session only once it has the credentials. So after a
         // reconnect or a resume with credentials, the auth reply extends `valid_until`, and the handshake does not.
-        let is_new = !is_reconnect && self.origin == SessionOrigin::New;
+        let is_new = !is_reconnect && self.origin == NewOrResumedSession::New;
         if self.can_extend_validity() && (is_new || self.auths.is_empty()) {
             self.valid_until = Some(sent_at + self.timeout);
         }

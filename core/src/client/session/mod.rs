@@ -172,7 +172,7 @@ pub(super) struct ClientSession<T, W> {
     /// The session ID, or 0 until a server assigns one.
     id: i64,
     password: [u8; PASSWORD_LENGTH],
-    origin: SessionOrigin,
+    origin: NewOrResumedSession,
     /// Whether the whole ensemble knows the session. False until a new session is established, and for a session
     /// created on a read-only server.
     is_global: bool,
@@ -218,7 +218,7 @@ pub(super) struct ClientSession<T, W> {
 
 /// Whether this client creates the session, or resumes the session of another client.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum SessionOrigin {
+enum NewOrResumedSession {
     New,
     Resumed,
 }
@@ -272,7 +272,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             connection_state: ConnectionState::Waiting { until: now + delay },
             id: resume.map_or(0, |resume| resume.id),
             password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
-            origin: if resume.is_some() { SessionOrigin::Resumed } else { SessionOrigin::New },
+            origin: if resume.is_some() { NewOrResumedSession::Resumed } else { NewOrResumedSession::New },
             is_global: resume.is_some(),
             timeout: session_timeout,
             requested_timeout: session_timeout,

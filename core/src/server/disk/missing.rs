@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::storage::{self, DirLock, DurableStore, Error, MemberMarkerFile};
+use crate::storage::{self, DirLock, Error, LogAndSnapshotStore, MemberMarkerFile};
 use crate::wire::Zxid;
 
 /// The interval between two periodic checks.
@@ -114,12 +114,17 @@ impl MissingFileCheck {
     }
 
     /// Recreates missing directories and metadata files, and closes the open log if it is missing. Returns false,
-    /// without closing the log, if they cannot be recreated. For `with_epochs`, see [`DurableStore::rewrite_missing`].
-    /// `durable` is the last zxid in the log.
+    /// without closing the log, if they cannot be recreated. For `with_epochs`, see
+    /// [`LogAndSnapshotStore::rewrite_missing`]. `durable` is the last zxid in the log.
     ///
     /// # Errors
     /// Fails if closing the log fails.
-    pub(super) fn run(&mut self, store: &mut DurableStore, with_epochs: bool, durable: Zxid) -> Result<bool, Error> {
+    pub(super) fn run(
+        &mut self,
+        store: &mut LogAndSnapshotStore,
+        with_epochs: bool,
+        durable: Zxid,
+    ) -> Result<bool, Error> {
         let is_log_missing = store.is_log_missing();
         let recreated = self.recreate_dirs(durable).and_then(|has_new_dir| {
             let is_rewritten = store.rewrite_missing(with_epochs)?;

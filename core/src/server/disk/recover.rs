@@ -11,8 +11,8 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
 use crate::storage::{
-    self, DirLock, DurableStore, DurableStoreOptions, LocalHistoryIntegrity, StartedStorage, StorageRecoveryOptions,
-    StorageStartOptions, TxnLogOptions,
+    self, DirLock, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, StartedStorage,
+    StorageRecoveryOptions, StorageStartOptions, TxnLogOptions,
 };
 use crate::zab::{self, Epochs, LogEntry, RecentLog};
 
@@ -30,7 +30,7 @@ pub(crate) struct RecoveredState {
     pub(crate) loss: Option<String>,
     /// Exclusive locks on the data directories.
     pub(crate) locks: Vec<DirLock>,
-    pub(crate) store: DurableStore,
+    pub(crate) store: LogAndSnapshotStore,
     pub(crate) purge: Option<PurgeSchedule>,
     pub(crate) commits: CommittedZxidRecorder,
 }
@@ -147,7 +147,7 @@ fn start_options(config: &ServerConfig, is_member: bool) -> Result<StorageStartO
         is_member,
         autocreate: config.db_autocreate,
         is_declared_new: storage::has_initialize_marker(disk().as_ref(), &directories(config))?,
-        store: DurableStoreOptions { log, recover: recover_options(config) },
+        store: LogAndSnapshotStoreOptions { log, recover: recover_options(config) },
     })
 }
 

@@ -20,7 +20,7 @@ use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotLineageCheckResult};
 use crate::storage::{
-    DirLock, DiscardedHistoryRetention, DurableStore, Error, RollOrSnapshotDecision, SnapshotTrigger,
+    DirLock, DiscardedHistoryRetention, Error, LogAndSnapshotStore, RollOrSnapshotDecision, SnapshotTrigger,
 };
 
 /// Maximum size of a group that the log task writes, in bytes. For a larger one the hand-off to the disk thread is
@@ -45,7 +45,7 @@ pub(crate) struct DiskWorker {
     pub(crate) next_maintenance: Instant,
     /// The failure of a write by the log task, for the disk thread to report.
     pub(crate) inline_exit: Option<DiskThreadExit>,
-    pub(crate) store: DurableStore,
+    pub(crate) store: LogAndSnapshotStore,
     /// Directory locks that keep other servers out for as long as this server can write.
     pub(crate) _locks: Vec<DirLock>,
     pub(crate) trigger: SnapshotTrigger,

@@ -12,8 +12,8 @@ use menagerie_core::replica::SharedReplicaState;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{
-    self, Disk, DurableStore, DurableStoreOptions, EpochFile, Error, LocalHistoryIntegrity, MemDisk, RecoveredData,
-    StartedStorage, StorageRecoveryOptions, StorageStartOptions, TxnLogOptions, WATERMARKS_FILE,
+    self, Disk, EpochFile, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk,
+    RecoveredData, StartedStorage, StorageRecoveryOptions, StorageStartOptions, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
@@ -45,7 +45,7 @@ pub enum CrashRecoveryOutcome {
 pub struct SimMemberDataDir {
     disk: MemDisk,
     /// The open store, or `None` while the member is down.
-    store: Option<DurableStore>,
+    store: Option<LogAndSnapshotStore>,
     /// The last zxid that is durable in the log. The tree may be ahead of it.
     last_logged_zxid: Zxid,
     /// The cursor and sessions of the snapshot in progress.
@@ -80,7 +80,7 @@ impl SimMemberDataDir {
             is_member: true,
             autocreate: run.autocreates(),
             is_declared_new: !run.autocreates(),
-            store: DurableStoreOptions { log, recover: StorageRecoveryOptions::default() },
+            store: LogAndSnapshotStoreOptions { log, recover: StorageRecoveryOptions::default() },
         };
         SimMemberDataDir {
             disk,

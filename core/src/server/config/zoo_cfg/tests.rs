@@ -65,9 +65,9 @@ fn reads_zookeeper_sample_config() {
     assert_eq!(config, expected);
 }
 
-type ConfigMutator = fn(&mut ServerConfig);
+type ExpectedConfigChange = fn(&mut ServerConfig);
 
-fn assert_each_sets_only_its_field(table: &[(&str, ConfigMutator)]) {
+fn assert_each_sets_only_its_field(table: &[(&str, ExpectedConfigChange)]) {
     let blank = read_text("dataDir=/d").unwrap();
     for (text, change) in table {
         let mut expected = blank.clone();
@@ -105,7 +105,7 @@ fn every_tls_key_sets_its_own_field() {
 /// Each row sets one supported key and expects only the corresponding field to change.
 #[test]
 fn every_key_sets_its_own_field() {
-    let table: &[(&str, ConfigMutator)] = &[
+    let table: &[(&str, ExpectedConfigChange)] = &[
         ("dataLogDir=/logs", |c| c.data_log_dir = "/logs".into()),
         ("clientPort=2182", |c| c.client_address = Some(([0, 0, 0, 0], 2182).into())),
         ("clientPort=2182\nclientPortAddress=127.0.0.1", |c| c.client_address = Some(([127, 0, 0, 1], 2182).into())),
