@@ -60,8 +60,14 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             return self.finish(SessionState::Closed, true);
         }
         self.pending.enqueue(close_request());
-        if matches!(self.connection_state, ConnectionState::Waiting { .. }) {
-            self.connect_next(now);
+        match self.connection_state {
+            ConnectionState::Waiting { .. } => self.connect_next(now),
+            // A single host gets a longer timeout once the session is closing.
+            ConnectionState::Handshake { deadline, sent_at } => {
+                let deadline = deadline.max(sent_at + self.handshake_timeout());
+                self.connection_state = ConnectionState::Handshake { deadline, sent_at };
+            }
+            _ => {}
         }
     }
 

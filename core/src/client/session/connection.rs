@@ -179,8 +179,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         let growth = 2_u32.pow((self.handshake_timeouts / hosts).min(6));
         if hosts == 1 {
             // One host may stand for several servers, through DNS or a load balancer. Starting at a quarter of the
-            // remaining time lets three attempts begin before the session expires.
-            let outage = self.outage.as_ref().filter(|_| is_known && self.connections > 0);
+            // remaining time lets three attempts begin before the session expires. A close fails after one attempt, so
+            // it gets the full timeout.
+            let outage = self.outage.as_ref().filter(|_| is_known && self.connections > 0 && self.closing.is_none());
             let first = outage.map_or(self.timeout, |outage| outage.time_left / 4);
             let max = self.timeout.clamp(MIN_HANDSHAKE_TIMEOUT, MAX_HANDSHAKE_TIMEOUT);
             return max.min(first.max(MIN_HANDSHAKE_TIMEOUT) * growth);

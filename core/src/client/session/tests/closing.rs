@@ -46,6 +46,24 @@ fn close_while_disconnected_returns_after_one_round() {
     assert!(matches!(harness.read().cause(), ClientErrorCause::Closed));
 }
 
+/// Regression test: a close gave a single slow host only the short timeout of a first reconnect, and then failed. If
+/// the process then exited, its ephemeral znodes remained until the session expired.
+#[test]
+fn close_waits_for_a_slow_single_host() {
+    for closes_first in [true, false] {
+        let mut harness = SessionHarness::connected(1);
+        let early_close = closes_first.then(|| harness.close());
+        harness.fail_connection();
+        harness.advance_until_connecting();
+        harness.open();
+        let close = early_close.unwrap_or_else(|| harness.close());
+        harness.advance(TIMEOUT / 2);
+        assert!(close.is_waiting(), "{closes_first}");
+        harness.grant(TIMEOUT, false);
+        assert_eq!(harness.ops(), [OpCode::CloseSession]);
+    }
+}
+
 /// Regression test: a server that was restarting when its client was dropped never got the close request, and kept the
 /// ephemeral znodes until the session expired.
 #[test]
