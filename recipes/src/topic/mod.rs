@@ -17,8 +17,8 @@
 //! # Guarantees
 //!
 //! Each publish is applied exactly once. A subscriber receives the messages in publication order, and each retained
-//! message at least once. One subscription never repeats a message, but a subscriber that resumes from an older
-//! [`TopicResumeToken`] after a crash receives the later messages again.
+//! message at least once. One subscription repeats messages only after a restore from a backup. A subscriber that
+//! resumes from an older [`TopicResumeToken`] after a crash receives the later messages again.
 //!
 //! # Failure handling
 //!
