@@ -138,6 +138,33 @@ pub(super) async fn mntr_value(server: SocketAddr, name: &str) -> u64 {
     value.unwrap_or_else(|| panic!("no {name} in {text}"))
 }
 
+/// Regression test: the quota gauges added up -1, which means "no limit", as if it were a size. A namespace then
+/// appeared to exceed a limit of -2 or 999 bytes although no quota was exceeded.
+#[tokio::test]
+async fn namespace_has_no_limit_if_one_of_its_quotas_has_none() {
+    let server = Server::start().await.unwrap();
+    let mut connection = RawConnection::open(&server).await;
+    let znodes = [
+        ("app", ""),
+        ("app/a", ""),
+        ("app/a/zookeeper_limits", "count=10,bytes=-1"),
+        ("app/a/zookeeper_stats", "count=0,bytes=0"),
+        ("app/b", ""),
+        ("app/b/zookeeper_limits", "count=5,bytes=1000"),
+        ("app/b/zookeeper_stats", "count=0,bytes=0"),
+    ];
+    for (xid, (name, data)) in (1..).zip(znodes) {
+        let (path, data) = (format!("/zookeeper/quota/{name}"), Some(Bytes::from_static(data.as_bytes())));
+        let body = CreateRequest { path, data, acl: Acl::open(), flags: 0 };
+        connection.send(&[request(xid, OpCode::Create, &body)]).await;
+        assert_eq!(connection.reply().await.0.err, 0);
+    }
+    let text = four_letter_answer(server.address(), "mntr").await;
+    assert!(text.contains("zk_app_quota_count_limit_per_namespace\t15\n"), "{text}");
+    assert!(text.contains("zk_app_quota_bytes_limit_per_namespace\t-1\n"), "{text}");
+    server.stop().await;
+}
+
 /// Regression test: `FLWSrvr` in go-zookeeper rejects the whole answer unless the first line ends with a date.
 #[tokio::test]
 async fn srvr_has_a_build_date_in_zookeepers_format() {

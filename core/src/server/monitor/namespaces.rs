@@ -40,8 +40,8 @@ pub(super) fn record(context: &ServerContext, samples: &[SampledClientMessage], 
 }
 
 /// Returns each namespace's total quota limits and usage, in the order of `QUOTA_GAUGES`. As in ZooKeeper, a hard limit
-/// replaces a soft one, and a missing limit counts as -1. Unless `tracking.nameAllNamespaces` is on, quotas that a
-/// client without a login cannot read are left out.
+/// replaces a soft one. Unlike in ZooKeeper, a total is -1 if any quota leaves that value unset. Unless
+/// `tracking.nameAllNamespaces` is on, quotas that a client without a login cannot read are left out.
 pub(crate) fn quotas(context: &ServerContext) -> BTreeMap<String, [i64; 4]> {
     let (tree, mut sums) = (context.shared.tree(), BTreeMap::<String, [i64; 4]>::new());
     if !are_names_public(context, &tree) {
@@ -65,7 +65,7 @@ pub(crate) fn quotas(context: &ServerContext) -> BTreeMap<String, [i64; 4]> {
         let has_entry = sums.contains_key(name) || (sums.len() < MAX_NAMESPACES && is_plain_namespace(name));
         let sum = sums.entry(if has_entry { name } else { OTHER_NAMESPACES }.to_owned()).or_default();
         for (sum, value) in sum.iter_mut().zip(values) {
-            *sum = sum.saturating_add(value);
+            *sum = if *sum < 0 || value < 0 { -1 } else { sum.saturating_add(value) };
         }
     }
     sums
