@@ -455,3 +455,22 @@ async fn payloads_are_json_by_default() -> TestResult {
     assert!(matches!(Cache::<u8>::at("no-slash").on(&client).await, Err(Error::Path { .. })));
     Ok(())
 }
+
+/// Regression test: each write of a `SharedValue` or a `Counter` in a cached subtree briefly creates a receipt znode.
+/// The cache reported it as an added znode, or as a payload error if its codec rejects empty data.
+#[tokio::test]
+async fn receipts_of_other_recipes_are_not_cached() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = service.path("config");
+    service.create_znode(&root).await?;
+    // The cache finds the first receipt in a listing, and the second one through its watch.
+    create(&client, &format!("{root}/_r_67e55044-10b1-426f-9247-bb680e5fe0c8"), "").await?;
+    let mut events = text_cache(&client, &root).without_root().await?.events();
+    let mut replayer = CacheEventReplayer::default();
+    replayer.apply_until(&mut events, "Resynced").await?;
+    create(&client, &format!("{root}/_r_67e55044-10b1-426f-9247-bb680e5fe0c9"), "").await?;
+    create(&client, &format!("{root}/_r_other"), "1").await?;
+    replayer.apply_until(&mut events, "+_r_other=1").await?;
+    assert_eq!(replayer.take_log(), ["Resynced", "+_r_other=1"]);
+    Ok(())
+}

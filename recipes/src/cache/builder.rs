@@ -9,6 +9,7 @@ use menagerie_core::client::Client;
 use super::Cache;
 use crate::common::codec::Codec;
 use crate::common::error::Error;
+use crate::reliable_write::exactly_once::is_receipt;
 use crate::session::ambient::{self, on_client};
 use crate::watch::mirror::{CacheMirrorScope, DecodeFn, PathFilter, TreeMirror};
 
@@ -33,7 +34,7 @@ pub struct CacheBuilder<T> {
     client: Option<Client>,
     path: String,
     max_depth: usize,
-    filter: Option<PathFilter>,
+    filter: PathFilter,
     has_root: bool,
     decode: DecodeFn<T>,
 }
@@ -54,7 +55,8 @@ impl<T> CacheBuilder<T> {
     /// ```
     pub fn new(path: impl Into<String>, codec: impl Codec<T> + Send + Sync + 'static) -> Self {
         let decode: DecodeFn<T> = Arc::new(move |bytes| codec.decode(bytes));
-        CacheBuilder { client: None, path: path.into(), max_depth: usize::MAX, filter: None, has_root: true, decode }
+        let filter: PathFilter = Arc::new(|path| !is_receipt(path));
+        CacheBuilder { client: None, path: path.into(), max_depth: usize::MAX, filter, has_root: true, decode }
     }
 
     on_client!(client);
@@ -71,7 +73,7 @@ impl<T> CacheBuilder<T> {
     ///
     /// Rejecting a path also excludes its descendants. The filter is not called for the root.
     pub fn filter(mut self, filter: impl Fn(&str) -> bool + Send + Sync + 'static) -> Self {
-        self.filter = Some(Arc::new(filter));
+        self.filter = Arc::new(move |path| !is_receipt(path) && filter(path));
         self
     }
 
@@ -98,7 +100,7 @@ impl<T: Send + Sync + 'static> IntoFuture for CacheBuilder<T> {
     fn into_future(self) -> Self::IntoFuture {
         Box::pin(async move {
             let client = ambient::select(self.client, &self.path).await?;
-            let scope = CacheMirrorScope::new(&self.path, self.max_depth, self.filter);
+            let scope = CacheMirrorScope::new(&self.path, self.max_depth, Some(self.filter));
             let scope = if self.has_root { scope } else { scope.without_root() };
             Ok(Cache { mirror: TreeMirror::start(&client, scope, self.decode) })
         })

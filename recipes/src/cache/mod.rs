@@ -47,6 +47,9 @@
 //!
 //! # Limitations
 //!
+//! Znodes named `_r_<uuid>` are left out. They are the empty receipts that other recipes, such as
+//! [`SharedValue`](crate::SharedValue), create briefly with each write.
+//!
 //! Servers before ZooKeeper 3.9 keep only one kind of watch per path and client. With such a server, do not set another
 //! watch on the root through the same client.
 //!

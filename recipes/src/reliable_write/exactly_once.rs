@@ -7,6 +7,7 @@
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiBuilder, MultiOpOutcome};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
+use uuid::Uuid;
 
 use super::cleanup::{CleanupGuard, CleanupTarget};
 use crate::common::error::Error;
@@ -112,6 +113,11 @@ impl<'a> ExactlyOnceWrite<'a> {
     fn arm_cleanup(&mut self) {
         self.cleanup.get_or_insert_with(|| CleanupGuard::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
     }
+}
+
+/// Returns `true` if the znode at `znode_path` has the name of a receipt.
+pub(crate) fn is_receipt(znode_path: &str) -> bool {
+    path::name(znode_path).strip_prefix(RECEIPT_PREFIX).is_some_and(|guid| Uuid::try_parse(guid).is_ok())
 }
 
 /// Returns `true` if `error` proves that no earlier attempt was applied: the receipt could be created, or its parent is
