@@ -94,8 +94,10 @@ impl Schema {
     /// Appends a rule for the paths that match `pattern`.
     ///
     /// Each path segment of a pattern may contain one `*`, which matches any part of that segment, as in `/jobs/*` or
-    /// `/jobs/job-*`. A final segment `**` matches all descendants. Only `/` and `/**` match the root znode. A
-    /// sequential znode is matched by its requested path, without the sequence number.
+    /// `/jobs/job-*`. A final segment `**` matches all descendants. Only `/` and `/**` match the root znode.
+    ///
+    /// A sequential create is matched by its requested path, without the sequence number. Later writes and deletes are
+    /// matched by the full path, so end the pattern with `*` to cover them too.
     ///
     /// # Errors
     /// Returns [`Error::Invalid`] if the pattern is malformed.
