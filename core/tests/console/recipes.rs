@@ -62,3 +62,32 @@ async fn queue_items_are_listed_in_delivery_order() {
     }
     console.server.stop().await;
 }
+
+/// Regression test: the console showed the first holder's czxid as the fencing token of every recipe. A permit cannot
+/// fence, and a downgraded or reclaimed lock keeps the token of an earlier znode.
+#[tokio::test(flavor = "multi_thread")]
+async fn fencing_token_is_shown_only_for_exclusive_holders() {
+    let console = ConsoleTestServer::start("").await;
+    let client = console.client().await;
+    create_with_parents(&client, "/sem/locks", "", CreateMode::Persistent).await;
+    let page = async |recipe: &str, name: &str, data: &str| {
+        let prefix = format!("{recipe}/{}", name.replace('*', CONTENDER_PREFIX));
+        let holder = create_with_parents(&client, &prefix, data, CreateMode::PersistentSequential).await;
+        let czxid = client.exists(&holder).await.unwrap().unwrap().czxid.0;
+        (console.send("GET", &format!("recipe?path={recipe}"), "Host: localhost\r\n", ""), czxid)
+    };
+    for (recipe, name) in [("/sem", "leases/*-lease-"), ("/read", "*-__READ__")] {
+        let (page, _) = page(recipe, name, "").await;
+        assert!(page.contains("1 holding") && !page.contains("Fencing token"), "{page}");
+    }
+    for (recipe, name, data, kept) in [
+        ("/write", "*-__WRIT__", "", None),
+        ("/election", "*-latch-", "", None),
+        ("/durable", "*-lock-", "__DURABLE__ host-7\n", None),
+        ("/reclaimed", "*-lock-", "__DURABLE__2 host-7\n", Some(2)),
+    ] {
+        let (page, czxid) = page(recipe, name, data).await;
+        assert!(page.contains(&format!("Fencing token</dt><dd>{}<", kept.unwrap_or(czxid))), "{page}");
+    }
+    console.server.stop().await;
+}

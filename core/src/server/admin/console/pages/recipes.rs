@@ -12,11 +12,14 @@ use super::components::{
     ago, badge, breadcrumbs, choice, fact, filter, number, paged, path_link, session_link, shorten, table,
 };
 use super::data::preview;
-use crate::inspect::recipes::{DetectedRecipe, DetectedRecipeZnode, RecipeKind, RecipeScanner, RecipeZnodeRole};
+use crate::inspect::recipes::{
+    DetectedRecipe, DetectedRecipeZnode, LockMode, RecipeKind, RecipeScanner, RecipeZnodeRole,
+};
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
 use crate::server::admin::console::scan::MAX_RESULTS;
+use crate::wire::path;
 
 /// Limits for inspecting one recipe, as (entries, bytes of memory): for a row of the list, and for the detail page.
 const ROW_LIMITS: (usize, usize) = (250, 2 << 20);
@@ -155,8 +158,7 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
             @if let Some(holder) = holder(&detected) {
                 (fact(if holder.role == RecipeZnodeRole::Leads { "Leader" } else { "Holder" }, entry_label(holder)))
                 (fact("Requested", ago(request, holder.stat.ctime)))
-                // A schedule has no single fencing token, because each run gets its own.
-                @if detected.recipe != RecipeKind::Schedule { (fact("Fencing token", holder.stat.czxid.0)) }
+                @if let Some(token) = fencing_token(detected.recipe, holder) { (fact("Fencing token", token)) }
             }
             @if let Some(oldest) = detected.entries.iter().filter(|entry| entry.role == RecipeZnodeRole::Waits).map(|entry| entry.stat.ctime).min() {
                 (fact("Longest wait", duration(request.now_ms.saturating_sub(oldest))))
@@ -185,6 +187,18 @@ fn inspect_recipe(
 
 fn holder(detected: &DetectedRecipe) -> Option<&DetectedRecipeZnode> {
     detected.entries.first().filter(|entry| matches!(entry.role, RecipeZnodeRole::Holds | RecipeZnodeRole::Leads))
+}
+
+/// Returns the fencing token of an election's leader or a lock's exclusive holder.
+///
+/// A reader's token is unknown, because a downgraded write lock keeps the token of a deleted znode. A reclaimed durable
+/// lock does too, but stores that token in its data, as `__DURABLE__<token> <owner>`.
+fn fencing_token(recipe: RecipeKind, holder: &DetectedRecipeZnode) -> Option<i64> {
+    let is_exclusive = matches!(recipe, RecipeKind::Latch(_))
+        || LockMode::of_contender(path::name(&holder.path)) == Some(LockMode::Exclusive);
+    let data = String::from_utf8_lossy(&holder.data);
+    let kept = data.strip_prefix("__DURABLE__").and_then(|rest| rest.split_once(' ')?.0.parse::<i64>().ok());
+    is_exclusive.then_some(kept.unwrap_or(holder.stat.czxid.0))
 }
 
 fn owner(entry: &DetectedRecipeZnode) -> Option<i64> {
