@@ -148,7 +148,8 @@ async fn each_layout_is_recognised_on_a_server() {
     let mut fixture = ShellFixture::new().await;
     create_all_layouts(&fixture).await;
     let table = [
-        ("/sem", "semaphore (Curator), holds: 1, waits: 2"),
+        // Regression test: a waiting Curator contender has both a queue entry and a lease, and was counted twice.
+        ("/sem", "semaphore (Curator), holds: 1, waits: 1"),
         ("/leader", "election (Curator), leads: 1"),
         ("/queue", "queue (Curator), waits: 2"),
         ("/services/search", "service registry (Curator), member: 2"),

@@ -37,7 +37,7 @@ pub struct DetectedRecipeZnode {
     /// A task's progress, priority, attempts and last error, or the state of a tick, as text. Empty for other entries.
     pub details: String,
     /// The amount that the entry adds to the total for its role. It is 1, except that a schedule's record of missed
-    /// ticks counts each tick.
+    /// ticks counts each tick, and the lease of a contender that is still in a semaphore's queue counts 0.
     pub count: usize,
 }
 
@@ -334,10 +334,13 @@ fn mark_waiting_leases(entries: &mut [DetectedRecipeZnode], permits: Option<usiz
     let (leases, waiting) = entries.split_at_mut(leases);
     if let Some(permits) = permits {
         leases.iter_mut().skip(permits).for_each(|lease| lease.role = RecipeZnodeRole::Waits);
-    } else if let (Some(newest), Some(head)) = (leases.last_mut(), waiting.first())
+    }
+    if let (Some(newest), Some(head)) = (leases.last_mut(), waiting.first())
+        && (permits.is_none() || newest.role == RecipeZnodeRole::Waits)
         && newest.stat.ephemeral_owner == head.stat.ephemeral_owner
         && newest.stat.czxid > head.stat.czxid
     {
-        newest.role = RecipeZnodeRole::Waits;
+        // The contender is already counted as `head`.
+        (newest.role, newest.count) = (RecipeZnodeRole::Waits, 0);
     }
 }

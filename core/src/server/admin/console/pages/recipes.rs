@@ -126,12 +126,10 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let clients = SessionOriginLookup::of(request);
     // Tasks are listed by name but start by priority, so they have no position.
     let is_ordered = detected.recipe != RecipeKind::MasterWorker;
+    let is_queued = |entry: &DetectedRecipeZnode| is_ordered && entry.role == RecipeZnodeRole::Waits && entry.count > 0;
     let mut waiting = 1_usize..;
-    let entries: Vec<_> = detected
-        .entries
-        .iter()
-        .map(|entry| (entry, if is_ordered && entry.role == RecipeZnodeRole::Waits { waiting.next() } else { None }))
-        .collect();
+    let entries: Vec<_> =
+        detected.entries.iter().map(|entry| (entry, if is_queued(entry) { waiting.next() } else { None })).collect();
     let (shown, pager) = paged(request, &entries);
     let rows = shown.iter().map(|(entry, position)| {
         [
