@@ -23,13 +23,11 @@ async fn main() -> Result<(), Error> {
     match words.split_first().map(|(word, rest)| (word.as_str(), rest)) {
         Some(("put", names)) => jobs.put_all(names).await?,
         Some(("work", _)) => loop {
-            let job = jobs.take().await?;
-            match work(job.payload(), job.attempt()).await {
-                Ok(()) => {
-                    println!("done: {}", job.payload());
-                    job.ack().await?;
-                }
-                Err(failure) => retry_or_reject(job, failure).await?,
+            match handle(jobs.take().await?).await {
+                // The queue delivers the job again unless its outcome was recorded.
+                Err(Error::Lost { .. } | Error::SessionExpired) => println!("lost the job"),
+                Err(Error::Indeterminate { .. } | Error::Timeout { .. }) => println!("the job may run again"),
+                result => result?,
             }
         },
         Some(("dead", _)) => {
@@ -47,14 +45,18 @@ async fn main() -> Result<(), Error> {
     Ok(())
 }
 
-async fn retry_or_reject(job: Delivery<String>, failure: ExampleJobError) -> Result<(), Error> {
-    match failure {
-        ExampleJobError::Transient => {
+async fn handle(job: Delivery<String>) -> Result<(), Error> {
+    match work(job.payload(), job.attempt()).await {
+        Ok(()) => {
+            println!("done: {}", job.payload());
+            job.ack().await
+        }
+        Err(ExampleJobError::Transient) => {
             println!("will retry: {}", job.payload());
             let pause = Duration::from_millis(50) * 2_u32.pow(job.attempt());
             job.nack_after(pause).await
         }
-        ExampleJobError::Permanent(reason) => {
+        Err(ExampleJobError::Permanent(reason)) => {
             println!("rejected: {}", job.payload());
             job.reject(reason).await
         }

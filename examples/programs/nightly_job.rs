@@ -6,6 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use menagerie_recipes::blocking::BlockingRuntime;
+use menagerie_recipes::codec::Text;
 use menagerie_recipes::{Error, Lock, SharedValue};
 
 fn main() -> Result<(), Error> {
@@ -13,12 +14,19 @@ fn main() -> Result<(), Error> {
     let night = std::env::args().nth(1).unwrap_or_else(|| "tonight".to_owned());
     let runtime = BlockingRuntime::connect(hosts)?;
     let guard = runtime.wait(Lock::acquire("/nightly/lock"))?;
-    let last = runtime.wait(SharedValue::open("/nightly/last", String::new()))?;
+    let last = runtime.wait(SharedValue::open_as(Text, "/nightly/last", String::new()))?;
     if runtime.wait(last.get())?.value == night {
         println!("{night}: already done by another host");
     } else {
-        thread::sleep(Duration::from_millis(100)); // Simulated work, which may block.
-        runtime.wait(last.set(&night))?;
+        for _step in 0..10 {
+            // Blocking code cannot be cancelled, so check between steps whether another host may have taken over.
+            if let Some(loss) = guard.lost().loss() {
+                return Err(Error::Lost { path: guard.path().to_owned(), loss });
+            }
+            thread::sleep(Duration::from_millis(10)); // Simulated work, which may block.
+        }
+        // The server rejects this write unless this process still holds the lock.
+        runtime.wait(async { guard.fenced().set_data(last.path(), night.clone(), -1).commit().await })?;
         println!("{night}: done");
     }
     runtime.wait(guard.release())

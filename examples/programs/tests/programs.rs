@@ -6,7 +6,9 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::Duration;
 
+use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
+use menagerie_recipes::queue::{Queue, QueueLayout};
 use tokio::runtime::Runtime;
 
 /// Upper bound for any step, generous enough for a slow machine.
@@ -138,6 +140,49 @@ fn nightly_job_runs_on_exactly_one_host() {
         printed,
         ["monday: already done by another host", "monday: already done by another host", "monday: done"]
     );
+}
+
+/// Regression test: `nightly_job` recorded the night as done although it had lost its lock.
+#[tokio::test(flavor = "multi_thread")]
+async fn nightly_job_writes_nothing_after_losing_its_lock() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let mut job = ChildProcess::start(env!("CARGO_BIN_EXE_nightly_job"), &server.connect_string(), &["monday"]);
+    // The job creates this znode once it holds the lock.
+    let started = async { while client.exists("/nightly/last").await.unwrap().is_none() {} };
+    tokio::time::timeout(TEST_TIMEOUT, started).await.unwrap();
+    // On a slow machine, the job may finish first. The lock is then gone, or the version check fails.
+    for holder in client.get_children("/nightly/lock").await.unwrap_or_default() {
+        let revoke = client.multi().check("/nightly/last", 0).delete(&format!("/nightly/lock/{holder}"), -1);
+        if revoke.commit().await.is_ok() {
+            assert!(!job.child.wait().unwrap().success());
+            assert_eq!(client.exists("/nightly/last").await.unwrap().unwrap().version, 0);
+        }
+    }
+}
+
+/// Regression test: `job_queue work` exited if it lost a delivery before acknowledging it.
+#[tokio::test(flavor = "multi_thread")]
+async fn worker_continues_after_losing_a_delivery() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let jobs = Queue::<String>::at("/jobs").on(&client).layout(QueueLayout::Native);
+    let mut names = vec!["sweep".to_owned(); 20];
+    names.push("last".to_owned());
+    jobs.put_all(&names).await.unwrap();
+    let worker = ChildProcess::start(env!("CARGO_BIN_EXE_job_queue"), &server.connect_string(), &["work"]);
+    // Delete the lock of one delivery. On a slow machine, the worker may finish all jobs first.
+    let revoke = async {
+        while !jobs.is_empty().await.unwrap() {
+            for lock in client.get_children("/jobs/locks").await.unwrap_or_default() {
+                if client.delete(&format!("/jobs/locks/{lock}"), -1).await.is_ok() {
+                    return;
+                }
+            }
+        }
+    };
+    tokio::time::timeout(TEST_TIMEOUT, revoke).await.unwrap();
+    worker.wait_for_line("done: last");
 }
 
 /// Regression test: without a server, the programs printed nothing for 15 s.
