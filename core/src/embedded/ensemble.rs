@@ -50,6 +50,8 @@ struct EmbeddedMember {
     proxy: NetworkPartitionProxy,
     server: Option<server::Server>,
     pause_guard: Option<server::EventLoopPauseGuard>,
+    /// True from `pause` until `resume`. Unlike `pause_guard`, it outlasts a kill and a restart.
+    is_paused: bool,
 }
 
 /// Builder for an embedded ensemble.
@@ -151,6 +153,7 @@ impl Ensemble {
     pub fn pause(&mut self, id: ServerId) {
         self.set_links(|from, to| from == id || to == id, ProxyLinkState::BLOCKED);
         if let Some(member) = self.members.get_mut(&id) {
+            member.is_paused = true;
             member.proxy.set(ProxyLinkState::BLOCKED);
             member.pause_guard = member.server.as_ref().map(server::Server::pause);
         }
@@ -160,6 +163,7 @@ impl Ensemble {
     /// other paused members stay blocked.
     pub fn resume(&mut self, id: ServerId) {
         if let Some(member) = self.members.get_mut(&id) {
+            member.is_paused = false;
             member.pause_guard = None;
             member.proxy.set(ProxyLinkState::OPEN);
         }
@@ -216,7 +220,7 @@ impl Ensemble {
     }
 
     fn is_paused(&self, id: ServerId) -> bool {
-        self.members.get(&id).is_some_and(|member| member.pause_guard.is_some())
+        self.members.get(&id).is_some_and(|member| member.is_paused)
     }
 
     fn set_links(&self, select: impl Fn(ServerId, ServerId) -> bool, link_state: ProxyLinkState) {
@@ -312,7 +316,7 @@ impl EnsembleBuilder {
             config.standalone_enabled = false;
             (config.init_limit_ticks, config.sync_limit_ticks) = (Some(self.limit_ticks), Some(self.limit_ticks));
             let proxy = NetworkPartitionProxy::open(loopback(layout.ports[0])).await.map_err(EmbeddedError::Port)?;
-            members.insert(*id, EmbeddedMember { config, proxy, server: None, pause_guard: None });
+            members.insert(*id, EmbeddedMember { config, proxy, server: None, pause_guard: None, is_paused: false });
         }
         let mut ensemble = Ensemble { members, proxies, _directory: directory };
         for id in ensemble.ids() {
@@ -413,5 +417,18 @@ mod tests {
         ensemble.resume(2);
         assert!(ensemble.proxies.values().flatten().all(|proxy| proxy.link_state() == ProxyLinkState::OPEN));
         ensemble.stop().await;
+    }
+
+    /// Regression test: after `pause` and `kill`, `heal` opened the member's links before `resume` was called.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn killed_member_stays_paused_until_resumed() {
+        let mut ensemble = Ensemble::start(2).await.unwrap();
+        ensemble.pause(1);
+        ensemble.kill(1).await;
+        ensemble.heal();
+        assert!(ensemble.proxies.values().flatten().all(|proxy| proxy.link_state() == ProxyLinkState::BLOCKED));
+        ensemble.resume(1);
+        assert!(ensemble.proxies.values().flatten().all(|proxy| proxy.link_state() == ProxyLinkState::OPEN));
+        ensemble.kill(2).await;
     }
 }
