@@ -230,3 +230,19 @@ async fn use_queue_at_root(layout: QueueLayout, client: &Client) -> TestResult {
     queue.put(&"item".to_owned()).await?;
     Ok(queue.take().await?.ack().await?)
 }
+
+/// Regression test: at the server's root, a group and a double barrier counted `/zookeeper` as a member. The barrier
+/// opened with one member too few, and `leave` never returned.
+#[tokio::test]
+async fn system_znode_is_not_a_member() -> TestResult {
+    let service = TestService::server().await?;
+    let client = service.client().await?;
+    assert!(Group::at("/").on(&client).members().await?.now().is_empty());
+    let barrier = DoubleBarrier::at("/").on(&client);
+    assert!(barrier.enter(2).timeout(Duration::from_millis(100)).await.is_err_and(|error| error.is_timeout()));
+    soon("the only member leaves", barrier.enter(1).await?.leave()).await??;
+    // Anywhere else, the name is an ordinary one.
+    let _member = Group::join("/app", "zookeeper").on(&client).await?;
+    assert_eq!(Group::at("/").on(&client.chroot("/app")?).members().await?.now().len(), 1);
+    Ok(())
+}

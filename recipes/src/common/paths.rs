@@ -1,5 +1,6 @@
 //! Client-side validation of znode paths and names.
 
+use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 
 use super::error::Error;
@@ -15,4 +16,9 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
         return Err(Error::Invalid(format!("invalid znode name {name:?}")));
     }
     Ok(())
+}
+
+/// Returns `true` if the child `name` of `directory` is the server's own `/zookeeper`, which no recipe may count.
+pub(crate) fn is_system_znode(client: &Client, directory: &str, name: &str) -> bool {
+    name == "zookeeper" && client.complete_path(directory) == "/"
 }

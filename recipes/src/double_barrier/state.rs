@@ -4,6 +4,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 
 use crate::common::error::Error;
+use crate::common::paths::is_system_znode;
 use crate::common::retry::{self, await_or_retry, until_answered};
 
 /// The name of the child that exists while a generation (the members admitted by one opening) is inside the barrier.
@@ -41,7 +42,7 @@ impl DoubleBarrierSnapshot {
             Err(error) if error.is_no_node() => return Ok(None),
             Err(error) => return Err(error.into()),
         };
-        members.retain(|name| name != READY);
+        members.retain(|name| name != READY && !is_system_znode(client, directory, name));
         members.sort_unstable();
         // Compare zxids instead of testing for version 0, because the version can wrap around.
         let opened = (stat.mzxid != stat.czxid).then_some(stat.mzxid);

@@ -13,6 +13,7 @@ use menagerie_core::wire::{Stat, path};
 
 use super::child_tracker::{ChildChange, ChildTracker};
 use crate::common::error::Error;
+use crate::common::paths::is_system_znode;
 use crate::common::retry::await_or_retry;
 
 /// A znode's children and their data as last read, with a watch on each.
@@ -65,7 +66,7 @@ impl ChildrenCache {
         if self.names.is_stale() {
             let listed: BTreeSet<String> = match self.names.list(&self.client).await {
                 Err(error) if error.is_no_node() => BTreeSet::new(),
-                names => names?.into_iter().collect(),
+                names => names?.into_iter().filter(|name| !is_system_znode(&self.client, &self.path, name)).collect(),
             };
             self.unread.extend(self.cached.keys().filter(|name| !listed.contains(*name)).cloned());
             self.unread.extend(listed.into_iter().filter(|name| !self.cached.contains_key(name)));
