@@ -71,6 +71,9 @@ impl Schedule {
     /// Like [`Schedule::run`], but starts no more ticks once `shutdown` resolves. It then waits for the active runs,
     /// records them, and hands over to the next runner. A tick whose start is being written at that moment still runs,
     /// but the restart of an interrupted run is left to the next runner.
+    ///
+    /// # Errors
+    /// The same as for [`Schedule::run`]. Also fails if the server rejects the deletion of the runner's znode.
     pub async fn run_until<F, W>(
         &self,
         shutdown: impl Future<Output = ()> + Send + 'static,

@@ -175,7 +175,7 @@ impl TaskClient {
     /// Atomically replaces the dead letter of `task` with a new task, and returns a handle to that one.
     ///
     /// The new task has a new name, the same input and options except for the delay, no used attempts, and no
-    /// idempotency key. The failed task's outcome does not change.
+    /// idempotency key. The failed task's outcome does not change. On a read-only server, this waits for a quorum.
     ///
     /// # Errors
     /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.
@@ -193,7 +193,7 @@ impl TaskClient {
         self.requeue_with(task, None, DECODE_RAW).await
     }
 
-    /// Deletes the dead letter of `task`, if there is one.
+    /// Deletes the dead letter of `task`, if there is one. On a read-only server, this waits for a quorum.
     pub async fn delete_dead_letter(&self, task: &str) -> Result<(), Error> {
         check_name(task)?;
         let driver = self.synced_driver().await?;

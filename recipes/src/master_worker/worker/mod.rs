@@ -198,7 +198,7 @@ impl Worker {
     ///
     /// # Errors
     /// [`Error::Invalid`] if a name is invalid or a kind has two handlers. Also fails if the client has ended or the
-    /// server rejects a request that the worker depends on.
+    /// server rejects a request that the worker depends on, or the deletion of the worker's znode at shutdown.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the running handlers and unregisters the worker. For its tasks this counts as a
