@@ -405,3 +405,34 @@ async fn setquota_explains_a_quota_without_limits() {
         assert_exit_code(&server, home.path(), args, 0);
     }
 }
+
+/// Regression test: ZooKeeper 3.8 rejects an IPv6 address in an ACL, so over IPv6 it refused the temporary ACL of
+/// `import`, and no protected znode was created.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_works_if_the_server_rejects_the_temporary_acl() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    for args in ["create /a x world:anyone:ra", "export /a a.jsonl"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let (address, upstream) = (listener.local_addr().unwrap().to_string(), server.connect_string());
+    tokio::spawn(async move {
+        let (mut from_client, mut to_client) = listener.accept().await.unwrap().0.into_split();
+        let (mut from_server, mut to_server) = TcpStream::connect(upstream).await.unwrap().into_split();
+        tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+        while let Ok(length) = from_server.read_u32().await {
+            let mut frame = vec![0; length as usize];
+            from_server.read_exact(&mut frame).await.unwrap();
+            // Menagerie rejects only an IPv6 address with a zone, so put one into the reply to `whoAmI`.
+            if let Some(at) = frame.windows(9).position(|bytes| bytes == b"127.0.0.1") {
+                frame[at..at + 9].copy_from_slice(b"fe80::1%2");
+            }
+            to_client.write_all(&[&length.to_be_bytes()[..], &frame].concat()).await.unwrap();
+        }
+    });
+    let mut command = menagerie();
+    command.current_dir(home.path()).args(["cli", "--server", &address, "import", "a.jsonl", "/b"]);
+    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_exit_code(&server, home.path(), "diff /a /b", 0);
+}

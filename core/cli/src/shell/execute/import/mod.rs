@@ -2,7 +2,7 @@
 //!
 //! The file is streamed three times: to validate it, to create the znodes, and to set their ACLs. A znode's final ACL
 //! may forbid creating children, so until the last pass a znode with a non-default ACL is accessible only from this
-//! session's IP address. If the server does not report that address, the final ACL is set at creation.
+//! session's IP address. If the server does not report or accept that address, the final ACL is set at creation.
 
 mod create;
 mod file;
@@ -11,7 +11,7 @@ mod finish;
 use std::collections::BTreeSet;
 
 use menagerie_core::client::{Client, Error};
-use menagerie_core::wire::{Acl, Perms, path};
+use menagerie_core::wire::{Acl, ErrorCode, Perms, path};
 use serde_json::json;
 
 use super::super::command::ImportArgs;
@@ -19,7 +19,7 @@ use super::super::contents::is_denied;
 use super::super::progress::amount;
 use super::super::record::{ExportedZnode, ExportedZnodeKind};
 use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
-use crate::shell::error::{PERMISSION_HINT, describe};
+use crate::shell::error::{PERMISSION_HINT, describe, is_session_gone};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 use file::{ExportFileReader, ValidatedExportFile};
 
@@ -158,7 +158,7 @@ impl ImportJob<'_> {
             self.create_parents().await?;
         }
         if self.file.has_acls {
-            self.interim_acl = interim_acl(self.client).await?;
+            self.interim_acl = interim_acl(self.client, self.options.dry_run).await?;
         }
         self.create_all().await?;
         self.finish_all().await
@@ -294,17 +294,26 @@ impl ImportJob<'_> {
 }
 
 /// Returns a temporary ACL that grants access only to this session's IP address, because no ACL scheme identifies a
-/// session. Returns `None` if the server does not report the address.
-async fn interim_acl(client: &Client) -> Result<Option<Vec<Acl>>, ShellExecutionError> {
-    match client.who_am_i().await {
-        Ok(identities) => {
-            let address = identities.into_iter().find(|identity| identity.auth_scheme == "ip");
-            Ok(address.map(|address| vec![Acl::new(Perms::ALL, "ip", address.user)]))
-        }
+/// session. Returns `None` if the server does not report the address or, outside a dry run, rejects it in an ACL.
+async fn interim_acl(client: &Client, is_dry_run: bool) -> Result<Option<Vec<Acl>>, ShellExecutionError> {
+    let identities = match client.who_am_i().await {
         // Servers before 3.7 do not implement `whoAmI`.
-        Err(error) if error.code() == Some(menagerie_core::wire::ErrorCode::Unimplemented) => Ok(None),
-        Err(error) => Err(error.into()),
+        Err(error) if error.code() == Some(ErrorCode::Unimplemented) => return Ok(None),
+        identities => identities?,
+    };
+    let Some(address) = identities.into_iter().find(|identity| identity.auth_scheme == "ip") else { return Ok(None) };
+    let is_ipv6 = address.user.contains(':');
+    let acl = vec![Acl::new(Perms::ALL, "ip", address.user)];
+    // ZooKeeper 3.8 rejects IPv6 addresses. A server validates the ACL before it looks up the znode, so a request that
+    // cannot succeed tests for that.
+    if is_ipv6 && !is_dry_run {
+        match client.set_acl(&scratch_child("/"), acl.clone(), i32::MAX).await {
+            Err(error) if error.code() == Some(ErrorCode::InvalidAcl) => return Ok(None),
+            Err(error) if is_session_gone(&error) => return Err(error.into()),
+            _ => {}
+        }
     }
+    Ok(Some(acl))
 }
 
 /// Returns the path of the scratch child that is created and deleted to advance the sequence counter of `parent`.
