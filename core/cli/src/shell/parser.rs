@@ -31,7 +31,7 @@ pub(super) struct ParsedCommand {
 pub(super) fn parse_command(words: &[String], directory: &str) -> Result<ParsedCommand, CommandParseError> {
     let (name, rest) = words.split_first().map_or(("", &[][..]), |(name, rest)| (name.as_str(), rest));
     let Some(spec) = find(name) else { return Err(unknown_command(name)) };
-    if rest.iter().any(|word| word == "-?" || word == "--help") {
+    if rest.iter().take_while(|word| *word != "--").any(|word| word == "-?" || word == "--help") {
         let command = ShellCommand::Help { topic: Some(spec.name.to_owned()) };
         return Ok(ParsedCommand { command, json: false, warnings: Vec::new(), trimmed_path: None });
     }
@@ -134,6 +134,16 @@ mod tests {
         ];
         for (line, command) in table {
             assert_eq!(parse(line), Ok(command), "{line}");
+        }
+    }
+
+    /// Regression test: `set /a -- --help` printed the help and reported success without writing the data.
+    #[test]
+    fn help_flags_after_two_dashes_are_data() {
+        for text in ["--help", "-?"] {
+            let set =
+                ShellCommand::Set { path: "/a".to_owned(), data: text.into(), stat: false, version: Version::Any };
+            assert_eq!(parse(&format!("set /a -- {text}")), Ok(set));
         }
     }
 
