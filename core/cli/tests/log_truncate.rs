@@ -238,3 +238,13 @@ fn move_snapshots(from: &Path, to: &Path) {
         fs::remove_file(from.join(name)).unwrap();
     }
 }
+
+/// Regression test: `log dump --skip-damage` stopped at a file with a damaged header, and never read the later files.
+#[test]
+fn skip_damage_continues_after_a_damaged_file_header() {
+    let home = offline_files::prepare();
+    let output = menagerie().args(["log", "dump", "--skip-damage"]).arg(home.path().join("strange")).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains(" zxid 0x4e "), "{output:?}");
+    assert!(stderr(&output).contains("log.1 is damaged at byte 0"), "{output:?}");
+    assert_eq!(output.status.code(), Some(1));
+}

@@ -26,7 +26,16 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogDumpOptions) -
             writeln!(tool.out, "{}:", source::name(path))?;
         }
         tool.start_progress(path);
-        let mut reader = LogReader::open(&tool.disk, path, options.limits.max_buffer)?;
+        let mut reader = match LogReader::open(&tool.disk, path, options.limits.max_buffer) {
+            Err(error) if options.skip_damage && error.is_corruption() => {
+                is_intact = false;
+                tool.out.flush()?;
+                tool.progress.finish_and_clear();
+                note!("error: {error}\n  skipped all of {}", source::name(path));
+                continue;
+            }
+            opened => opened?,
+        };
         let (is_file_intact, is_past) = dump(tool, options, &mut reader)?;
         is_intact &= is_file_intact;
         if is_past {
