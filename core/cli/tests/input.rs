@@ -156,3 +156,11 @@ async fn recursive_ls_watches_the_whole_subtree() {
     assert!(printed.contains("type:ChildWatchRemoved path:/a/b/c\n"), "{output:?}");
     assert!(printed.contains("type:DataWatchRemoved path:/a\n"), "{output:?}");
 }
+
+/// Regression test: `connect` undid `printwatches off`, so watch events appeared in the output of a script.
+#[tokio::test(flavor = "multi_thread")]
+async fn connect_keeps_the_printwatches_setting() {
+    let server = Server::start().await.unwrap();
+    let output = run_with_input(cli(&server.connect_string()), b"printwatches off\nconnect\nprintwatches\n");
+    assert_eq!(output.stdout, b"printwatches is off\n", "{output:?}");
+}

@@ -64,7 +64,7 @@ impl Shell {
         mode: ShellOutputDestination,
     ) -> Result<Self, ShellError> {
         let client = options.connect_lazily()?;
-        let watches = new_watches(&client, &print_event, mode, options.json);
+        let watches = new_watches(&client, &print_event, mode, options.json, true);
         Ok(Self {
             options,
             client,
@@ -297,7 +297,8 @@ impl Shell {
         }
         let client = options.connect_lazily()?;
         self.close().await;
-        self.watches = new_watches(&client, &self.print_event, self.mode, options.json);
+        let is_printing = self.watches.is_printing();
+        self.watches = new_watches(&client, &self.print_event, self.mode, options.json, is_printing);
         self.client = client;
         if hosts.is_some() {
             "/".clone_into(&mut self.directory);
@@ -322,8 +323,15 @@ fn redact(line: &str) -> &str {
     if has_credentials(line) { "addauth ***" } else { line }
 }
 
-fn new_watches(client: &Client, print_event: &EventPrinter, mode: ShellOutputDestination, json: bool) -> ShellWatches {
+fn new_watches(
+    client: &Client,
+    print_event: &EventPrinter,
+    mode: ShellOutputDestination,
+    json: bool,
+    is_printing: bool,
+) -> ShellWatches {
     let mut watches = ShellWatches::new(print_event.clone(), json);
+    watches.set_printing(is_printing);
     if mode == ShellOutputDestination::Interactive {
         watches.add_states(client.states());
     }
