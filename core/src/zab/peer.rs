@@ -404,6 +404,10 @@ impl ZabPeer {
     /// role. Session touches are buffered in any role.
     fn dispatch_to_role(&mut self, now_ms: u64, input: ZabInput) -> Result<(), RoleExitReason> {
         match (&mut self.state, input) {
+            (ZabRoleState::Learning(learner), ZabInput::Touched(touches)) => {
+                self.core.touch(touches);
+                learner.report_touches_if_paused(&mut self.core);
+            }
             (_, ZabInput::Touched(touches)) => self.core.touch(touches),
             (_, ZabInput::Digest { zxid, digest }) => self.on_own_digest(zxid, digest),
             (_, ZabInput::DigestMismatch) => self.on_digest_mismatch(),

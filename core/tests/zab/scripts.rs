@@ -82,6 +82,7 @@ scenarios! {
     next_turn_interrupts_a_winner_without_a_quorum
     observer_receives_commits_by_inform
     out_of_order_commit_ends_following
+    paused_follower_still_reports_active_sessions
     pending_voter_counts_before_it_sees_the_reconfig
     promoted_observer_reconnects_as_follower
     proposal_from_a_later_epoch_is_rejected
@@ -113,6 +114,7 @@ scenarios! {
     trunc_keeps_entries_that_the_leader_resends
     trunc_to_epoch_start_keeps_that_epochs_entries
     truncated_reconfig_no_longer_counts
+    unsolicited_ping_confirms_no_sync
     vote_is_resent_when_a_peer_starts_looking
     vote_received_before_the_election_is_replayed
     voter_that_rejoins_after_a_later_round_counts_again

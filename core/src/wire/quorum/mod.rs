@@ -11,6 +11,8 @@ mod stream;
 #[cfg(test)]
 mod tests;
 
+use super::Zxid;
+
 pub use auth::{InvalidQuorumAuthPacket, QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
 pub use digest::{DigestVerdict, DigestVote, TreeDigestMessage, version_flags};
 pub use greeting::{ElectionGreeting, ElectionGreetingError, MAX_GREETING_ADDRESS_BYTES};
@@ -24,6 +26,10 @@ pub const PROTOCOL_VERSION: i32 = 0x1_0000;
 
 /// The session id in a REVALIDATE packet with which a learner measures its lag. No session has this id.
 pub const PROBE_SESSION: i64 = 0;
+
+/// The zxid in a learner's PING that only reports active sessions, and answers no PING of the leader. A ZooKeeper
+/// leader ignores the zxid of a PING.
+pub const UNSOLICITED_PING_ZXID: Zxid = Zxid(-1);
 
 /// The Jute string that follows the snapshot data after a SNAP packet.
 pub const SNAPSHOT_SIGNATURE: &str = "BenWasHere";

@@ -127,7 +127,7 @@ pub enum ZabPacket {
     },
     /// PING: a heartbeat from the leader, or a learner's response.
     Ping {
-        /// The last zxid that the leader proposed. A learner echoes it.
+        /// The last zxid that the leader proposed. A learner echoes it, or sends [`super::UNSOLICITED_PING_ZXID`].
         zxid: Zxid,
         /// The sessions that have been active on the learner, or `None` in a ping from the leader.
         touches: Option<Vec<SessionTouch>>,

@@ -5,7 +5,7 @@ use bytes::Bytes;
 
 use super::{Leader, LeaderPhase, LearnerDisconnectReason, LearnerHandlerStage, ReadIndexRequest};
 use crate::wire::Zxid;
-use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, ZabPacket};
+use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, UNSOLICITED_PING_ZXID, ZabPacket};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::{LinkId, ProposeError, ServerId, ZabOutput};
 
@@ -51,11 +51,13 @@ impl Leader {
     ) -> Result<(), LearnerDisconnectReason> {
         match packet {
             ZabPacket::Ack { zxid } => self.on_ack(core, now_ms, link, zxid),
-            ZabPacket::Ping { touches, .. } => {
+            ZabPacket::Ping { zxid, touches } => {
                 if let Some(touches) = touches.filter(|touches| !touches.is_empty()) {
                     core.emit(ZabOutput::SessionsTouched(touches));
                 }
-                self.on_ping_reply(core, link);
+                if zxid != UNSOLICITED_PING_ZXID {
+                    self.on_ping_reply(core, link);
+                }
                 Ok(())
             }
             ZabPacket::Request(request) => {

@@ -1,9 +1,9 @@
 //! The follower's broadcast phase: logs proposals, acknowledges them once durable, and delivers commits. Observers use
 //! `Learner::observe` instead.
 
-use super::Learner;
+use super::{Learner, LearnerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{DigestVerdict, PROBE_SESSION, TreeDigestMessage, ZabPacket};
+use crate::wire::quorum::{DigestVerdict, PROBE_SESSION, TreeDigestMessage, UNSOLICITED_PING_ZXID, ZabPacket};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::recent_log::follows;
 use crate::zab::{RoleExitReason, ZabOutput};
@@ -66,6 +66,17 @@ impl Learner {
         while let Some(pending) = self.to_ack.pop_front_if(|pending| core.disk.is_persisted(pending.seq)) {
             if let Some(link) = self.link {
                 core.send(link, ZabPacket::Ack { zxid: pending.zxid });
+            }
+        }
+    }
+
+    /// Sends the buffered session touches now if reads are paused. No PING arrives meanwhile, and the leader would
+    /// expire the sessions of clients that this learner still serves.
+    pub(in crate::zab) fn report_touches_if_paused(&self, core: &mut ZabPeerCore) {
+        if !self.is_reading && self.stage == LearnerStage::Active {
+            let touches = core.take_touches();
+            if !touches.is_empty() {
+                self.send_to_leader(core, ZabPacket::Ping { zxid: UNSOLICITED_PING_ZXID, touches: Some(touches) });
             }
         }
     }
