@@ -17,7 +17,7 @@ use super::reply::{DeferredReply, ReplyBatch, accept_response, event_frame, put_
 use super::{PendingTxn, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, SharedReplicaState, TxnOrigin, work};
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
-use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
+use crate::state::tree::{DataTree, NodeKind, TreeChange, TxnOutcome};
 use crate::state::watch::WatchEvent;
 use crate::wire::jute::{Decode, Encode, JuteWrite};
 use crate::wire::proto::{MultiResponse, MultiResult};
@@ -159,6 +159,7 @@ fn apply(
     changes: &mut Vec<TreeChange>,
 ) -> TxnOutcome {
     let header = &record.header;
+    let closing = closing_session(tree, record);
     let outcome = tree.apply(header, &record.txn, changes);
     match record.txn {
         Txn::CreateSession { timeout_ms, .. } => {
@@ -171,12 +172,24 @@ fn apply(
         }
         _ => {}
     }
-    // A multi without a session is always a batch of deletions for a closing session with many ephemeral znodes.
-    let is_ephemeral_batch = header.client_id == 0 && matches!(record.txn, Txn::Multi(_));
-    if is_ephemeral_batch || matches!(record.txn, Txn::CloseSession { .. }) {
-        shared.sink().ephemerals_removed(header.client_id, changes);
+    if let Some(session) = closing {
+        shared.sink().ephemerals_removed(session, changes);
     }
     outcome
+}
+
+/// Returns the ended session whose ephemeral znodes `record` deletes, if any. `tree` must not contain `record` yet.
+fn closing_session(tree: &DataTree, record: &TxnRecord) -> Option<i64> {
+    match &record.txn {
+        Txn::CloseSession { .. } => Some(record.header.client_id),
+        // A multi without a session is always a batch of deletions for a closing session with many ephemeral znodes.
+        Txn::Multi(txns) if record.header.client_id == 0 => txns.iter().find_map(|txn| {
+            let Txn::Delete { path } = txn else { return None };
+            let NodeKind::Ephemeral(owner) = tree.node(path)?.kind() else { return None };
+            Some(owner)
+        }),
+        _ => None,
+    }
 }
 
 fn trigger_watches(shared: &SharedReplicaState, header: &TxnHeader, changes: &[TreeChange], replies: &mut ReplyBatch) {

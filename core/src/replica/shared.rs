@@ -40,8 +40,8 @@ pub trait ReplyAndWatchEventSink: Send + Sync {
     /// Reports that a transaction of `session` has fired `watchers` watches on `path`.
     fn watches_fired(&self, _session: i64, _path: &str, _watchers: usize) {}
 
-    /// Reports ephemeral znodes that were deleted because their session ended. The session id is 0 if the znodes were
-    /// deleted in batches ahead of the close.
+    /// Reports ephemeral znodes that were deleted because their session ended. A session with many of them is reported
+    /// in several batches.
     fn ephemerals_removed(&self, _session: i64, _changes: &[TreeChange]) {}
 
     /// Queues reply frames on `conn`, after all events already delivered to it. If `close` is set, the

@@ -35,9 +35,9 @@ use crate::wire::proto::{
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
 use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
 
-/// A `ReplyAndWatchEventSink` that records events and replies in order.
+/// A `ReplyAndWatchEventSink` that records events, replies and the sessions of removed ephemeral znodes, in order.
 #[derive(Default, Clone)]
-struct RecordingSink(Arc<Mutex<Vec<RecordedWatchEvent>>>, Arc<Mutex<Vec<RecordedReply>>>);
+struct RecordingSink(Arc<Mutex<Vec<RecordedWatchEvent>>>, Arc<Mutex<Vec<RecordedReply>>>, Arc<Mutex<Vec<i64>>>);
 
 /// A recorded reply: its frame, whether it closes the connection, and the number of events delivered before it.
 struct RecordedReply {
@@ -59,6 +59,10 @@ impl ReplyAndWatchEventSink for RecordingSink {
         frame: Bytes,
     ) {
         self.0.lock().unwrap().push((connections.to_vec(), frame));
+    }
+
+    fn ephemerals_removed(&self, session: i64, changes: &[crate::state::tree::TreeChange]) {
+        self.2.lock().unwrap().extend(std::iter::repeat_n(session, changes.len()));
     }
 
     fn reply(&self, _: ConnId, frames: Bytes, close: bool) {

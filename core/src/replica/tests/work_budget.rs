@@ -163,6 +163,18 @@ fn large_session_is_closed_over_several_iterations() {
     assert_eq!(member.replica.leading.pending.digest(), member.shared.tree().digest());
 }
 
+/// Regression test: ephemeral znodes that were deleted in batches ahead of the close were audited without a session id.
+#[test]
+fn batched_ephemeral_deletions_name_their_session() {
+    let (mut member, ids) = replica_with_sessions(2);
+    member.replica.config.work_per_iteration = 4;
+    member.send(100, ids[0], OpCode::CloseSession, &Vec::<i32>::new());
+    for _ in 0..100 {
+        run_iteration(&mut member);
+    }
+    assert_eq!(*member.recorded.2.lock().unwrap(), [ids[0]; EPHEMERALS_PER_SESSION]);
+}
+
 /// If the leader fails while deleting a large session's znodes, the next leader finishes the close and does not let the
 /// session resume.
 #[test]
