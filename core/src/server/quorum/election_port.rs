@@ -487,7 +487,7 @@ async fn greet(
     stream.write_all(&greeting.to_bytes()).await?;
     stream.flush().await?;
     let input = match &settings.auth {
-        Some(auth) => tokio::time::timeout(settings.greeting_timeout, auth.log_in(&mut stream, &host)).await??,
+        Some(auth) => auth.log_in_within(settings.greeting_timeout, &mut stream, &host).await?,
         None => BytesMut::new(),
     };
     Ok((stream, input))

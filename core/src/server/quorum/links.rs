@@ -151,7 +151,7 @@ impl QuorumLinks {
         let (mut stream, host) =
             dial::connect_any(self.shared.addresses.quorum(leader), timeout, &self.shared.security).await?;
         let input = match &self.shared.settings.auth {
-            Some(auth) => tokio::time::timeout(timeout, auth.log_in(&mut stream, &host)).await??,
+            Some(auth) => auth.log_in_within(timeout, &mut stream, &host).await?,
             None => BytesMut::new(),
         };
         Ok((stream, input))

@@ -35,6 +35,23 @@ impl QuorumAuthConfig {
         Ok(input)
     }
 
+    /// Like [`QuorumAuthConfig::log_in`], but fails after `timeout` with an error that names the likely causes.
+    pub(super) async fn log_in_within(
+        &self,
+        timeout: Duration,
+        stream: &mut PeerStream,
+        host: &str,
+    ) -> io::Result<BytesMut> {
+        let message = match self.mechanism {
+            QuorumAuthMechanism::Passwords { .. } => "connected, but the other member did not answer the login in time",
+            QuorumAuthMechanism::Kerberos { .. } => {
+                "connected, but the Kerberos login timed out: either the KDC or the other member does not answer"
+            }
+        };
+        let logged_in = tokio::time::timeout(timeout, self.log_in(stream, host)).await;
+        logged_in.map_err(|_| io::Error::new(io::ErrorKind::TimedOut, message))?
+    }
+
     /// Authenticates the peer of an incoming connection. The peer has at most `timeout` to start its login, and
     /// `timeout` again to finish it.
     ///
@@ -198,7 +215,8 @@ async fn exchange(
 const LOGIN_START_TIMEOUT: Duration = Duration::from_secs(1);
 
 const LOGIN_REQUIRED: &str = "a server connected without authenticating, but quorum.auth.serverRequireSasl is on: \
-    if it is a member, set quorum.auth.learnerRequireSasl=true on it first";
+    if it is a member, set quorum.auth.learnerRequireSasl=true on it first. If that is set and it uses Kerberos, \
+    check that it can reach the KDC";
 
 /// Fails if `input` starts with an unexpected SASL login, which would otherwise be misreported as an oversized or
 /// unknown packet.

@@ -188,6 +188,30 @@ fn mixed_members_authenticate_each_other() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a member whose KDC did not answer logged only that another member's election port had timed out.
+#[test]
+fn member_names_the_kdc_if_its_login_times_out() -> TestResult {
+    let Some(kdc) = Kdc::find()? else { return Ok(()) };
+    let silent_kdc = std::net::TcpListener::bind("127.0.0.1:0")?;
+    let silent_line = format!("kdc = {}", silent_kdc.local_addr()?);
+    let config = std::fs::read_to_string(kdc.file("krb5.conf"))?;
+    let lines: Vec<&str> =
+        config.lines().map(|line| if line.trim().starts_with("kdc =") { silent_line.as_str() } else { line }).collect();
+    let mut ensemble = ensemble_builder(&kdc, &[menagerie_with_kerberos(&kdc), menagerie_with_kerberos(&kdc)])?
+        .set(KRB5_CONF, &kdc.write("silent.conf", &(lines.join("\n") + "\n"))?)
+        .set_all(&[("quorum.auth.kerberos.servicePrincipal", "member/127.0.0.1"), ("syncLimit", "1")])
+        .prepare()?;
+    // Only a member's first failure is a warning, so member 1 must be listening before member 2 starts.
+    for id in [1, 2] {
+        ensemble.start_members(&[id])?;
+        let has_failed = || ensemble.member(id).log().contains("cannot reach the election port");
+        assert!(wait::until(Duration::from_mins(1), has_failed), "{}", ensemble.member(id).log());
+    }
+    let log = ensemble.member(2).log();
+    assert!(log.lines().any(|line| line.contains("cannot reach the election port") && line.contains("KDC")), "{log}");
+    Ok(())
+}
+
 #[test]
 fn principal_of_an_unlisted_host_cannot_join() -> TestResult {
     let Some(kdc) = Kdc::find()? else { return Ok(()) };
