@@ -144,6 +144,22 @@ tests:
           - { labels: '{alertname="MenagerieDamageFound",instance="a"}', value: 1 }
           - { labels: '{alertname="MenagerieDamageFound",instance="b"}', value: 1 }
 
+  - name: damage found at startup is reported for an hour
+    interval: 1m
+    input_series:
+      - { series: 'menagerie_startup_damage{job="zk",instance="a"}', values: 1x70 }
+      - { series: 'process_start_time_seconds{job="zk",instance="a"}', values: 0x70 }
+      - { series: 'menagerie_startup_damage{job="zk",instance="ok"}', values: 0x70 }
+      - { series: 'process_start_time_seconds{job="zk",instance="ok"}', values: 0x70 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples:
+          - { labels: '{alertname="MenagerieDamageFoundAtStartup",instance="a"}', value: 1 }
+      - expr: *firing
+        eval_time: 65m
+        exp_samples: []
+
   - name: a member reaches its limits
     interval: 1m
     input_series:

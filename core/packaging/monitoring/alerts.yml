@@ -95,6 +95,13 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has found damage in its files or its tree."
           description: The member repairs itself. Test its disk and its memory.
+      # A counter would not work here, because increase() misses a value that is already 1 at the first scrape.
+      - alert: MenagerieDamageFoundAtStartup
+        expr: menagerie_startup_damage == 1 and on (job, instance) time() - process_start_time_seconds < 3600
+        labels: { severity: warning }
+        annotations:
+          summary: "{{ $labels.instance }} found damaged or missing data when it started."
+          description: Its log gives the reason. See the book's chapter Damaged disks.
 
   - name: menagerie-load
     rules:

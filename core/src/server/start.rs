@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::net::SocketAddr;
 use std::path::Path;
-use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, mpsc};
 use std::time::{Duration, Instant};
 
@@ -89,6 +89,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: RestartState) -> Resul
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
     let recovered = blocking(move || recover_and_check_members(&recovering.0, recovering.1.as_ref())).await?;
     metrics.recovery_time.add(clock.monotonic_ms());
+    metrics.startup_damage.store(recovered.has_found_damage, Ordering::Relaxed);
     if recovered.txns_replayed > 0 {
         metrics.recovered_txns.add(recovered.txns_replayed);
     }

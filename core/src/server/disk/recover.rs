@@ -28,6 +28,8 @@ pub(crate) struct RecoveredState {
     pub(crate) history: Option<zab::RecoveredZabState>,
     /// Why the member may have lost data, if it has.
     pub(crate) loss: Option<String>,
+    /// Whether data may have been lost, or recovery has worked around damage such as an unreadable snapshot.
+    pub(crate) has_found_damage: bool,
     /// Exclusive locks on the data directories.
     pub(crate) locks: Vec<DirLock>,
     pub(crate) store: LogAndSnapshotStore,
@@ -106,6 +108,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         bytes_replayed: recovered.report.bytes_replayed,
         needs_snapshot,
         history,
+        has_found_damage: loss.is_some() || recovered.report.has_warnings(),
         loss,
         locks,
         store,

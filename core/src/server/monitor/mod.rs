@@ -269,6 +269,7 @@ pub(super) fn own_gauges(context: &ServerContext) -> impl Iterator<Item = (&'sta
         ("fsync_in_progress_ms", context.metrics.in_log_write.elapsed_ms(context.clock.monotonic_ms())),
         ("tree_disputed", (context.shared.tree_status() == TreeIntegrityStatus::Disputed).into()),
         ("scrub_unrepaired", context.metrics.scrub.is_damaged.load(Ordering::Relaxed).into()),
+        ("startup_damage", context.metrics.startup_damage.load(Ordering::Relaxed).into()),
     ];
     let expiry_s = context.metrics.certificate_expiry_s.load(Ordering::Relaxed);
     let expiry = (expiry_s > 0).then_some(("certificate_expiry_timestamp_seconds", expiry_s));

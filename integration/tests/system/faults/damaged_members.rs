@@ -173,6 +173,21 @@ async fn member_with_a_corrupt_log_reports_file_and_offset_and_resyncs() -> Test
     Ok(())
 }
 
+/// Regression test: damage that a member found at startup was only logged, so no alert could report it.
+#[tokio::test(flavor = "multi_thread")]
+async fn damage_found_at_startup_is_reported_as_a_metric() -> TestResult {
+    let (mut ensemble, client) = start_three().await?;
+    create_znodes(&client, 10).await?;
+    let victim = kill_follower(&mut ensemble)?;
+    fs::remove_file(newest_log(&ensemble, victim)?.with_file_name("currentEpoch"))?;
+    restart_and_sync(&mut ensemble, victim)?;
+    for id in 1..=3 {
+        let expected = if id == victim { "1" } else { "0" };
+        assert_eq!(ensemble.member(id).metric("menagerie_startup_damage")?.as_deref(), Some(expected), "member {id}");
+    }
+    Ok(())
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn follower_with_a_full_disk_exits_and_recovers() -> TestResult {
     check_full_disk(1).await

@@ -108,6 +108,8 @@ pub(crate) struct ServerMetrics {
     pub(crate) snapshot_time: Histogram,
     pub(crate) recovery_time: Histogram,
     pub(crate) recovered_txns: Histogram,
+    /// Whether recovery found damaged or missing data. Never reset.
+    pub(crate) startup_damage: AtomicBool,
     /// Gauge of the requests queued for the event loop. Never reset.
     pub(crate) replica_queue: AtomicUsize,
     /// Whether writes are paused for lack of disk space.
