@@ -31,6 +31,8 @@ pub(super) struct PendingRevalidation {
 pub(super) struct PendingRevalidations {
     waiting: BTreeMap<i64, PendingRevalidation>,
     sessions: BTreeMap<ConnId, i64>,
+    /// The number of unanswered REVALIDATE packets of each session, even if their connections have closed.
+    unanswered: BTreeMap<i64, usize>,
 }
 
 impl PendingRevalidations {
@@ -39,7 +41,20 @@ impl PendingRevalidations {
         let earlier = self.remove(session);
         self.sessions.insert(revalidation.conn, session);
         self.waiting.insert(session, revalidation);
+        *self.unanswered.entry(session).or_default() += 1;
         earlier
+    }
+
+    /// Counts an answer from the leader. If it answers the session's latest REVALIDATE, removes and returns the
+    /// revalidation. An earlier answer may precede writes that the client has since made through another member.
+    fn on_answer(&mut self, session: i64) -> Option<PendingRevalidation> {
+        let unanswered = self.unanswered.get_mut(&session)?;
+        *unanswered -= 1;
+        if *unanswered > 0 {
+            return None;
+        }
+        self.unanswered.remove(&session);
+        self.remove(session)
     }
 
     fn remove(&mut self, session: i64) -> Option<PendingRevalidation> {
@@ -212,9 +227,9 @@ impl Replica {
         self.peer.handle(self.now.monotonic_ms, zab::ZabInput::Revalidate { session, timeout_ms });
     }
 
-    /// Handles the leader's revalidation result. It is ignored if no client is waiting for it any more.
+    /// Handles the leader's revalidation result. It is ignored if the connection that asked for it has closed.
     pub(super) fn on_revalidated(&mut self, session: i64, valid: bool) {
-        let Some(PendingRevalidation { conn, timeout_ms, read_only }) = self.learning.revalidating.remove(session)
+        let Some(PendingRevalidation { conn, timeout_ms, read_only }) = self.learning.revalidating.on_answer(session)
         else {
             return;
         };

@@ -337,6 +337,29 @@ fn session_that_ended_during_its_revalidation_is_not_resumed() {
     assert!(!ensemble.outputs.iter().any(|(_, output)| matches!(output, ReplicaOutput::Connected { conn: 2, .. })));
 }
 
+/// Regression test: a lagging follower used the leader's answer to an abandoned resume for a later one. The client then
+/// read that a write from in between had not happened, although it was committed.
+#[test]
+fn second_resume_on_a_lagging_follower_waits_for_its_own_revalidation() {
+    let mut ensemble = TestEnsemble::new();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let session = ensemble.connect(leader, 1, 0).unwrap().session_id;
+    ensemble.lagging = Some((follower, Vec::new()));
+    assert_eq!(ensemble.connect(follower, 2, session), None);
+    ensemble.input(follower, ReplicaInput::Disconnected { conn: 2 });
+    assert_eq!(ensemble.connect(leader, 3, session).unwrap().session_id, session);
+    ensemble.call(leader, 3, session, OpCode::Create, &create("/a", 0));
+    assert_eq!(ensemble.connect(follower, 4, session), None);
+    let (_, withheld) = ensemble.lagging.take().unwrap();
+    let is_resumed = withheld.into_iter().any(|input| {
+        ensemble.zab_input(follower, input);
+        ensemble.run_until_idle();
+        ensemble.member(follower).replica.local_owner(session) == Some(4)
+    });
+    assert!(is_resumed);
+    assert!(ensemble.member(follower).shared.tree().node("/a").is_some(), "the session's write should be visible");
+}
+
 #[test]
 fn leader_expires_an_idle_session_on_a_follower() {
     let mut ensemble = TestEnsemble::new();
