@@ -16,7 +16,9 @@ use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::{CandidateRole, LeaderContext};
 use menagerie_recipes::master_worker::{Master, TaskClient};
 use menagerie_recipes::topic::TopicStartPosition;
-use menagerie_recipes::{Counter, Election, Error, Group, Lock, Partitioner, PersistentNodeStatus, Queue, Topic};
+use menagerie_recipes::{
+    Counter, Election, Error, Group, Lock, Partitioner, PersistentNodeStatus, Queue, SharedValue, Topic,
+};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
@@ -325,7 +327,7 @@ async fn rejected_update_keeps_the_previous_instance_record() -> TestResult {
     Ok(())
 }
 
-/// Serves one session as an empty read-only server, and counts its requests.
+/// Serves one session as a read-only server whose only znode is `/limit`, and counts its requests.
 async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestResult {
     let (mut stream, _) = listener.accept().await?;
     stream.set_nodelay(true)?;
@@ -335,6 +337,9 @@ async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestR
         let reply = if requests.fetch_add(1, Ordering::Relaxed) == 0 {
             // A connect response: protocol version, timeout, session id, password and read-only flag.
             [&[0; 4][..], &60_000_i32.to_be_bytes(), &1_i64.to_be_bytes(), &[0, 0, 0, 16], &[0; 16], &[1]].concat()
+        } else if frame[4..8] == OpCode::GetData.code().to_be_bytes() && frame[12..].starts_with(b"/limit") {
+            // A reply: xid, zxid, error code, the data `7`, and a `Stat`.
+            [&frame[..4], &[0; 8], &[0; 4], &1_i32.to_be_bytes(), b"7", &[0; 68]].concat()
         } else {
             let is = |op: &OpCode| frame[4..8] == op.code().to_be_bytes();
             let is_read = [OpCode::Exists, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2].iter().any(is);
@@ -378,4 +383,23 @@ async fn recipes_back_off_on_a_read_only_server() -> TestResult {
     let counts = futures_util::future::try_join_all(recipes.map(count_requests)).await?;
     assert!(counts.iter().all(|(_, requests)| *requests <= 15), "{counts:?}");
     Ok(())
+}
+
+/// Regression test: `SharedValue::open` retried its create for as long as the server was read-only, although the value
+/// existed. A process that started during the outage could not read its configuration.
+#[tokio::test]
+async fn existing_shared_value_opens_on_a_read_only_server() -> TestResult {
+    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, AtomicUsize::new(0));
+    let builder = Client::builder().hosts(listener.local_addr()?.to_string()).allow_read_only(true);
+    let work = async {
+        let client = builder.connect().await?;
+        let open = SharedValue::open("/limit", 100_u32).on(&client).into_future();
+        assert_eq!(soon("the value opens", open).await??.get().await?.value, 7);
+        TestResult::Ok(())
+    };
+    tokio::select! {
+        biased;
+        outcome = work => outcome,
+        ended = serve_read_only(listener, &requests) => Err(format!("the server stopped: {ended:?}").into()),
+    }
 }

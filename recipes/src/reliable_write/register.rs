@@ -9,7 +9,7 @@ use tracing::debug;
 use super::exactly_once::ExactlyOnceWrite;
 use super::parents::{self, ParentPolicy};
 use crate::common::error::Error;
-use crate::common::retry::{Backoff, until_answered};
+use crate::common::retry::{Backoff, pause_after, until_answered};
 
 /// A znode that is used as a compare-and-set register.
 pub(crate) struct ZnodeCasRegister<'a> {
@@ -58,8 +58,15 @@ impl<'a> ZnodeCasRegister<'a> {
     /// even though it did.
     pub(crate) async fn create_if_missing(&self, data: &Bytes) -> Result<bool, Error> {
         loop {
-            match until_answered(|| self.client.create(self.path, data.clone(), CreateMode::Persistent)).await {
+            match self.client.create(self.path, data.clone(), CreateMode::Persistent).await {
                 Ok(_) => return Ok(true),
+                Err(error) if error.is_retryable() => {
+                    // A read-only server refuses the create even if the znode exists.
+                    if error.is_read_only() && self.read().await?.is_some() {
+                        return Ok(false);
+                    }
+                    pause_after(&error).await;
+                }
                 Err(error) => {
                     if !self.prepare_create_retry(error).await? {
                         return Ok(false);

@@ -46,7 +46,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
 /// A builder for a shared value. Await it to open the value.
 ///
 /// If the znode does not exist, it is created with the initial value. Opening an existing value needs only the
-/// permission to read it.
+/// permission to read it, and also works on a read-only server.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
