@@ -9,7 +9,9 @@ use menagerie_recipes::codec::Text;
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::queue::Queue;
 use menagerie_recipes::semaphore::SemaphoreLimit;
-use menagerie_recipes::{Barrier, Election, Group, GuardedWorkError, Lock, LossReason, RwLock, Semaphore};
+use menagerie_recipes::{
+    Barrier, Election, Group, GuardedWorkError, Lock, LossReason, PersistentNodeStatus, RwLock, Semaphore,
+};
 use tokio::runtime::Runtime;
 
 /// Acquires a guard from each of seven recipes with `client`, and returns them with their labels.
@@ -123,5 +125,23 @@ fn cache_is_not_current_after_the_clients_runtime_shuts_down() -> TestResult {
     assert!(cache.is_current());
     drop(short_lived);
     assert!(!cache.is_current());
+    Ok(())
+}
+
+/// Regression test: when the client's runtime shut down, the status of a group member stayed `Present` although its
+/// session had ended. The same applied to a service registration and a `PersistentNode`.
+#[test]
+fn member_is_not_present_after_the_clients_runtime_shuts_down() -> TestResult {
+    let runtime = Runtime::new()?;
+    let service = runtime.block_on(TestService::start())?;
+    let short_lived = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+    let member = short_lived.block_on(async {
+        let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+        let client = client.dedicated_thread(false).connect().await?;
+        TestResult::Ok(Group::join(service.path("group"), "host-1").on(&client).await?)
+    })?;
+    drop(short_lived);
+    let status = member.status().borrow().clone();
+    assert!(matches!(&status, PersistentNodeStatus::Ended(error) if error.is_session_over()), "{status:?}");
     Ok(())
 }

@@ -282,6 +282,7 @@ async fn run(
     status: watch::Sender<PersistentNodeStatus>,
     is_displaced: watch::Sender<bool>,
 ) {
+    let _end_on_drop = EndStatusOnDrop { status: &status, path: spec.path.clone() };
     let client = spec.client.clone();
     let mut reconciler = NodeReconciler::new(NodeKeeperConfig { client: client.bind_session(), ..spec }, is_displaced);
     tokio::select! {
@@ -297,6 +298,21 @@ async fn run(
         error = reconcile_forever(&client, &mut reconciler, &mut desired, &status) => {
             debug!(path = reconciler.path(), %error, "stopped maintaining znode");
             status.send_replace(PersistentNodeStatus::Ended(error));
+        }
+    }
+}
+
+/// Ends a `Present` status if the task is dropped, which happens when the client's runtime shuts down.
+struct EndStatusOnDrop<'a> {
+    status: &'a watch::Sender<PersistentNodeStatus>,
+    path: String,
+}
+
+impl Drop for EndStatusOnDrop<'_> {
+    fn drop(&mut self) {
+        let is_present = matches!(*self.status.borrow(), PersistentNodeStatus::Present { .. });
+        if is_present {
+            self.status.send_replace(PersistentNodeStatus::Ended(Error::lost(&self.path, LossReason::SessionClosed)));
         }
     }
 }
