@@ -118,6 +118,19 @@ fn apply_fails_if_the_file_describes_no_member() {
     }
 }
 
+/// Regression test: if two files had the same server id, the second silently replaced the first, whose server was
+/// neither checked nor migrated.
+#[test]
+fn two_files_with_one_server_id_are_a_blocker() {
+    let home = tempfile::tempdir().unwrap();
+    let (file, copy) = (stub_ensemble(home.path(), "", |_, text| text), home.path().join("copy.cfg"));
+    fs::copy(&file, &copy).unwrap();
+    let (code, output) = run_migrate(&file, &[copy.to_str().unwrap()]);
+    assert!(code == Some(1) && output.contains("copy.cfg have the same server id"), "{output}");
+    let (code, output) = run_migrate(&file, &[file.to_str().unwrap()]);
+    assert_eq!(code, Some(0), "a file may be named twice: {output}");
+}
+
 /// Regression test: the checks did not open the TLS stores, so a store that Menagerie cannot read was found only after
 /// the member had been stopped.
 #[test]

@@ -140,9 +140,8 @@ impl FindingCollector {
     }
 
     fn check_inputs(&mut self, survey: &EnsembleSurvey) {
-        for (file, reason) in &survey.invalid_files {
-            let description = format!("`menagerie server {}` would not start: {reason}", file.display());
-            self.add_blocker(None, description, "fix the reported problem");
+        for problem in &survey.invalid_files {
+            self.add_blocker(None, problem, "fix the reported problem");
         }
         for (address, state) in &survey.unidentified {
             let (description, remedy) = match state {

@@ -139,14 +139,25 @@ fn addresses(
     ensemble.members.iter().filter_map(of_member).collect()
 }
 
-fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, MemberConfigAndDiskUsage>, Vec<(PathBuf, String)>) {
+/// Returns the members that `files` describe, by id, and the problem with each file that cannot be used.
+fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, MemberConfigAndDiskUsage>, Vec<String>) {
     let (mut local, mut invalid_files) = (BTreeMap::new(), Vec::new());
     for file in files {
         match read_file(file) {
             Ok((id, found)) => {
-                local.insert(id, found);
+                let path = found.file.clone();
+                let first = &local.entry(id).or_insert(found).file;
+                if *first != path {
+                    invalid_files.push(format!(
+                        "{} and {} have the same server id, {id}",
+                        first.display(),
+                        path.display()
+                    ));
+                }
             }
-            Err(reason) => invalid_files.push((file.clone(), reason)),
+            Err(reason) => {
+                invalid_files.push(format!("`menagerie server {}` would not start: {reason}", file.display()));
+            }
         }
     }
     (local, invalid_files)

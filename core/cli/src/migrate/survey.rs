@@ -21,8 +21,8 @@ pub(super) struct EnsembleSurvey {
     pub(super) unidentified: Vec<(HostPort, FourLetterQueryResult)>,
     /// The members configured on this host, by id.
     pub(super) local: BTreeMap<i64, MemberConfigAndDiskUsage>,
-    /// Configuration files that could not be loaded, each with the error.
-    pub(super) invalid_files: Vec<(PathBuf, String)>,
+    /// The problem with each configuration file that could not be loaded, or that repeats another file's server id.
+    pub(super) invalid_files: Vec<String>,
 }
 
 /// The observed status of one ensemble member.
