@@ -4,6 +4,7 @@ use std::path::PathBuf;
 
 use menagerie_core::storage::DEFAULT_MAX_ENTRY_BYTES;
 use menagerie_core::wire::Zxid;
+use menagerie_core::wire::path::{self, PathError};
 
 use crate::text::positive;
 
@@ -56,7 +57,7 @@ pub struct LogDumpOptions {
     #[arg(long, value_name = "ZXID", value_parser = zxid)]
     pub to: Option<Zxid>,
     /// Print only transactions that affect this znode or its descendants
-    #[arg(long, value_name = "PATH")]
+    #[arg(long, value_name = "PATH", value_parser = znode_path)]
     pub path: Option<String>,
     /// Print only the transactions of this session, such as 0x10000a1d1470000
     #[arg(long, value_name = "ID", value_parser = session)]
@@ -213,7 +214,7 @@ pub struct SnapshotSummaryOptions {
     #[arg(value_name = "FILE | DIR")]
     pub file: PathBuf,
     /// Root of the subtree to summarize
-    #[arg(value_name = "PATH", default_value = "/")]
+    #[arg(value_name = "PATH", default_value = "/", value_parser = znode_path)]
     pub path: String,
     /// Number of levels to print below PATH
     #[arg(long, value_name = "N", default_value_t = 1)]
@@ -232,6 +233,10 @@ pub struct RecordSizeLimitOptions {
     /// Maximum size of a record or value; use at least twice the servers' jute.maxbuffer
     #[arg(long, value_name = "BYTES", default_value_t = DEFAULT_MAX_ENTRY_BYTES, value_parser = positive::<usize>)]
     pub max_buffer: usize,
+}
+
+fn znode_path(text: &str) -> Result<String, PathError> {
+    path::validate(text).map(|()| text.to_owned())
 }
 
 fn zxid(text: &str) -> Result<Zxid, String> {

@@ -63,7 +63,7 @@ pub(super) fn touches_subtree(txn: &Txn, top: &str) -> bool {
 
 /// Returns whether `path` is `top` or one of its descendants.
 pub(super) fn is_at_or_below(path: &str, top: &str) -> bool {
-    path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || top.ends_with('/'))
+    path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/') || top == "/")
 }
 
 fn write_txn(out: &mut String, txn: &Txn, data_shown: usize) {
@@ -117,14 +117,9 @@ mod tests {
     #[test]
     fn path_filter_matches_only_the_subtree() {
         let delete = |path: &str| Txn::Delete { path: path.to_owned() };
-        for (path, top, is_in) in [
-            ("/a", "/a", true),
-            ("/a/b", "/a", true),
-            ("/ab", "/a", false),
-            ("/", "/a", false),
-            ("/a", "/", true),
-            ("/a/b", "/a/", true),
-        ] {
+        for (path, top, is_in) in
+            [("/a", "/a", true), ("/a/b", "/a", true), ("/ab", "/a", false), ("/", "/a", false), ("/a", "/", true)]
+        {
             assert_eq!(touches_subtree(&delete(path), top), is_in, "{path} {top}");
         }
         assert!(touches_subtree(&Txn::Multi(vec![Txn::Error { err: 0 }, delete("/a/b")]), "/a"));
