@@ -219,7 +219,7 @@ fn check_reconfig(config: &ServerConfig, own: &EnsembleConfig, recovered: &Recov
 fn has_same_voters(left: &EnsembleConfig, right: &EnsembleConfig) -> bool {
     let quorums = zab::QuorumVerifier::of(left);
     let has_same_addresses = |id: &i64| {
-        left.members.get(id).map(|member| &member.addresses) == right.members.get(id).map(|member| &member.addresses)
+        left.members.get(id).zip(right.members.get(id)).is_some_and(|(one, other)| one.has_same_addresses(other))
     };
     quorums == zab::QuorumVerifier::of(right) && quorums.voters().iter().all(has_same_addresses)
 }
@@ -601,6 +601,16 @@ mod tests {
 
     use super::*;
     use crate::wire::quorum::{ServerState, VoteNotification};
+
+    /// Regression test: the stored list has sorted addresses, and ZooKeeper writes IPv6 addresses in full. If `zoo.cfg`
+    /// had another order or spelling, the stored list counted as outdated and the member refused to start.
+    #[test]
+    fn order_and_spelling_of_addresses_do_not_change_the_voters() {
+        let list = |addresses: &str| format!("server.1={addresses}").parse::<EnsembleConfig>().unwrap();
+        let stored = list("a:3:4|[fd00:0:0:0:0:0:0:1]:1:2");
+        assert!(has_same_voters(&stored, &list("[fd00::1]:1:2|a:3:4")));
+        assert!(!has_same_voters(&stored, &list("[fd00::2]:1:2|a:3:4")));
+    }
 
     /// Regression test: a member kept the share of the write budget that it had computed at startup. After the ensemble
     /// grew, the shares added up to more than the budget.

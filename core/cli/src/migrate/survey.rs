@@ -146,7 +146,7 @@ impl EnsembleSurvey {
 fn same_members(one: &EnsembleConfig, other: &EnsembleConfig) -> bool {
     let same = |id: &i64, member: &ensemble::ConfiguredMember| {
         let found = other.members.get(id);
-        found.is_some_and(|found| found.role == member.role && found.addresses == member.addresses)
+        found.is_some_and(|found| found.role == member.role && found.has_same_addresses(member))
     };
     one.members.len() == other.members.len() && one.members.iter().all(|(id, member)| same(id, member))
 }

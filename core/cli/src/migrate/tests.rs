@@ -344,3 +344,19 @@ fn advice_for_a_diverged_member_names_both_directories() {
     server_info_mut(&mut survey, 2).digests = digests("100000080: 99\n");
     assert!(blockers(&survey)[0].remedy.contains("dataLogDir"));
 }
+
+/// Regression test: `conf` sorts a member's addresses, and ZooKeeper writes IPv6 addresses in full. A `zoo.cfg` with
+/// another order or spelling was reported as different from the running ensemble, which blocked the migration.
+#[test]
+fn order_and_spelling_of_addresses_are_not_a_difference() {
+    for (in_file, in_conf, expected) in [
+        ("b:1:2|a:3:4", "a:3:4|b:1:2", true),
+        ("[fd00::1]:1:2", "[fd00:0:0:0:0:0:0:1]:1:2", true),
+        ("b:1:2|a:3:4", "a:1:2|b:3:4", false),
+        ("[fd00::2]:1:2", "[fd00:0:0:0:0:0:0:1]:1:2", false),
+    ] {
+        let list = |addresses: &str| MEMBERS.replace("zk1:2888:3888", addresses).parse::<EnsembleConfig>().unwrap();
+        let survey = EnsembleSurvey { ensemble: list(in_conf), ..healthy() };
+        assert_eq!(survey.has_same_members(&list(in_file)), expected, "{in_file}");
+    }
+}

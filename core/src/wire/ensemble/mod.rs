@@ -5,8 +5,9 @@
 
 mod validation;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::net::IpAddr;
 use std::str::FromStr;
 
 use super::HostPort;
@@ -128,6 +129,22 @@ pub struct ConfiguredMember {
     pub client: Option<HostPort>,
     /// The address for TLS client connections, if configured.
     pub secure_client: Option<HostPort>,
+}
+
+impl ConfiguredMember {
+    /// Returns whether `other` has the same peer addresses, in any order and with any spelling of an IP address.
+    ///
+    /// A formatted list can differ from `zoo.cfg` in both ways: the addresses are sorted, and ZooKeeper writes `::1` as
+    /// `0:0:0:0:0:0:0:1`.
+    pub fn has_same_addresses(&self, other: &Self) -> bool {
+        let canonical = |address: &PeerAddress| {
+            let ip = address.host.parse::<IpAddr>();
+            let host = ip.map_or_else(|_| address.host.clone(), |ip| ip.to_canonical().to_string());
+            (host, address.quorum_port, address.election_port)
+        };
+        let all = |member: &Self| member.addresses.iter().map(canonical).collect::<BTreeSet<_>>();
+        all(self) == all(other)
+    }
 }
 
 /// A member's unresolved host, with its quorum port and election port.
