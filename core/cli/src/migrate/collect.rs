@@ -2,7 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "this operator tool reads the real file system")]
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -132,7 +132,7 @@ fn addresses(
         let neighbours = ensemble.members.values().filter(is_same_host).count();
         let guess = || (neighbours == 1).then(|| HostPort { host: peer.host.clone(), port });
         let client = member.client.clone().filter(|_| is_listed).or_else(guess)?;
-        let is_wildcard = ["0.0.0.0", "::", ""].contains(&client.host.as_str());
+        let is_wildcard = client.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
         let host = if is_wildcard { peer.host.clone() } else { client.host };
         Some((*id, HostPort { host, port: client.port }))
     };
@@ -284,6 +284,14 @@ mod tests {
         assert_eq!(known(one_host), ["1 127.0.0.1:2191"]);
         let three_hosts = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2;7\nversion=0";
         assert_eq!(known(three_hosts), ["1 127.0.0.1:2191", "2 b:2191", "3 c:7"]);
+    }
+
+    /// Regression test: ZooKeeper writes the wildcard `::` in full. That form was taken for a member's address, so the
+    /// local server was queried in place of every other member.
+    #[test]
+    fn expanded_ipv6_wildcard_stands_for_the_host_of_the_member() {
+        let list: EnsembleConfig = "server.1=a:1:2\nserver.2=b:1:2;[0:0:0:0:0:0:0:0]:7".parse().unwrap();
+        assert_eq!(addresses(&list, &local(1, 2181, Some(&list)), false)[&2].to_string(), "b:7");
     }
 
     /// Regression test: if `dataLogDir` was another path to `dataDir`, each unreadable file was reported twice.
