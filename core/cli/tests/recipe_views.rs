@@ -173,6 +173,20 @@ async fn each_layout_is_recognised_on_a_server() {
     fixture.shutdown().await;
 }
 
+/// Regression test: the services of a registry after the first 200 were omitted without a note.
+#[tokio::test(flavor = "multi_thread")]
+async fn omitted_services_are_counted() {
+    let mut fixture = ShellFixture::new().await;
+    let (instance, mode) = (r#"{"name":"a","id":"i","address":"10.0.0.1"}"#, CreateMode::Persistent);
+    fixture.create_all(&[("/services", "", mode), ("/services/a", "", mode), ("/services/a/i", instance, mode)]).await;
+    for number in 0..202 {
+        fixture.create_all(&[(format!("/services/b{number}").as_str(), "", mode)]).await;
+    }
+    let output = fixture.run("recipes /services").await;
+    assert!(output.ends_with("\n/services: service registry (Curator)\n  and 3 more\n"), "{output}");
+    fixture.shutdown().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn every_state_of_a_task_is_shown() {
     let mut fixture = ShellFixture::new().await;

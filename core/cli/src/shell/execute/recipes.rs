@@ -138,7 +138,8 @@ fn ignore_no_node<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
     }
 }
 
-/// Treats `root` as a service registry, and returns the services among its first `MAX_ENTRIES` children by name.
+/// Treats `root` as a service registry, and returns the services among its first `MAX_ENTRIES` children by name. If
+/// there are more children, a last element for `root` counts them.
 async fn services(
     scanner: &RecipeScanner<'_, ClientZnodeSource<'_>>,
     root: &str,
@@ -149,6 +150,10 @@ async fn services(
     for name in names.iter().take(MAX_ENTRIES) {
         services
             .extend(scanner.scan(&path::join(root, name)).await?.filter(|found| found.recipe == RecipeKind::Service));
+    }
+    let more = names.len().saturating_sub(MAX_ENTRIES);
+    if more > 0 && !services.is_empty() {
+        services.push(DetectedRecipe { path: root.to_owned(), recipe: RecipeKind::Service, entries: Vec::new(), more });
     }
     Ok(services)
 }
