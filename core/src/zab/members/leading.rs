@@ -68,8 +68,8 @@ impl MembershipState {
     pub(in crate::zab) fn designate(&self, zxid: Zxid, acked: impl Fn(ServerId) -> Zxid) -> ServerId {
         let (before, after) = (self.current(), self.newest());
         let new = QuorumVerifier::of(after);
-        let address = |ensemble: &EnsembleConfig| ensemble.members.get(&self.me).map(|member| member.addresses.clone());
-        if new.may_lead(self.me) && address(before) == address(after) {
+        let own = before.members.get(&self.me).zip(after.members.get(&self.me));
+        if new.may_lead(self.me) && own.is_some_and(|(before, after)| before.has_same_addresses(after)) {
             return self.me;
         }
         let candidates = new.voters().iter().copied().filter(|id| *id != self.me && new.may_lead(*id));

@@ -265,4 +265,23 @@ mod tests {
         assert!(!members.adopt(&ensemble(&[4], 5)));
         assert!(members.adopt(&ensemble(&[4], 8)) && !members.is_reconfig_pending() && is_quorum(&members, &[4]));
     }
+
+    /// Regression test: a reconfiguration lists a member's addresses sorted, and may spell them differently. The leader
+    /// took that for a change of its addresses and handed over, which disconnected all clients.
+    #[test]
+    fn leader_stays_if_its_addresses_are_only_written_differently() {
+        for (before, after, leader) in [
+            ("b:1:2|a:3:4", "a:3:4|b:1:2", 1),
+            ("[fd00:0:0:0:0:0:0:1]:1:2", "[fd00::1]:1:2", 1),
+            ("[fd00::2]:1:2", "[fd00::1]:1:2", 2),
+        ] {
+            let list = |own: &str, version| EnsembleConfig {
+                version,
+                ..format!("server.1={own}\nserver.2=h2:1:2").parse().unwrap()
+            };
+            let mut members = MembershipState::new(1, list(before, 0));
+            members.propose(list(after, 7));
+            assert_eq!(members.designate(Zxid(7), |_| Zxid(7)), leader, "{before}");
+        }
+    }
 }
