@@ -3,12 +3,10 @@
 //! The report travels as JSON. Later versions only add fields, and a missing field takes its default. Paths and
 //! identities come from clients, so escape them before printing. Paths are server paths, regardless of any chroot.
 
-use std::net::IpAddr;
-
 use serde::{Deserialize, Serialize};
 
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
-use crate::wire::{HostPort, path};
+use crate::wire::{HostPort, is_wildcard_host, path};
 
 /// The operation name of a watch event that a client received.
 pub const WATCH_EVENT_OP: &str = "watchEvent";
@@ -136,7 +134,7 @@ fn client_address(
 ) -> Option<String> {
     let host = member.addresses.first()?.host.clone();
     let port = match configured {
-        Some(client) if client.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified()) => client.port,
+        Some(client) if is_wildcard_host(&client.host) => client.port,
         Some(client) => return Some(client.to_string()),
         None => {
             let shares_host = |other: &&ConfiguredMember| other.addresses.iter().any(|address| address.host == host);

@@ -16,7 +16,7 @@ use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MAX_SERVER_ID, Mem
 use crate::wire::jute::Decode;
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::txn::{Txn, TxnRecord};
-use crate::wire::{ErrorCode, HostPort, OpCode, Perms, Zxid};
+use crate::wire::{ErrorCode, HostPort, OpCode, Perms, Zxid, is_wildcard_host};
 use crate::zab::ProposeError;
 
 /// The byte range of the type field in an encoded transaction header.
@@ -238,7 +238,7 @@ fn check_ids<'a>(current: &EnsembleConfig, lines: impl Iterator<Item = &'a str>)
 /// Checks that `member` can bind all its ports, and shares no address with any other member.
 fn check_address_conflicts(members: &EnsembleConfig, id: i64, member: &ConfiguredMember) -> Result<(), String> {
     for client in member.client.iter().chain(&member.secure_client) {
-        let is_wildcard = client.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
+        let is_wildcard = is_wildcard_host(&client.host);
         let is_taken = member.addresses.iter().any(|at| {
             [at.quorum_port, at.election_port].contains(&client.port)
                 && (is_wildcard || canonical_host(&at.host) == canonical_host(&client.host))

@@ -1,6 +1,7 @@
 //! A server address, as written in connect strings and ensemble configurations.
 
 use std::fmt;
+use std::net::IpAddr;
 
 /// An unresolved host and a port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -20,4 +21,9 @@ impl fmt::Display for HostPort {
             write!(f, "{}:{}", self.host, self.port)
         }
     }
+}
+
+/// Returns whether `host` is `0.0.0.0` or `::`, in any spelling.
+pub fn is_wildcard_host(host: &str) -> bool {
+    host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }

@@ -2,7 +2,7 @@
 #![expect(clippy::disallowed_methods, reason = "this operator tool reads the real file system")]
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr};
+use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
@@ -12,8 +12,8 @@ use menagerie_core::properties::{self, PropertyEntry};
 use menagerie_core::server::config::DEFAULT_CLIENT_PORT;
 use menagerie_core::server::{FourLetterClient, ServerConfig};
 use menagerie_core::storage::{Disk, RealDisk};
-use menagerie_core::wire::HostPort;
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
+use menagerie_core::wire::{HostPort, is_wildcard_host};
 use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
@@ -132,8 +132,7 @@ fn addresses(
         let neighbours = ensemble.members.values().filter(is_same_host).count();
         let guess = || (neighbours == 1).then(|| HostPort { host: peer.host.clone(), port });
         let client = member.client.clone().filter(|_| is_listed).or_else(guess)?;
-        let is_wildcard = client.host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified());
-        let host = if is_wildcard { peer.host.clone() } else { client.host };
+        let host = if is_wildcard_host(&client.host) { peer.host.clone() } else { client.host };
         Some((*id, HostPort { host, port: client.port }))
     };
     ensemble.members.iter().filter_map(of_member).collect()

@@ -21,9 +21,9 @@ use super::authorization::InboundPeerIdentity;
 use super::security::{PeerStream, describe_error};
 use super::{QuorumTransportState, dial, election_connection, reports};
 use crate::server::capacity::slots::ConnectionSlot;
-use crate::wire::HostPort;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{ElectionGreeting, VoteNotification};
+use crate::wire::{HostPort, is_wildcard_host};
 use crate::zab::{ServerId, ZabInput};
 
 /// Initial and maximum backoff after a failed connection attempt or a short-lived connection.
@@ -305,8 +305,7 @@ impl ElectionPeerTable {
         }
         let state = self.peers.entry(server_id).or_default();
         state.refusals = 0;
-        let wildcard = |address: &HostPort| matches!(address.host.as_str(), "0.0.0.0" | "::");
-        state.advertised = addresses.into_iter().filter(|address| !wildcard(address)).collect();
+        state.advertised = addresses.into_iter().filter(|address| !is_wildcard_host(&address.host)).collect();
         let requested = *state.dial_back_requested.get_or_insert_with(Instant::now);
         if server_id > own || requested.elapsed() >= DIAL_BACK_TIMEOUT / 2 {
             self.open(server_id, stream, input);

@@ -136,3 +136,18 @@ async fn malformed_input_closes_only_its_own_connection() {
     good.write_all(&crate::wire::frame::encode(&vote(9, 1))).await.unwrap();
     member.until_input(ZabInput::Notification { from: 9, notification: vote(9, 1) }).await;
 }
+
+/// Regression test: ZooKeeper advertises the wildcard `::` in full. That form was taken for the peer's address, so a
+/// member connected to its own host whenever the listed address was unreachable.
+#[tokio::test]
+async fn expanded_ipv6_wildcard_in_a_greeting_is_not_dialled() {
+    // A machine without IPv6 cannot have this problem.
+    let Ok(own_host) = tokio::net::TcpListener::bind("[::1]:0").await else { return };
+    let network = network();
+    let _member = TestTransport::start(settings(2, &ensemble(&network, 2))).await;
+    let address = HostPort { host: "0:0:0:0:0:0:0:0".to_owned(), port: own_host.local_addr().unwrap().port() };
+    let greeting = ElectionGreeting { server_id: 1, addresses: vec![address], multi_address: false };
+    let mut peer = dial(&network, 2).await;
+    peer.write_all(&greeting.to_bytes()).await.unwrap();
+    assert!(tokio::time::timeout(Duration::from_millis(300), own_host.accept()).await.is_err());
+}
