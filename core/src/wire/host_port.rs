@@ -27,3 +27,8 @@ impl fmt::Display for HostPort {
 pub fn is_wildcard_host(host: &str) -> bool {
     host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())
 }
+
+/// Returns the canonical spelling of `host` if it is an IP address. A host name is returned unchanged.
+pub fn normalize_host(host: &str) -> String {
+    host.parse::<IpAddr>().map_or_else(|_| host.to_owned(), |ip| ip.to_canonical().to_string())
+}

@@ -44,7 +44,7 @@ pub use digest::digest_id;
 pub use error_code::ErrorCode;
 pub use host_port::HostPort;
 #[doc(hidden)]
-pub use host_port::is_wildcard_host;
+pub use host_port::{is_wildcard_host, normalize_host};
 pub use op_code::OpCode;
 #[doc(inline)]
 pub use proto::ClientInfo;

@@ -6,15 +6,14 @@
 
 use std::collections::BTreeSet;
 use std::io;
-use std::net::IpAddr;
 use std::path::Path;
 use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Uri;
 use menagerie_core::storage::RestoreOptions;
-use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
+use menagerie_core::wire::{Zxid, is_wildcard_host, normalize_host};
 use menagerie_core::zab::QuorumVerifier;
 use serde::Deserialize;
 use serde_json::Value;
@@ -246,8 +245,8 @@ fn check_leaders(statuses: &[RestoreStatusResponse]) -> Result<(), String> {
 /// each status. Members that share a leader are not compared, because they may use different names for one host.
 fn check_hosts(statuses: &[RestoreStatusResponse], configs: &[EnsembleConfig]) -> Result<(), String> {
     let host = |config: &EnsembleConfig, id: i64| -> Option<String> {
-        let host = config.members.get(&id)?.addresses.first()?.host.to_ascii_lowercase();
-        (!host.parse::<IpAddr>().is_ok_and(|ip| ip.is_unspecified())).then_some(host)
+        let host = &config.members.get(&id)?.addresses.first()?.host;
+        (!is_wildcard_host(host)).then(|| normalize_host(host).to_ascii_lowercase())
     };
     for (status, config) in statuses.iter().zip(configs).filter(|(status, _)| status.leader_id.is_none()) {
         for &id in config.members.keys() {
@@ -308,12 +307,16 @@ mod tests {
             });
             serde_json::from_value(fields).unwrap()
         };
-        for (hosts, leader, is_accepted) in
-            [(["x", "y", "z"], None, false), (["x", "y", "z"], Some(2), true), (["A", "b", "0.0.0.0"], None, true)]
-        {
+        for (hosts, leader, is_accepted) in [
+            (["x", "y", "z"], None, false),
+            (["x", "y", "z"], Some(2), true),
+            (["A", "b", "0.0.0.0"], None, true),
+            // Regression test: another spelling of an IPv6 address counted as another host.
+            (["a", "b", "[fd00:0:0:0:0:0:0:3]"], None, true),
+        ] {
             let statuses = [
-                status(1, ["0.0.0.0", "b", "c"], Some(2)),
-                status(2, ["a", "b", "c"], Some(2)),
+                status(1, ["0.0.0.0", "b", "[fd00::3]"], Some(2)),
+                status(2, ["a", "b", "[fd00::3]"], Some(2)),
                 status(3, hosts, leader),
             ];
             assert_eq!(check_members(&statuses, false, false).is_ok(), is_accepted, "{hosts:?} {leader:?}");

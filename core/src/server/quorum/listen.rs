@@ -18,7 +18,7 @@ use crate::server::ServerError;
 use crate::server::capacity::descriptors::DescriptorBudget;
 use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::config::bind;
-use crate::wire::HostPort;
+use crate::wire::{HostPort, normalize_host};
 
 /// `TCP_NOTSENT_LOWAT` for accepted connections: limits the unsent data in the kernel. On a slow link, pings queue
 /// behind that data, and the learner would appear to lag.
@@ -120,7 +120,7 @@ impl PeerListeners {
     fn wanted(&self) -> Vec<PeerListenAddress> {
         let QuorumTransportState { settings, addresses, .. } = &*self.shared;
         let listen_address = |port, HostPort { host, port: number }| {
-            (port, if settings.listen_on_all { WILDCARD_HOST.to_owned() } else { host }, number)
+            (port, if settings.listen_on_all { WILDCARD_HOST.to_owned() } else { normalize_host(&host) }, number)
         };
         let election = addresses
             .election(settings.server_id)

@@ -7,10 +7,9 @@ mod validation;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
-use std::net::IpAddr;
 use std::str::FromStr;
 
-use super::HostPort;
+use super::{HostPort, normalize_host};
 
 pub use validation::InvalidEnsemble;
 
@@ -137,11 +136,8 @@ impl ConfiguredMember {
     /// A formatted list can differ from `zoo.cfg` in both ways: the addresses are sorted, and ZooKeeper writes `::1` as
     /// `0:0:0:0:0:0:0:1`.
     pub fn has_same_addresses(&self, other: &Self) -> bool {
-        let canonical = |address: &PeerAddress| {
-            let ip = address.host.parse::<IpAddr>();
-            let host = ip.map_or_else(|_| address.host.clone(), |ip| ip.to_canonical().to_string());
-            (host, address.quorum_port, address.election_port)
-        };
+        let canonical =
+            |address: &PeerAddress| (normalize_host(&address.host), address.quorum_port, address.election_port);
         let all = |member: &Self| member.addresses.iter().map(canonical).collect::<BTreeSet<_>>();
         all(self) == all(other)
     }

@@ -47,3 +47,13 @@ async fn reconfigured_member_retries_binding_until_it_succeeds() {
     drop(taken);
     tokio::time::timeout(TEST_TIMEOUT, reached(&address)).await.unwrap();
 }
+
+/// Regression test: a member has its old and its new addresses during a `reconfig`. If they were two spellings of one
+/// address, the member failed to bind the second, and closed its ports when the `reconfig` committed.
+#[tokio::test]
+async fn two_spellings_of_an_address_share_a_listener() {
+    let (network, ports) = (network(), format!("{QUORUM_PORT}:{ELECTION_PORT}"));
+    let both: EnsembleConfig = format!("server.1={network}.1:{ports}|[::ffff:{network}.1]:{ports}").parse().unwrap();
+    let settings = QuorumTransportSettings { bind_attempts: 1, ..settings(1, &both) };
+    start_transport(settings, Arc::new(|_| {}), Arc::default()).await.unwrap().stop().await;
+}
