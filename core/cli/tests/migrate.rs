@@ -450,3 +450,26 @@ fn rollback_reports_tls_settings_that_zookeeper_cannot_use() {
         assert!(code == Some(0) && output.contains(expected) == is_reported, "{settings}: {output}");
     }
 }
+
+/// Regression test: if each member listed its own host as `0.0.0.0`, as is common in containers, the member lists were
+/// reported as different.
+#[test]
+fn member_may_list_its_own_host_as_a_wildcard() {
+    fn with_wildcard(id: usize, text: &str) -> String {
+        text.replace(&format!("server.{id}=127.0.0.1:"), &format!("server.{id}=0.0.0.0:"))
+    }
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", |id, text| with_wildcard(id, &text));
+    let named = fs::read_to_string(&file).unwrap();
+    let own = with_wildcard(1, &named);
+    for (text, expected_code, expected) in [
+        (own.replace("0.0.0.0:1:", "0.0.0.0:9:"), 1, "differs from the running ensemble's"),
+        (with_wildcard(2, &named), 1, "differs from the running ensemble's"),
+        (format!("{own}reconfigEnabled=true\n"), 1, "quorumListenOnAllIPs=true"),
+        (own, 0, ""),
+    ] {
+        fs::write(&file, &text).unwrap();
+        let (code, output) = run_migrate(&file, &[]);
+        assert!(code == Some(expected_code) && output.contains(expected), "{text}\n{output}");
+    }
+}

@@ -10,7 +10,7 @@ use menagerie_core::zab::QuorumVerifier;
 
 use super::finding::{FindingSeverity, MigrationFinding};
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
-use super::survey::{EnsembleSurvey, MemberConfigAndDiskUsage, MemberStatus};
+use super::survey::{EnsembleSurvey, MemberConfigAndDiskUsage, MemberStatus, is_wildcard_for};
 use super::{digests, features, rollback_settings};
 
 /// Number of outstanding requests on a member above which the operator is advised to wait for lower load.
@@ -185,7 +185,7 @@ impl FindingCollector {
         }
         for (id, member) in &survey.members {
             let list = member.info().and_then(|info| info.conf.as_ref()?.ensemble.as_ref());
-            if list.is_some_and(|list| !survey.has_same_members(list)) {
+            if list.is_some_and(|list| !survey.has_same_members(*id, list)) {
                 let description = "its member list differs from the newest one";
                 let remedy = "make the lists identical, with `reconfig` or in each zoo.cfg, and wait until `conf` \
                               shows the change";
@@ -193,7 +193,9 @@ impl FindingCollector {
             }
         }
         for (id, local) in &survey.local {
-            if local.config.ensemble.as_ref().is_some_and(|list| !survey.has_same_members(list)) {
+            let Some(list) = &local.config.ensemble else { continue };
+            let entries = list.members.get(id).zip(survey.ensemble.members.get(id));
+            if !survey.has_same_members(*id, list) {
                 let description =
                     format!("the member list in {} differs from the running ensemble's", local.file.display());
                 self.add_blocker(
@@ -201,6 +203,12 @@ impl FindingCollector {
                     description,
                     "correct the file, so that a server started from it finds the other members",
                 );
+            } else if local.config.reconfig_enabled && entries.is_some_and(|(own, named)| is_wildcard_for(own, named)) {
+                let description = "lists its own host as a wildcard address, but with reconfigEnabled=true the other \
+                                   members can adopt its list";
+                let remedy = "write the host that the other members use in its server.N line, set \
+                              quorumListenOnAllIPs=true, and restart it";
+                self.add_blocker(Some(*id), description, remedy);
             }
         }
     }

@@ -17,7 +17,7 @@ use menagerie_core::wire::{HostPort, is_wildcard_host};
 use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
-use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, MemberConfigAndDiskUsage, MemberStatus};
+use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, MemberConfigAndDiskUsage, MemberStatus, is_wildcard_for};
 use crate::owner::DirectoryOwner;
 
 /// The configuration files and addresses to survey, from the command line.
@@ -45,7 +45,7 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
             responses.push((address.clone(), query_server(&targets.client, address).await));
         }
     }
-    let ensemble = running_ensemble(&responses).unwrap_or(listed);
+    let ensemble = running_ensemble(&responses, &local).unwrap_or_default();
     known.extend(addresses(&ensemble, &local, tls).into_iter().filter(|(id, _)| ensemble.members.contains_key(id)));
     let mut members = BTreeMap::new();
     for (id, member) in &ensemble.members {
@@ -77,13 +77,26 @@ fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &Four
     }
 }
 
-/// Returns the membership with the highest version among the servers that answered `conf`.
-fn running_ensemble(responses: &[(HostPort, FourLetterQueryResult)]) -> Option<EnsembleConfig> {
+/// Returns the membership with the highest version among the servers that answered `conf`, or else the one in the
+/// first local file. A member may list its own host as a wildcard address, so such hosts are taken from another list.
+fn running_ensemble(
+    responses: &[(HostPort, FourLetterQueryResult)],
+    local: &BTreeMap<i64, MemberConfigAndDiskUsage>,
+) -> Option<EnsembleConfig> {
     let lists = responses.iter().filter_map(|(_, state)| match state {
-        FourLetterQueryResult::Serving(info) => info.conf.as_ref()?.ensemble.clone(),
+        FourLetterQueryResult::Serving(info) => info.conf.as_ref()?.ensemble.as_ref(),
         FourLetterQueryResult::NotServing(_) | FourLetterQueryResult::Unreachable(_) => None,
     });
-    lists.max_by_key(|ensemble| ensemble.version)
+    let running: Vec<&EnsembleConfig> = lists.collect();
+    let files: Vec<&EnsembleConfig> = local.values().filter_map(|local| local.config.ensemble.as_ref()).collect();
+    let mut newest = running.iter().max_by_key(|list| list.version).or(files.first()).copied()?.clone();
+    for (id, member) in &mut newest.members {
+        let mut entries = running.iter().chain(&files).filter_map(|list| list.members.get(id));
+        if let Some(named) = entries.find(|named| is_wildcard_for(member, named)) {
+            member.addresses.clone_from(&named.addresses);
+        }
+    }
+    Some(newest)
 }
 
 /// Returns the client addresses of the standalone servers on this host.

@@ -1,11 +1,11 @@
 //! The observed state of an ensemble: its members, their status, and this host's configuration files.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use menagerie_core::server::ServerConfig;
-use menagerie_core::wire::ensemble::{self, EnsembleConfig, MemberRole};
-use menagerie_core::wire::{HostPort, Zxid};
+use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
+use menagerie_core::wire::{HostPort, Zxid, is_wildcard_host};
 use menagerie_core::zab::QuorumVerifier;
 
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
@@ -13,7 +13,8 @@ use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImpl
 /// The state of an ensemble at one point in time, as collected by `menagerie migrate`.
 #[derive(Clone, Debug)]
 pub(super) struct EnsembleSurvey {
-    /// The membership reported by the running members, or else the one in `zoo.cfg`.
+    /// The membership reported by the running members, or else the one in `zoo.cfg`. A wildcard host is replaced by the
+    /// host that another list gives for that member.
     pub(super) ensemble: EnsembleConfig,
     /// The status of each member, by id.
     pub(super) members: BTreeMap<i64, MemberStatus>,
@@ -119,12 +120,20 @@ impl EnsembleSurvey {
         QuorumVerifier::of(&self.ensemble).is_met(|id| Some(id) != absent && serves(id))
     }
 
-    /// Returns whether `other` has the same ids, roles and peer addresses as the running ensemble.
+    /// Returns whether `other`, the list of member `owner`, has the same ids, roles and peer addresses as the running
+    /// ensemble. The owner may list its own host as a wildcard address.
     ///
     /// Client addresses are ignored: a ZooKeeper member knows only its own client port, unless the member list includes
     /// the others.
-    pub(super) fn has_same_members(&self, other: &EnsembleConfig) -> bool {
-        same_members(&self.ensemble, other)
+    pub(super) fn has_same_members(&self, owner: i64, other: &EnsembleConfig) -> bool {
+        let running = &self.ensemble.members;
+        let same = |id: i64, member: &ConfiguredMember| {
+            other.members.get(&id).is_some_and(|found| {
+                found.role == member.role
+                    && (found.has_same_addresses(member) || (id == owner && is_wildcard_for(found, member)))
+            })
+        };
+        running.len() == other.members.len() && running.iter().all(|(id, member)| same(*id, member))
     }
 
     /// Returns the zxid of the latest transaction on any member. Ignores zxids with counter 0, which a new leader
@@ -143,10 +152,12 @@ impl EnsembleSurvey {
     }
 }
 
-fn same_members(one: &EnsembleConfig, other: &EnsembleConfig) -> bool {
-    let same = |id: &i64, member: &ensemble::ConfiguredMember| {
-        let found = other.members.get(id);
-        found.is_some_and(|found| found.role == member.role && found.has_same_addresses(member))
+/// Returns whether `entry` has only wildcard hosts, and `named` has the same peer ports on real hosts.
+pub(super) fn is_wildcard_for(entry: &ConfiguredMember, named: &ConfiguredMember) -> bool {
+    let ports = |member: &ConfiguredMember| -> BTreeSet<(u16, u16)> {
+        member.addresses.iter().map(|address| (address.quorum_port, address.election_port)).collect()
     };
-    one.members.len() == other.members.len() && one.members.iter().all(|(id, member)| same(id, member))
+    entry.addresses.iter().all(|address| is_wildcard_host(&address.host))
+        && !named.addresses.iter().any(|address| is_wildcard_host(&address.host))
+        && ports(entry) == ports(named)
 }

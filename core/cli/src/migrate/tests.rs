@@ -357,6 +357,6 @@ fn order_and_spelling_of_addresses_are_not_a_difference() {
     ] {
         let list = |addresses: &str| MEMBERS.replace("zk1:2888:3888", addresses).parse::<EnsembleConfig>().unwrap();
         let survey = EnsembleSurvey { ensemble: list(in_conf), ..healthy() };
-        assert_eq!(survey.has_same_members(&list(in_file)), expected, "{in_file}");
+        assert_eq!(survey.has_same_members(1, &list(in_file)), expected, "{in_file}");
     }
 }
