@@ -473,3 +473,18 @@ fn member_may_list_its_own_host_as_a_wildcard() {
         assert!(code == Some(expected_code) && output.contains(expected), "{text}\n{output}");
     }
 }
+
+/// Regression test: if `--connect` named a member twice, the member was reported as missing from the member list.
+#[test]
+fn member_that_is_named_twice_is_not_reported_as_unlisted() {
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", |_, text| text);
+    let text = fs::read_to_string(&file).unwrap();
+    let clients: Vec<_> = text.lines().filter_map(|line| Some(line.split_once(';')?.1)).collect();
+    let all = clients.join(",");
+    let (code, output) = run_migrate(&file, &["--connect", &format!("{all},{}", clients[0])]);
+    assert_eq!(code, Some(0), "{output}");
+    let alias = clients[0].replace("127.0.0.1", "localhost");
+    let (code, output) = run_migrate(&file, &["--connect", &format!("{all},{alias}")]);
+    assert!(code == Some(1) && output.contains("both identify as server.1"), "{output}");
+}

@@ -149,13 +149,20 @@ impl FindingCollector {
                     (format!("{address} is {STANDALONE_PROBLEM}"), STANDALONE_REMEDY.to_owned())
                 }
                 FourLetterQueryResult::Serving(info) => match &info.conf {
-                    Some(conf) => (
-                        format!(
-                            "{address} identifies as server.{}, which is not in the ensemble's member list",
-                            conf.id
+                    Some(conf) => match survey.members.get(&conf.id).and_then(|member| member.address.as_ref()) {
+                        Some(first) => (
+                            format!("{first} and {address} both identify as server.{}", conf.id),
+                            "pass one address per member with --connect; if these are two servers, check their myid"
+                                .to_owned(),
                         ),
-                        "specify only members of the same ensemble".to_owned(),
-                    ),
+                        None => (
+                            format!(
+                                "{address} identifies as server.{}, which is not in the ensemble's member list",
+                                conf.id
+                            ),
+                            "specify only members of the same ensemble".to_owned(),
+                        ),
+                    },
                     None => (
                         format!("cannot identify the member at {address}: it does not answer `conf`"),
                         format!(

@@ -35,8 +35,10 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
     let (local, invalid_files) = read_files(&targets.files);
     let tls = targets.client.uses_tls();
     let mut responses = Vec::new();
-    for address in &targets.addresses {
-        responses.push((address.clone(), query_server(&targets.client, address).await));
+    for (index, address) in targets.addresses.iter().enumerate() {
+        if !targets.addresses[..index].contains(address) {
+            responses.push((address.clone(), query_server(&targets.client, address).await));
+        }
     }
     let listed = local.values().find_map(|local| local.config.ensemble.clone()).unwrap_or_default();
     let mut known = addresses(&listed, &local, tls);
