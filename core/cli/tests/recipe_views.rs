@@ -4,9 +4,9 @@
 use std::sync::Arc;
 
 use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
-use menagerie_core::wire::CreateMode;
+use menagerie_core::wire::{Acl, CreateMode, Perms};
 
 const GUID: &str = "01234567-89ab-cdef-0123-456789abcdef";
 
@@ -170,6 +170,22 @@ async fn each_layout_is_recognised_on_a_server() {
     assert!(output.contains("no recipe recognised at /plain"), "{output}");
     let output = fixture.run("recipes /none").await;
     assert!(output.contains("/none"), "{output}");
+    fixture.shutdown().await;
+}
+
+/// Regression test: if one child was unreadable, the command showed nothing.
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_child_does_not_hide_the_others() {
+    let mut fixture = ShellFixture::new().await;
+    let [holder, waiter] = [1, 2].map(|number| format!("/lock/_c_{GUID}-lock-{number:010}"));
+    let mode = CreateMode::Persistent;
+    fixture.create_all(&[("/lock", "", mode), (holder.as_str(), "", mode), (waiter.as_str(), "", mode)]).await;
+    fixture.client.set_acl(&holder, vec![Acl::world(Perms::WRITE)], Version::Any).await.unwrap();
+    let mut out = Vec::new();
+    let error = fixture.shell.run_line("recipes /lock", &mut out).await.err().unwrap().to_string();
+    let output = String::from_utf8(out).unwrap();
+    assert!(output.starts_with("/lock: lock (Curator), waits: 1\n"), "{output}");
+    assert!(error.contains("1 znode(s)") && error.contains(&holder), "{error}");
     fixture.shutdown().await;
 }
 

@@ -1,6 +1,7 @@
 //! The `recipes` command, which identifies the recipe at a znode and lists its holders and waiters.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::{Mutex, PoisonError};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -12,6 +13,7 @@ use menagerie_core::inspect::recipes::{
 use menagerie_core::wire::{Stat, path};
 use serde::Serialize;
 
+use super::super::contents::is_denied;
 use super::super::format;
 use super::super::json::DataJson;
 use super::{ShellCommandRunner, ShellExecutionError};
@@ -45,12 +47,14 @@ struct RecipeEntryJson<'a> {
 impl ShellCommandRunner<'_> {
     pub(super) async fn recipes(&self, root: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let now_ms = jiff::Timestamp::now().as_millisecond();
-        let scanner = RecipeScanner { znodes: &ClientZnodeSource(self.client), max_entries: MAX_ENTRIES, now_ms };
+        let znodes = ClientZnodeSource { client: self.client, denied: Mutex::default() };
+        let scanner = RecipeScanner { znodes: &znodes, max_entries: MAX_ENTRIES, now_ms };
         let findings = match scanner.scan(root).await? {
             Some(finding) => vec![finding],
             None => services(&scanner, root).await?,
         };
-        if findings.is_empty() {
+        let denied = znodes.denied.into_inner().unwrap_or_else(PoisonError::into_inner);
+        if findings.is_empty() && denied.is_empty() {
             return Err(ShellExecutionError::Refused(format!(
                 "no recipe recognised at {root}; `tree {root}` shows its contents"
             )));
@@ -59,7 +63,13 @@ impl ShellCommandRunner<'_> {
         for finding in &findings {
             self.print_finding(finding, &addresses, out)?;
         }
-        Ok(())
+        match denied.first() {
+            None => Ok(()),
+            Some(first) => Err(ShellExecutionError::Refused(format!(
+                "{} znode(s) could not be read, so the roles may be wrong: permission denied for {first}",
+                denied.len()
+            ))),
+        }
     }
 
     /// Returns the `cons` output of this session's server, or an empty string if it is unavailable.
@@ -112,20 +122,30 @@ impl ShellCommandRunner<'_> {
 }
 
 /// Reads the znodes of a recipe through a client.
-struct ClientZnodeSource<'a>(&'a Client);
+struct ClientZnodeSource<'a> {
+    client: &'a Client,
+    /// The znodes whose data the session may not read. The scanner sees them as missing.
+    denied: Mutex<BTreeSet<String>>,
+}
 
 impl RecipeScanZnodeSource for ClientZnodeSource<'_> {
     type Error = Error;
 
     async fn children(&self, path: &str) -> Result<Vec<String>, Error> {
-        Ok(ignore_no_node(self.0.get_children(path).await)?.unwrap_or_default())
+        Ok(ignore_no_node(self.client.get_children(path).await)?.unwrap_or_default())
     }
 
     async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, Error> {
-        let calls: Vec<_> = paths.iter().map(|path| self.0.get_data(path)).collect();
+        let calls: Vec<_> = paths.iter().map(|path| self.client.get_data(path)).collect();
         let mut read = Vec::with_capacity(calls.len());
-        for call in calls {
-            read.push(ignore_no_node(call.await)?);
+        for (path, call) in paths.iter().zip(calls) {
+            read.push(match call.await {
+                Err(error) if is_denied(&error) => {
+                    self.denied.lock().unwrap_or_else(PoisonError::into_inner).insert(path.clone());
+                    None
+                }
+                result => ignore_no_node(result)?,
+            });
         }
         Ok(read)
     }
@@ -144,7 +164,7 @@ async fn services(
     scanner: &RecipeScanner<'_, ClientZnodeSource<'_>>,
     root: &str,
 ) -> Result<Vec<DetectedRecipe>, Error> {
-    let mut names = scanner.znodes.0.get_children(root).await?;
+    let mut names = scanner.znodes.client.get_children(root).await?;
     names.sort_unstable();
     let mut services = Vec::new();
     for name in names.iter().take(MAX_ENTRIES) {
