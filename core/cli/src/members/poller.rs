@@ -4,6 +4,7 @@
 //! is the fallback.
 
 use std::io;
+use std::net::SocketAddr;
 use std::pin::pin;
 use std::time::Duration;
 
@@ -164,7 +165,14 @@ impl EnsemblePoller {
             Some((member.id, if self.uses_tls { &member.secure_client } else { &member.client }.as_ref()?))
         });
         let listed: Vec<(i64, &String)> = listed.collect();
-        self.endpoints.retain(|it| it.is_named || listed.iter().any(|(_, address)| **address == it.address));
+        // A member may list its own host as a wildcard address, which does not mean that it has moved.
+        let is_wildcard = |address: &str| address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
+        self.endpoints.retain(|it| {
+            it.is_named
+                || listed
+                    .iter()
+                    .any(|(id, address)| **address == it.address || (it.id == Some(*id) && is_wildcard(address)))
+        });
         let known = self.endpoints.len();
         for (id, address) in listed {
             if let Some(endpoint) = self.endpoints.iter_mut().find(|endpoint| endpoint.address == *address) {
@@ -324,5 +332,26 @@ fn summarized(summary: SrvrSummary) -> MemberStatus {
         connections: summary.connections,
         is_disk_full: summary.is_disk_full,
         ..MemberStatus::default()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use super::*;
+
+    /// Regression test: a member may list its own host as `0.0.0.0`. Its list then replaced the address that another
+    /// member had given for it, so the local host was queried in its place.
+    #[tokio::test]
+    async fn wildcard_does_not_replace_the_address_of_a_member() {
+        let mut poller = EnsemblePoller::new(Client::builder().hosts("127.0.0.1:1").seed(1)).unwrap();
+        for (listed, expected) in
+            [("127.0.0.2:1", "127.0.0.2:1"), ("0.0.0.0:1", "127.0.0.2:1"), ("127.0.0.3:1", "127.0.0.3:1")]
+        {
+            let client = Some(listed.to_owned());
+            poller.membership = vec![MemberClientAddresses { id: 2, client, ..MemberClientAddresses::default() }];
+            poller.apply_membership();
+            assert!(poller.endpoints.iter().map(|it| it.address.as_str()).eq(["127.0.0.1:1", expected]), "{listed}");
+        }
     }
 }
