@@ -309,6 +309,31 @@ async fn put_back_rejects_a_dead_letter_from_another_queue() -> TestResult {
     Ok(())
 }
 
+#[tokio::test]
+async fn delete_dead_letter_applies_once_and_only_to_its_own_queue() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let [own_queue, other_queue] = ["ours", "theirs"]
+        .map(|name| queue(&client, &service.path(name), QueueLayout::Native).parents(ParentPolicy::Persistent));
+    put(&own_queue, &["first", "second"]).await?;
+    take(&own_queue).await?.reject("never").await?;
+    take(&own_queue).await?.reject("never").await?;
+    let letters = own_queue.dead_letters().await?;
+    let refused = other_queue.delete_dead_letter(&letters[0]).await;
+    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    assert!(own_queue.delete_dead_letter(&letters[0]).await?);
+    assert_eq!(own_queue.dead_letters().await?, &letters[1..]);
+
+    let receipts = service.path("ours/receipts");
+    // Wait for the cleanup of the earlier receipts, so that the fault hits the deletion.
+    eventually("all receipts are removed", || service.children(&receipts), Vec::is_empty).await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
+    assert!(soon("the deletion survives a lost reply", own_queue.delete_dead_letter(&letters[1])).await??);
+    assert!(!proxy.is_armed());
+    assert!(!own_queue.delete_dead_letter(&letters[1]).await? && !own_queue.put_back(&letters[1]).await?);
+    assert!(own_queue.dead_letters().await?.is_empty() && own_queue.is_empty().await?);
+    Ok(())
+}
+
 /// Regression test: an item can fit into the request that puts it but not into the request that claims it. Every `take`
 /// then failed, and later items were never delivered.
 #[tokio::test]

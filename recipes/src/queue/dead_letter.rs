@@ -1,4 +1,4 @@
-//! Dead letters: items that are no longer delivered, their storage format, and requeueing.
+//! Dead letters: items that are no longer delivered, their storage format, requeueing and deletion.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use menagerie_core::client::{Client, Version};
@@ -49,7 +49,7 @@ pub enum DeadLetterReason {
 
 /// An item that is no longer delivered.
 ///
-/// It stays until it is [put back](super::Queue::put_back) or its znode is deleted.
+/// It stays until it is [put back](super::Queue::put_back) or [deleted](super::Queue::delete_dead_letter).
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -239,8 +239,7 @@ pub(super) async fn put_back(
     data: &Bytes,
 ) -> Result<bool, Error> {
     let stem = config.layout.stem(path::name(dead_path)).filter(|_| path::parent(dead_path) == config.dead_letters());
-    let stem =
-        stem.ok_or_else(|| Error::Invalid(format!("{dead_path} is not a dead letter of queue {}", config.root)))?;
+    let stem = stem.ok_or_else(|| foreign_letter_error(config, dead_path))?;
     let directory = config.items();
     let item = path::join(&directory, stem);
     let description = format!("requeueing {dead_path}");
@@ -264,6 +263,31 @@ pub(super) async fn put_back(
             _ => return Err(error.into()),
         }
     }
+}
+
+/// Deletes a dead letter. Returns `false` if it no longer exists.
+pub(super) async fn delete(client: &Client, config: &QueueConfig, dead_path: &str) -> Result<bool, Error> {
+    if path::parent(dead_path) != config.dead_letters() {
+        return Err(foreign_letter_error(config, dead_path));
+    }
+    let description = format!("deleting {dead_path}");
+    // After a lost reply, only a receipt shows whether this call deleted the dead letter or another client put it back.
+    let mut once = ExactlyOnceWrite::new(client, &config.receipts());
+    loop {
+        let error = match once.commit(&description, |multi| multi.delete(dead_path, Version::Any)).await {
+            Err(Error::Client(error)) => error,
+            outcome => return outcome.map(|_| true),
+        };
+        match error.multi_failure() {
+            Some((FIRST_OP_INDEX, ErrorCode::NoNode)) => return Ok(false),
+            Some((0, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.receipts(), error).await?,
+            _ => return Err(error.into()),
+        }
+    }
+}
+
+fn foreign_letter_error(config: &QueueConfig, dead_path: &str) -> Error {
+    Error::Invalid(format!("{dead_path} is not a dead letter of queue {}", config.root))
 }
 
 #[cfg(test)]

@@ -400,6 +400,36 @@ impl<T: Send + Sync + 'static> Queue<T> {
         across_sessions(&self.config().client().await?, put_back).await
     }
 
+    /// Deletes a dead letter. Returns `false` if it had already been deleted or put back.
+    ///
+    /// Dead letters never expire, so delete the ones that you do not [put back](Queue::put_back).
+    ///
+    /// # Cancel safety
+    /// If the future is dropped, the dead letter may or may not be deleted.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// # menagerie_recipes::testing::doc_example(async |client| {
+    /// use menagerie_recipes::Queue;
+    /// let jobs = Queue::<String>::at("/jobs").on(&client);
+    /// jobs.put(&"print report".to_owned()).await?;
+    /// jobs.take().await?.reject("no printer").await?;
+    /// for letter in jobs.dead_letters().await? {
+    ///     jobs.delete_dead_letter(&letter).await?;
+    /// }
+    /// assert!(jobs.dead_letters().await?.is_empty());
+    /// # Ok(()) });
+    /// ```
+    ///
+    /// # Errors
+    /// - [`Error::Invalid`] if the dead letter belongs to another queue.
+    /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    pub async fn delete_dead_letter(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
+        let delete = |session| async move { dead_letter::delete(&session, self.config(), &letter.path).await };
+        across_sessions(&self.config().client().await?, delete).await
+    }
+
     fn config(&self) -> &QueueConfig {
         &self.consumer.config
     }
