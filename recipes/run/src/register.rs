@@ -6,10 +6,10 @@ use menagerie_core::wire::path;
 use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry};
 use menagerie_recipes::{Error, NodeConflictPolicy};
 use tokio::net::TcpStream;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{SubcommandResult, exit_code};
-use crate::job::{ChildCommandLine, RunningCommand};
+use crate::job::{ChildCommandLine, RunningCommand, STOP_TIMEOUT};
 use crate::session::RunCliSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
@@ -93,7 +93,12 @@ pub(crate) async fn register(
     let shutdown = loop {
         tokio::select! {
             status = job.wait() => return status.map(exit_code),
-            registered = &mut registering, if registration.is_none() => registration = Some(registered?),
+            registered = &mut registering, if registration.is_none() => {
+                if registered.is_err() {
+                    job.stop(Instant::now() + STOP_TIMEOUT).await;
+                }
+                registration = Some(registered?);
+            }
             signal = signals.recv() => {
                 if is_shutdown(signal) {
                     break signal;

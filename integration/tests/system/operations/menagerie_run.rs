@@ -443,6 +443,23 @@ fn register_waits_for_an_id_that_is_in_use() -> TestResult {
     check(script, "\"port\":1\n\"port\":1\n\"port\":2\n")
 }
 
+/// Regression test: if the server refused the registration, the running command was killed without SIGTERM.
+#[test]
+fn register_stops_its_command_gracefully_if_the_registration_is_refused() -> TestResult {
+    // The first runner holds the id, which delays the refusal until the second command has set its trap.
+    let script = r#"
+        { menagerie cli create /services x; menagerie cli create /services/web x; } &>/dev/null
+        menagerie-run register web --id a --port 1 --no-probe -- sleep 600 &
+        first=$!
+        until menagerie cli stat /services/web/a &>/dev/null; do sleep 0.05; done
+        menagerie-run register web --id a --port 2 --no-probe -- \
+            sh -c 'trap "echo stopped; exit" TERM; touch started; while :; do sleep 0.05; done' &
+        await started
+        menagerie cli setAcl /services/web world:anyone:rd &>/dev/null
+        kill $first; wait $!; echo $?; wait"#;
+    check(script, "stopped\n125\n")
+}
+
 #[test]
 fn worker_that_cannot_start_its_command_leaves_the_task_to_others() -> TestResult {
     // Regression test: a worker that could not start its command failed every task. The script uses a missing
