@@ -91,11 +91,13 @@ pub(crate) async fn worker(
             () = stop.notified() => {}
         }
     };
-    run_until_signal(worker.run_until(requested).boxed_local(), shutdown, signals).await?;
-    let mut outcome = Ok(0);
-    // The channel closes when the last command has ended.
+    let mut outcome = run_until_signal(worker.run_until(requested).boxed_local(), shutdown, signals).await;
+    if matches!(outcome, Err(RunCliError::Interrupted(_))) {
+        return outcome;
+    }
+    // Wait even after an error, because exiting kills the commands. The channel closes when the last one has ended.
     while let Some(error) = signals.unless_interrupted(failed.recv()).await? {
-        outcome = Err(error);
+        outcome = outcome.and(Err(error));
     }
     outcome
 }

@@ -460,6 +460,22 @@ fn register_stops_its_command_gracefully_if_the_registration_is_refused() -> Tes
     check(script, "stopped\n125\n")
 }
 
+/// Regression test: after a fatal error, a worker exited at once, which killed its running commands.
+#[test]
+fn worker_stops_its_commands_gracefully_after_a_fatal_error() -> TestResult {
+    // The worker loses its znode, and the ACL does not let it register again.
+    let script = r#"
+        echo 'trap "sleep 0.3; touch stopped; exit" TERM; touch started; while :; do sleep 0.05; done' >job
+        menagerie-run master --root /jobs &
+        menagerie-run worker copy --root /jobs --name w -- sh job &
+        echo x | menagerie-run submit copy --root /jobs >/dev/null
+        await started
+        { menagerie cli setAcl /jobs/workers world:anyone:rd; menagerie cli delete /jobs/workers/w; } &>/dev/null
+        wait $!; echo $?; ls stopped
+        kill $(jobs -p); wait"#;
+    check(script, "125\nstopped\n")
+}
+
 #[test]
 fn worker_that_cannot_start_its_command_leaves_the_task_to_others() -> TestResult {
     // Regression test: a worker that could not start its command failed every task. The script uses a missing
