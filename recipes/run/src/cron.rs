@@ -1,7 +1,7 @@
 //! The subcommand `cron`, which runs a command for each tick of a schedule.
 
 use std::pin::pin;
-use std::process::Stdio;
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use menagerie_recipes::schedule::{Schedule, ScheduleOverlapPolicy, ScheduleTick, TimeZone};
@@ -167,16 +167,22 @@ async fn wait_or_stop(
             biased;
             () = tick.stop_requested() => break "the command was stopped",
             Ok(signal) = signals.recv() => job.signal(signal),
-            status = job.wait() => {
-                return match exit_code(status?) {
-                    0 => Ok(()),
-                    code => Err(format!("the command exited with {code}").into()),
-                };
-            }
+            status = job.wait() => return check_status(status?),
             () = &mut timed_out, if limit.is_some() => break "the command timed out",
         }
     };
+    if job.has_exited() {
+        // Only the command's children remain, and `wait` kills them within seconds.
+        return check_status(job.wait().await?);
+    }
     job.stop(Instant::now() + STOP_TIMEOUT).await;
     job.wait().await?;
     Err(reason.into())
+}
+
+fn check_status(status: ExitStatus) -> Result<(), HandlerError> {
+    match exit_code(status) {
+        0 => Ok(()),
+        code => Err(format!("the command exited with {code}").into()),
+    }
 }

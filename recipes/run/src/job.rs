@@ -132,6 +132,12 @@ impl RunningCommand {
         self.is_shutting_down
     }
 
+    /// Returns `true` if [`wait`](RunningCommand::wait) has seen the command exit by itself or after a signal other
+    /// than SIGKILL. The command's children may still be running.
+    pub(crate) fn has_exited(&self) -> bool {
+        self.children_deadline.is_some()
+    }
+
     /// Returns the watchdog's process group, in which the command starts, and the command's own group. The second
     /// exists only if the command has created it, as `timeout(1)` does.
     fn groups(&self) -> [Pid; 2] {

@@ -165,6 +165,19 @@ fn cron_repeats_a_run_that_a_short_outage_stopped() -> TestResult {
     check(script, "1\n")
 }
 
+/// Regression test: `cron` recorded a successful run as timed out if the limit fell within the wait for the command's
+/// remaining processes.
+#[test]
+fn cron_timeout_does_not_fail_a_command_that_has_exited() -> TestResult {
+    // The runner waits two seconds for `sleep`.
+    let script = r"
+        menagerie-run cron /s '* * * * * *' --timeout 1990ms -- sh -c 'sleep 600 &' &
+        until menagerie cli recipes /s 2>/dev/null | grep -owE 'done|failed' >states; do sleep 0.05; done
+        head -n 1 states
+        kill $!; wait";
+    check(script, "done\n")
+}
+
 /// Regression test: `cron` and `leader` noticed a mistyped command only at the first tick or after a failover.
 #[test]
 fn cron_and_leader_check_their_command_at_startup() -> TestResult {
