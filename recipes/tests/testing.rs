@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, soon,
-    start_with_client, start_with_proxy,
+    LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    eventually, poll_times, soon, start_with_client, start_with_proxy,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -241,4 +241,12 @@ async fn clock_cannot_be_stopped_on_a_multi_thread_runtime() -> TestResult {
     assert!(PausedClockGuard::stop().is_err());
     assert!(WAIT_TIMEOUT < LONG_SESSION_TIMEOUT);
     Ok(())
+}
+
+/// Regression test: `poll_times` counted the wakeup from its own timer as a poll, and reported `LimitReached` for a
+/// future that was never woken.
+#[tokio::test]
+async fn poll_times_does_not_count_its_own_timer() {
+    let polled = poll_times(std::future::pending::<()>(), 2, Duration::from_millis(10)).await;
+    assert_eq!(polled, PollTimesOutcome::Idle);
 }

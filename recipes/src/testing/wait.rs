@@ -111,8 +111,12 @@ pub enum PollTimesOutcome<T> {
 /// ```
 pub async fn poll_times<F: Future>(future: F, times: usize, idle: Duration) -> PollTimesOutcome<F::Output> {
     let mut future = pin!(future);
-    let mut polls = 0;
+    let (started, mut polls) = (Instant::now(), 0);
     let limited = poll_fn(|context| {
+        // `timeout` polls this closure once more when its timer fires, although `future` was not woken.
+        if polls > 0 && started.elapsed() >= idle {
+            return Poll::Ready(PollTimesOutcome::Idle);
+        }
         polls += 1;
         match future.as_mut().poll(context) {
             Poll::Ready(output) => Poll::Ready(PollTimesOutcome::Ready(output)),
