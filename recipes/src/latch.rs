@@ -108,6 +108,9 @@ impl Latch {
     /// Waits until the count reaches zero. Returns a builder: set any options, then await it.
     ///
     /// The wait begins with a sync, so it needs a server that is part of a quorum, even if the count is zero.
+    ///
+    /// If the latch does not exist, the wait creates it with this handle's initial count. That needs `CREATE`
+    /// permission on the parent znode.
     pub fn wait(&self) -> LatchWaitBuilder {
         LatchWaitBuilder { latch: self.clone(), timeout: None }
     }
@@ -217,6 +220,7 @@ impl IntoFuture for LatchWaitBuilder {
     ///
     /// # Errors
     /// - [`Error::Timeout`] if the timeout elapses.
+    /// - [`Error::Client`] if the server rejects a request, such as the creation of a missing latch.
     /// - [`Error::Malformed`] if the znode's data is not a count.
     ///
     /// # Cancel safety

@@ -109,7 +109,8 @@ impl BarrierHandle {
     /// retry may therefore raise it again.
     ///
     /// # Errors
-    /// [`Error::Client`] if the server rejects the request.
+    /// [`Error::Client`] if the server rejects the request. Without `CREATE` permission on the parent znode, the call
+    /// fails with `NOAUTH` even if the barrier is already up.
     ///
     /// # Cancel safety
     /// If the future is dropped, the barrier may or may not have been raised.
