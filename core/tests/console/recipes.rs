@@ -2,7 +2,7 @@
 
 use menagerie_core::wire::CreateMode;
 
-use super::fixture::{CONTENDER_PREFIX, ConsoleTestServer, create_with_parents};
+use super::fixture::{CONTENDER_PREFIX, ConsoleTestServer, create_with_parents, owned_by_ann};
 
 const STATUS: &str = r#"{"schedule":"@daily","time_zone":"UTC","next":"2020-01-04T00:00:00Z","started":0,"missed":3,
     "history":[{"scheduled":"2020-01-01T00:00:00Z","ticks":3,"outcome":"missed","runner":"host-7",
@@ -88,6 +88,23 @@ async fn fencing_token_is_shown_only_for_exclusive_holders() {
     ] {
         let (page, czxid) = page(recipe, name, data).await;
         assert!(page.contains(&format!("Fencing token</dt><dd>{}<", kept.unwrap_or(czxid))), "{page}");
+    }
+    console.server.stop().await;
+}
+
+/// Regression test: one unreadable entry made the page of the whole recipe fail.
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_entry_is_omitted_with_a_warning() {
+    let console = ConsoleTestServer::start("").await;
+    let client = console.client().await;
+    let contender = |number: u8| format!("/lock/{CONTENDER_PREFIX}-lock-{number:010}");
+    let get = |page: &str| console.send("GET", page, "Host: localhost\r\n", "");
+    create_with_parents(&client, &contender(0), "host-of-ann", owned_by_ann(None)).await;
+    assert!(get("recipe?path=/lock").starts_with("403"));
+    create_with_parents(&client, &contender(1), "host-7", CreateMode::Ephemeral).await;
+    for page in ["recipe?path=/lock", "recipes"].map(get) {
+        assert!(page.contains("1 waiting") && page.contains("partly unreadable"), "{page}");
+        assert!(!page.contains("host-of-ann") && !page.contains("1 holding"), "{page}");
     }
     console.server.stop().await;
 }

@@ -249,8 +249,9 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
     }
 
     /// Sets the role and the details of each worker and task from its znode data, and strips the leading `name=value`
-    /// fields from a task's data. `directory` is the parent of the task znodes.
-    async fn describe_tasks(&self, directory: &str, entries: &mut [DetectedRecipeZnode]) -> Result<(), Z::Error> {
+    /// fields from a task's data. `directory` is the parent of the task znodes. Removes a finished task whose `status`
+    /// could not be read, because its outcome is unknown.
+    async fn describe_tasks(&self, directory: &str, entries: &mut Vec<DetectedRecipeZnode>) -> Result<(), Z::Error> {
         // Some entries need a second znode: an assignment needs its task, and a finished task needs its `status` child.
         let related_path = |entry: &DetectedRecipeZnode| match entry.role {
             RecipeZnodeRole::Taken => Some(path::join(directory, path::name(&entry.path))),
@@ -261,8 +262,11 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
         };
         let paths: Vec<String> = entries.iter().filter_map(related_path).collect();
         let mut read = self.znodes.read(&paths).await?.into_iter();
-        for entry in entries {
-            let related = related_path(entry).map(|_| read.next().flatten().unwrap_or_default().0);
+        entries.retain_mut(|entry| {
+            let related = match related_path(entry).map(|_| read.next().flatten()) {
+                Some(None) if entry.role == RecipeZnodeRole::Waits => return false,
+                related => related.map(|found| found.unwrap_or_default().0),
+            };
             let (record, related) =
                 (MasterWorkerZnodeFields::parse(&entry.data), related.as_ref().map(MasterWorkerZnodeFields::parse));
             let age_ms = self.now_ms.saturating_sub(entry.stat.mtime);
@@ -272,9 +276,10 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
                 (RecipeZnodeRole::Waits, None) => (tasks::waiting(&record, age_ms), record.rest),
                 (RecipeZnodeRole::DeadLetter, _) => ((entry.role, tasks::dead_letter(&record)), record.rest),
                 (RecipeZnodeRole::Member, _) => ((tasks::worker(&record), String::new()), entry.data.clone()),
-                _ => continue,
+                _ => return true,
             };
-        }
+            true
+        });
         Ok(())
     }
 

@@ -1,6 +1,6 @@
 //! Lists the children of a znode of any size. Names are read in batches, and only one page is kept in memory.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 
 use bytes::Bytes;
 
@@ -87,10 +87,15 @@ fn for_each_batch(
 }
 
 /// A view of the tree restricted to znodes that the user may read, for inspecting one recipe.
+///
+/// An unreadable entry is treated as missing. An unreadable list of children is an error, because the roles of other
+/// entries depend on it.
 pub(super) struct AclFilteredTree<'a> {
     pub(super) request: &'a ConsoleRequest,
     /// Remaining memory budget for names, paths and data, in bytes.
     pub(super) budget: Cell<usize>,
+    /// The error for the first znode that was treated as missing because of its ACL.
+    pub(super) denied: OnceCell<ConsoleError>,
 }
 
 impl AclFilteredTree<'_> {
@@ -117,11 +122,18 @@ impl RecipeScanZnodeSource for AclFilteredTree<'_> {
 
     async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, ConsoleError> {
         let one = |path: &String| {
-            let read = ignore_missing(self.request.read(path, |node| {
+            let read = self.request.read(path, |node| {
                 let data = node.data().unwrap_or_default();
                 let length = if is_schedule_status(data) { data.len() } else { data.len().min(MAX_DATA_BYTES) };
                 (Bytes::copy_from_slice(&data[..length]), node.stat())
-            }))?;
+            });
+            let read = match read {
+                Err(error @ ConsoleError::Unreadable(_)) => {
+                    self.denied.get_or_init(|| error);
+                    None
+                }
+                read => ignore_missing(read)?,
+            };
             self.spend(read.as_ref().map_or(0, |(data, _)| data.len())).map(|()| read)
         };
         paths.iter().map(one).collect()

@@ -1,6 +1,6 @@
 //! Pages for locks, elections, queues and other recipes: holders and waiters, with their age and client address.
 
-use std::cell::Cell;
+use std::cell::{Cell, OnceCell};
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
@@ -101,10 +101,10 @@ fn row(
     znodes: u64,
 ) -> [Markup; 6] {
     let found = inspect_recipe(request, path, ROW_LIMITS);
-    let detected = found.as_ref().ok().and_then(Option::as_ref);
+    let detected = found.as_ref().ok().and_then(Option::as_ref).map(|(detected, _)| detected);
     let holder = detected.and_then(holder);
     let state = match &found {
-        Ok(Some(detected)) => counts(detected),
+        Ok(Some((detected, is_partial))) => counts(detected, *is_partial),
         Ok(None) => badge("", "not in use"),
         Err(ConsoleError::TooManyZnodes) => badge("", &format!("{} znodes", number(znodes - 1))),
         Err(_) => badge("warn", "no access"),
@@ -121,7 +121,7 @@ fn row(
 
 pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let path = request.params.path()?;
-    let detected = inspect_recipe(request, path, PAGE_LIMITS)?
+    let (detected, is_partial) = inspect_recipe(request, path, PAGE_LIMITS)?
         .ok_or_else(|| ConsoleError::NotFound(format!("recipe in use at {path} now")))?;
     let clients = SessionOriginLookup::of(request);
     // Tasks are listed by name but start by priority, so they have no position.
@@ -163,9 +163,12 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
             }
         }
         section.card {
-            header { h2 { "Entries" } div { (counts(&detected)) } }
+            header { h2 { "Entries" } div { (counts(&detected, is_partial)) } }
             (table("Entries", ["State", "Data", "Session", "From", "Created", "Znode"], rows, "No entries."))
             (pager)
+            @if is_partial {
+                p.note { "Znodes that you may not read are left out, so states, counts and positions may be wrong." }
+            }
             @if detected.more > 0 {
                 p.note { (number(detected.more)) " more not shown. Browse the tree to see all entries." }
             }
@@ -173,14 +176,19 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     })
 }
 
+/// Returns the recipe at `path`, and whether unreadable znodes were left out. Fails if that leaves no entry.
 fn inspect_recipe(
     request: &ConsoleRequest,
     path: &str,
     (max_entries, budget): (usize, usize),
-) -> Result<Option<DetectedRecipe>, ConsoleError> {
-    let znodes = AclFilteredTree { request, budget: Cell::new(budget) };
-    tokio::runtime::Handle::current()
-        .block_on(RecipeScanner { znodes: &znodes, max_entries, now_ms: request.now_ms }.scan(path))
+) -> Result<Option<(DetectedRecipe, bool)>, ConsoleError> {
+    let znodes = AclFilteredTree { request, budget: Cell::new(budget), denied: OnceCell::new() };
+    let found = tokio::runtime::Handle::current()
+        .block_on(RecipeScanner { znodes: &znodes, max_entries, now_ms: request.now_ms }.scan(path))?;
+    match znodes.denied.into_inner() {
+        Some(error) if found.as_ref().is_none_or(|detected| detected.entries.is_empty()) => Err(error),
+        denied => Ok(found.map(|detected| (detected, denied.is_some()))),
+    }
 }
 
 fn holder(detected: &DetectedRecipe) -> Option<&DetectedRecipeZnode> {
@@ -208,7 +216,7 @@ fn entry_label(entry: &DetectedRecipeZnode) -> Markup {
     owner(entry).filter(|_| entry.data.is_empty()).map_or_else(|| preview(&entry.data), session_link)
 }
 
-fn counts(detected: &DetectedRecipe) -> Markup {
+fn counts(detected: &DetectedRecipe, is_partial: bool) -> Markup {
     // Entries beyond the scan limit are counted under the role of the last scanned entry if that is a waiter or a group
     // member, because all later entries then have the same role. Master-worker tasks are the exception: their state is
     // known only once they are read.
@@ -225,6 +233,7 @@ fn counts(detected: &DetectedRecipe) -> Markup {
             @if count > 0 { (badge(tone, &format!("{} {label}", number(count)))) " " }
         }
         @if rest.is_none() && detected.more > 0 { (badge("", &format!("{} more", number(detected.more)))) }
+        @if is_partial { " " (badge("warn", "partly unreadable")) }
     }
 }
 
