@@ -124,6 +124,7 @@ tests:
     interval: 1m
     input_series:
       - { series: 'menagerie_tree_disputed{job="zk",instance="a"}', values: 0x4 1x15 }
+      - { series: 'menagerie_has_leader{job="zk",instance="a"}', values: 1x20 }
       - { series: 'menagerie_scrub_unrepaired{job="zk",instance="a"}', values: 0x4 1x15 }
       - { series: 'digest_mismatches_count{job="zk",instance="a"}', values: 0+1x20 }
       - { series: 'digest_mismatches_count{job="zk",instance="ok"}', values: 0 1x19 }
@@ -158,6 +159,18 @@ tests:
           - { labels: '{alertname="MenagerieDamageFoundAtStartup",instance="a"}', value: 1 }
       - expr: *firing
         eval_time: 65m
+        exp_samples: []
+
+  # Regression test: a member whose tree a quorum had rejected raised "no quorum agrees" while it received a snapshot.
+  - name: an outvoted member that takes minutes to receive a snapshot is not a dispute
+    interval: 1m
+    input_series:
+      - { series: 'menagerie_tree_disputed{job="zk",instance="a"}', values: 0 1x3 0 }
+      - { series: 'menagerie_has_leader{job="zk",instance="a"}', values: 1 0x3 1 }
+      - { series: 'menagerie_has_leader{job="zk",instance="ok"}', values: 1x5 }
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 4m
         exp_samples: []
 
   - name: a member reaches its limits
