@@ -1,14 +1,13 @@
 //! Tests of the request pipeline with a minimal host. The server's connection tests cover throttles and statistics.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use super::*;
-use crate::replica::{ConnId, ReplyAndWatchEventSink};
-use crate::state::auth::{AclVerdictCache, AuthConfig};
+use crate::state::auth::AuthConfig;
+use crate::wire::Id;
 use crate::wire::jute::Encode;
 use crate::wire::proto::{PathWatchRequest, ReplyHeader};
-use crate::wire::{Acl, Id, WatchEventType};
 
 #[derive(Default)]
 pub(in crate::replica) struct TestPipelineHost {
@@ -44,17 +43,8 @@ impl RequestPipelineHost for TestPipelineHost {
     }
 }
 
-struct NullSink;
-
-impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
-
-    fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
-}
-
 fn setup() -> (RequestPipeline<()>, TestPipelineHost, SharedReplicaState) {
-    let shared = SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink));
-    (RequestPipeline::new(Arc::default()), TestPipelineHost::default(), shared)
+    (RequestPipeline::new(Arc::default()), TestPipelineHost::default(), SharedReplicaState::for_tests())
 }
 
 fn request(xid: i32, op: OpCode) -> Bytes {

@@ -55,7 +55,7 @@ fn tree_that_does_not_match_its_log_is_not_served_read_only() {
         let (zxid, now) = (Zxid::new(1, 1), MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 0 });
         let log = RecentLog::new(Zxid::ZERO, vec![LogEntry { zxid, payload: claim(zxid, digest) }], 9, 999);
         let recovered = RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
-        let shared = SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(RecordingSink::default()));
+        let shared = SharedReplicaState::for_tests();
         let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
         let config = ReplicaConfig { read_only_mode_enabled: true, ..config(1) };
         let mut replica = Replica::new_member(config, ensemble, recovered, Arc::new(shared), now).unwrap();

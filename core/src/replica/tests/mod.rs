@@ -35,6 +35,13 @@ use crate::wire::proto::{
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
 use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
 
+impl SharedReplicaState {
+    /// Returns an empty state, for tests that do not inspect the sink's replies and watch events.
+    pub(crate) fn for_tests() -> Self {
+        Self::new(DataTree::new(), BTreeMap::new(), Box::new(RecordingSink::default()))
+    }
+}
+
 /// A `ReplyAndWatchEventSink` that records events, replies and the sessions of removed ephemeral znodes, in order.
 #[derive(Default, Clone)]
 struct RecordingSink(Arc<Mutex<Vec<RecordedWatchEvent>>>, Arc<Mutex<Vec<RecordedReply>>>, Arc<Mutex<Vec<i64>>>);

@@ -391,23 +391,8 @@ impl SnapshotPacer {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use std::collections::BTreeMap;
-
-    use bytes::Bytes;
-
     use super::*;
-    use crate::replica::{ConnId, ReplyAndWatchEventSink};
-    use crate::state::auth::AclVerdictCache;
     use crate::storage::snapshot::Compression;
-    use crate::wire::{Acl, WatchEventType};
-
-    struct NullSink;
-
-    impl ReplyAndWatchEventSink for NullSink {
-        fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
-
-        fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
-    }
 
     /// Regression test: a truncated compressed snapshot counted towards `autopurge.snapRetainCount`, so a purge could
     /// delete every usable snapshot. The check for that must not run on the disk thread, where it would stall writes.
@@ -423,7 +408,7 @@ mod tests {
             };
             let dir = version_dir(home.path());
             std::fs::create_dir(&dir).unwrap();
-            let shared = SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink));
+            let shared = SharedReplicaState::for_tests();
             let schedule = PurgeSchedule { delay: Duration::ZERO, interval: Duration::MAX };
             let snapshotter = Snapshotter::new(&config, Some(schedule), Arc::new(shared), Arc::default());
             snapshotter.write().unwrap();

@@ -1,7 +1,6 @@
 //! Tests of a client connection. The tests play the replica's part by filling the connection's message queue.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
-use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicI64;
 
@@ -11,8 +10,8 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use super::*;
+use crate::replica::SharedReplicaState;
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
-use crate::replica::{ReplyAndWatchEventSink, SharedReplicaState};
 use crate::server::ServerConfig;
 use crate::server::config::ThrottleConfig;
 use crate::server::context::registry::ConnectionRegistry;
@@ -21,25 +20,16 @@ use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::telemetry::audit::AuditLog;
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
-use crate::state::auth::{AclVerdictCache, AuthConfig};
-use crate::state::tree::DataTree;
+use crate::state::auth::AuthConfig;
+use crate::wire::OpCode;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{AuthPacket, PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest};
-use crate::wire::{Acl, OpCode, WatchEventType};
-
-struct NullSink;
-
-impl ReplyAndWatchEventSink for NullSink {
-    fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
-
-    fn reply(&self, _: ConnId, _: Bytes, _: bool) {}
-}
 
 pub(in crate::server::frontend) fn context(
     throttle: &ThrottleConfig,
 ) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<LoopEvent>) {
     let (events, received) = crate::server::mailbox::open();
-    let shared = Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
+    let shared = Arc::new(SharedReplicaState::for_tests());
     let context = ServerContext {
         config: ServerConfig { throttle: throttle.clone(), ..ServerConfig::default() },
         auth: AuthConfig::default(),
