@@ -53,10 +53,7 @@ pub fn write(disk: &dyn Disk, snap_dir: &Path, zxid: Zxid) -> Result<(), Error> 
 
 /// Records `zxid` as committed. Unlike [`write()`], fsyncs the file and its directory.
 pub(super) fn write_durably(disk: &dyn Disk, snap_dir: &Path, zxid: Zxid) -> Result<(), Error> {
-    let path = snap_dir.join(FILE_NAME);
-    disk::write_atomically(disk, &path, |file| {
-        file.write_all(encode(zxid).as_bytes()).map_err(Error::io("write", &path))
-    })
+    disk::write_text_atomically(disk, &snap_dir.join(FILE_NAME), &encode(zxid))
 }
 
 /// Durably removes the record, if there is one.

@@ -70,9 +70,8 @@ pub fn forget_history(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
 /// Durably marks the logs and snapshots as damaged. They count as intact again once recovery reaches `required`, or the
 /// zxid of an earlier record if that is higher.
 pub(super) fn record(disk: &dyn Disk, snap_dir: &Path, required: Zxid, reason: &str) -> Result<(), Error> {
-    let path = snap_dir.join(DAMAGED_FILE);
     let text = format!("{:x}\n{reason}", required.max(required_zxid(disk, snap_dir)?).0);
-    disk::write_atomically(disk, &path, |file| file.write_all(text.as_bytes()).map_err(Error::io("write", &path)))
+    disk::write_text_atomically(disk, &snap_dir.join(DAMAGED_FILE), &text)
 }
 
 /// Returns the zxid that recovery must reach because of earlier damage, or zero if there was none.

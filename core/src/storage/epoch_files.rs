@@ -80,19 +80,12 @@ impl EpochFile {
     /// # Errors
     /// Returns [`Error::Io`] if the write fails. The file then contains either the old or the new epoch.
     pub fn write(&self, disk: &dyn Disk, epoch: u32) -> Result<(), Error> {
-        self.write_text(disk, &epoch.to_string())
+        disk::write_text_atomically(disk, &self.path, &epoch.to_string())
     }
 
     /// Durably writes -1, which means that the member has no history.
     pub(super) fn mark_no_history(&self, disk: &dyn Disk) -> Result<(), Error> {
-        self.write_text(disk, NO_HISTORY)
-    }
-
-    fn write_text(&self, disk: &dyn Disk, text: &str) -> Result<(), Error> {
-        disk::write_atomically(disk, &self.path, |file| {
-            let written = file.write_all(text.as_bytes());
-            written.map_err(Error::io("write", &self.path))
-        })
+        disk::write_text_atomically(disk, &self.path, NO_HISTORY)
     }
 
     fn not_a_number(&self) -> Error {

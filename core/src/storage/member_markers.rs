@@ -11,8 +11,7 @@ use super::{Disk, Error, disk};
 /// # Errors
 /// Returns [`Error::Io`] if the file cannot be written.
 pub fn write_my_id(disk: &dyn Disk, path: &Path, id: i64) -> Result<(), Error> {
-    let text = format!("{id}\n");
-    disk::write_atomically(disk, path, |file| file.write_all(text.as_bytes()).map_err(Error::io("write", path)))
+    disk::write_text_atomically(disk, path, &format!("{id}\n"))
 }
 
 /// A marker file of an ensemble member.

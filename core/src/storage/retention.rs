@@ -86,10 +86,7 @@ pub fn has_autopurge_marker(disk: &dyn Disk, data_dir: &Path) -> Result<bool, Er
 /// # Errors
 /// Returns [`Error::Io`] if the file cannot be written.
 pub fn write_autopurge_marker(disk: &dyn Disk, data_dir: &Path) -> Result<(), Error> {
-    let path = data_dir.join(AUTOPURGE_FILE);
-    disk::write_atomically(disk, &path, |file| {
-        file.write_all(AUTOPURGE_FILE_TEXT.as_bytes()).map_err(Error::io("write", &path))
-    })
+    disk::write_text_atomically(disk, &data_dir.join(AUTOPURGE_FILE), AUTOPURGE_FILE_TEXT)
 }
 
 #[cfg(test)]

@@ -126,6 +126,11 @@ pub(super) fn write_atomically<T>(
     Ok(value)
 }
 
+/// Atomically replaces the file at `path` with `text`. See [`write_atomically`].
+pub(super) fn write_text_atomically(disk: &dyn Disk, path: &Path, text: &str) -> Result<(), Error> {
+    write_atomically(disk, path, |file| file.write_all(text.as_bytes()).map_err(Error::io("write", path)))
+}
+
 /// Locks a data directory for this process. ZooKeeper takes no such lock, so a running ZooKeeper server is not
 /// detected.
 ///
