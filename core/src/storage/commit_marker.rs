@@ -58,12 +58,7 @@ pub(super) fn write_durably(disk: &dyn Disk, snap_dir: &Path, zxid: Zxid) -> Res
 
 /// Durably removes the record, if there is one.
 pub(super) fn remove(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
-    let path = snap_dir.join(FILE_NAME);
-    if !disk::exists(disk, &path)? {
-        return Ok(());
-    }
-    disk.remove(&path).map_err(Error::io("remove", &path))?;
-    disk::sync_dir(disk, snap_dir)
+    disk::remove_durably(disk, snap_dir, FILE_NAME)
 }
 
 fn encode(zxid: Zxid) -> String {

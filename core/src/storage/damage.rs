@@ -10,7 +10,7 @@ use std::io::{self, Read};
 use std::path::Path;
 
 use super::aside::move_aside;
-use super::disk::{self, exists};
+use super::disk::{self, exists, remove_durably};
 use super::file_names::{log_files, snapshot_files};
 use super::watermarks::WATERMARKS_FILE;
 use super::{Disk, EpochFile, Error, commit_marker};
@@ -62,7 +62,7 @@ pub fn is_loss_accepted(disk: &dyn Disk, snap_dir: &Path) -> Result<bool, Error>
 /// # Errors
 /// Returns [`Error::Io`].
 pub fn forget_history(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
-    remove(disk, snap_dir, WATERMARKS_FILE)?;
+    remove_durably(disk, snap_dir, WATERMARKS_FILE)?;
     commit_marker::remove(disk, snap_dir)?;
     clear(disk, snap_dir)
 }
@@ -81,8 +81,8 @@ pub(super) fn required_zxid(disk: &dyn Disk, snap_dir: &Path) -> Result<Zxid, Er
 
 /// Durably removes the `damaged` and `acceptLoss` marker files, if they exist.
 pub(super) fn clear(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
-    remove(disk, snap_dir, DAMAGED_FILE)?;
-    remove(disk, snap_dir, ACCEPT_LOSS_FILE)
+    remove_durably(disk, snap_dir, DAMAGED_FILE)?;
+    remove_durably(disk, snap_dir, ACCEPT_LOSS_FILE)
 }
 
 pub(super) fn is_damaged(disk: &dyn Disk, snap_dir: &Path) -> Result<bool, Error> {
@@ -133,14 +133,5 @@ pub(super) fn keep_damaged_files(disk: &dyn Disk, snap_dir: &Path, log_dir: &Pat
             );
         }
     }
-    remove(disk, snap_dir, DAMAGED_FILE)
-}
-
-fn remove(disk: &dyn Disk, dir: &Path, name: &str) -> Result<(), Error> {
-    let path = dir.join(name);
-    if !exists(disk, &path)? {
-        return Ok(());
-    }
-    disk.remove(&path).map_err(Error::io("remove", &path))?;
-    disk::sync_dir(disk, dir)
+    remove_durably(disk, snap_dir, DAMAGED_FILE)
 }

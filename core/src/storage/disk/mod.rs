@@ -167,6 +167,16 @@ pub(super) fn sync_dir(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     disk.sync_dir(dir).map_err(Error::io("sync", dir))
 }
 
+/// Removes the file `name` from `dir` and fsyncs `dir`. Does nothing if there is no such file.
+pub(super) fn remove_durably(disk: &dyn Disk, dir: &Path, name: &str) -> Result<(), Error> {
+    let path = dir.join(name);
+    if !exists(disk, &path)? {
+        return Ok(());
+    }
+    disk.remove(&path).map_err(Error::io("remove", &path))?;
+    sync_dir(disk, dir)
+}
+
 /// Returns whether the file at `path` exists.
 pub(super) fn exists(disk: &dyn Disk, path: &Path) -> Result<bool, Error> {
     match disk.len(path) {
