@@ -84,7 +84,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
 
     async fn renumber_all(&self, created: Option<Vec<MultiOpOutcome>>) -> Result<(), Error> {
         let names = match created {
-            Some(outcomes) => outcomes.into_iter().filter_map(name_of).collect(),
+            Some(outcomes) => outcomes.into_iter().filter_map(created_name).collect(),
             // The append has been applied, so it must not fail only because this client cannot list the directory.
             None => children_or_empty(self.client, self.directory).await.unwrap_or_else(|error| {
                 debug!(path = self.directory, %error, "cannot check for overflowed sequence numbers");
@@ -146,7 +146,8 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     }
 }
 
-fn name_of(outcome: MultiOpOutcome) -> Option<String> {
+/// Returns the name of the znode that an operation of a multi created, or `None` for other operations.
+pub(crate) fn created_name(outcome: MultiOpOutcome) -> Option<String> {
     match outcome {
         MultiOpOutcome::Created { path, .. } => Some(path::name(&path).to_owned()),
         _ => None,

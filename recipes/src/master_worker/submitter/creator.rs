@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client, MultiOpOutcome};
+use menagerie_core::client::{self, Client};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
@@ -17,6 +17,7 @@ use crate::common::retry::{pause_after, until_answered};
 use crate::master_worker::batch::{AdaptiveMultiSender, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
+use crate::reliable_write::sequential::created_name;
 
 /// How long an idle submitter waits before it deletes its last receipt znode. A write during that time includes the
 /// deletion, which saves a transaction.
@@ -294,13 +295,6 @@ impl<'a> TaskCreator<'a> {
             let answer = answer(&request);
             drop(request.reply.send(answer));
         }
-    }
-}
-
-fn created_name(outcome: MultiOpOutcome) -> Option<String> {
-    match outcome {
-        MultiOpOutcome::Created { path, .. } => Some(path::name(&path).to_owned()),
-        _ => None,
     }
 }
 
