@@ -133,9 +133,14 @@ impl RawConnection {
         self.send_bytes(&out)
     }
 
-    /// Performs the session handshake.
+    /// Performs the handshake for a new session.
     pub fn open_session(&mut self, timeout_ms: i32) -> io::Result<ConnectResponse> {
-        self.send_bytes(&frame::encode(&connect_request(timeout_ms)))?;
+        self.handshake(&connect_request(timeout_ms))
+    }
+
+    /// Sends `request` and returns the server's response.
+    pub fn handshake(&mut self, request: &ConnectRequest) -> io::Result<ConnectResponse> {
+        self.send_bytes(&frame::encode(request))?;
         ConnectResponse::from_bytes(&self.receive()?).map_err(invalid)
     }
 

@@ -8,7 +8,7 @@ use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, CreateRequest, MultiOp, MultiRequest, MultiResponse, MultiResult, xid,
 };
-use menagerie_core::wire::{ErrorCode, OpCode, frame};
+use menagerie_core::wire::{ErrorCode, OpCode};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, ServerSoftwarePair};
@@ -118,8 +118,7 @@ fn call(connection: &mut RawConnection, op: OpCode, body: &impl Encode) -> TestR
 fn resume(port: u16, session: &ConnectResponse) -> TestResult<Option<RawConnection>> {
     let (session_id, password) = (session.session_id, session.password.clone());
     let mut connection = RawConnection::open(port)?;
-    connection.send_bytes(&frame::encode(&ConnectRequest { session_id, password, ..connect_request(SESSION_MS) }))?;
-    let response = ConnectResponse::from_bytes(&connection.receive()?)?;
+    let response = connection.handshake(&ConnectRequest { session_id, password, ..connect_request(SESSION_MS) })?;
     Ok((response.session_id == session_id).then_some(connection))
 }
 

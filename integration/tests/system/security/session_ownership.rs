@@ -3,7 +3,6 @@
 use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::state::session::password;
-use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, xid};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode, frame};
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
@@ -23,8 +22,7 @@ pub(super) fn resume(port: u16, session: i64, password: &[u8]) -> TestResult<(Ra
     let password = Some(Bytes::copy_from_slice(password));
     let request = ConnectRequest { session_id: session, password, ..connect_request(TIMEOUT_MS) };
     let mut connection = RawConnection::open(port)?;
-    connection.send_bytes(&frame::encode(&request))?;
-    let response = ConnectResponse::from_bytes(&connection.receive()?)?;
+    let response = connection.handshake(&request)?;
     Ok((connection, response))
 }
 
@@ -187,8 +185,7 @@ fn read_only_session_is_not_resumed_where_authentication_is_required() -> TestRe
     let port = ensemble.member(1).spec().client;
     let connect = |request: ConnectRequest| -> TestResult<(RawConnection, ConnectResponse)> {
         let mut connection = RawConnection::open(port)?;
-        connection.send_bytes(&frame::encode(&ConnectRequest { read_only: Some(true), ..request }))?;
-        let response = ConnectResponse::from_bytes(&connection.receive()?)?;
+        let response = connection.handshake(&ConnectRequest { read_only: Some(true), ..request })?;
         Ok((connection, response))
     };
     let (mut owner, opened) = connect(connect_request(TIMEOUT_MS))?;
