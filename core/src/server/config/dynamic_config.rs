@@ -257,41 +257,37 @@ mod tests {
         assert_eq!(restart_after(1, ""), None, "a server must not keep a list that wrongly gives it a vote");
     }
 
-    /// Regression test: after a reconfig, a TLS-only member opened a plaintext port or failed to restart.
-    #[test]
-    fn tls_only_member_gets_no_plaintext_port() {
+    /// Reconfigures member 1, whose `zoo.cfg` starts as `own`, once for each client part of its `server.1` line. After
+    /// each change, the files must give it the address `secure` and no plaintext port.
+    fn assert_stays_tls_only(own: &str, client_parts: &[&str], secure: &str) {
         let directory = tempfile::tempdir().unwrap();
         let config = directory.path().join("zoo.cfg");
         std::fs::write(directory.path().join("myid"), "1").unwrap();
-        let own = CFG.replace("clientPort=2181\n", "").replace("server.1=a:1:2", "server.1=a:1:2;;2281");
         std::fs::write(&config, format!("{own}dataDir={}\n", directory.path().display())).unwrap();
-        for (version, client) in (1..).zip(["", ";127.0.0.1:0", "", ";127.0.0.1:2281", "", ";2281"]) {
+        for (version, client) in (1..).zip(client_parts) {
             let list = format!("server.1=a:1:2{client}\nserver.2=b:1:2\nserver.3=c:1:2");
             let members = EnsembleConfig { version, ..list.parse().unwrap() };
             DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
             let read = zoo_cfg::load(&config, "").unwrap();
-            assert_eq!((read.client_address, read.tls.client_address), (None, "0.0.0.0:2281".parse().ok()), "{list}");
+            assert_eq!((read.client_address, read.tls.client_address), (None, secure.parse().ok()), "{list}");
         }
+    }
+
+    /// Regression test: after a reconfig, a TLS-only member opened a plaintext port or failed to restart.
+    #[test]
+    fn tls_only_member_gets_no_plaintext_port() {
+        let own = CFG.replace("clientPort=2181\n", "").replace("server.1=a:1:2", "server.1=a:1:2;;2281");
+        assert_stays_tls_only(&own, &["", ";127.0.0.1:0", "", ";127.0.0.1:2281", "", ";2281"], "0.0.0.0:2281");
     }
 
     /// Regression test: `secureClientPort` stayed in `zoo.cfg` when a reconfig changed the secure port in the
     /// `server.N` line, so the two conflicted at the next start.
     #[test]
     fn member_restarts_after_its_secure_port_changes() {
-        let directory = tempfile::tempdir().unwrap();
-        let config = directory.path().join("zoo.cfg");
-        std::fs::write(directory.path().join("myid"), "1").unwrap();
         let own = CFG
             .replace("clientPort=2181\n", "secureClientPort=2281\nsecureClientPortAddress=127.0.0.1\n")
             .replace("server.1=a:1:2", "server.1=a:1:2;;127.0.0.1:2281");
-        std::fs::write(&config, format!("{own}dataDir={}\n", directory.path().display())).unwrap();
-        for (version, client) in (1..).zip([";;127.0.0.1:2282", ";127.0.0.1:2282;127.0.0.1:2282", ""]) {
-            let list = format!("server.1=a:1:2{client}\nserver.2=b:1:2\nserver.3=c:1:2");
-            let members = EnsembleConfig { version, ..list.parse().unwrap() };
-            DynamicConfigFiles::new(config.clone(), 1).activate(&members).unwrap();
-            let read = zoo_cfg::load(&config, "").unwrap();
-            assert_eq!((read.client_address, read.tls.client_address), (None, "127.0.0.1:2282".parse().ok()), "{list}");
-        }
+        assert_stays_tls_only(&own, &[";;127.0.0.1:2282", ";127.0.0.1:2282;127.0.0.1:2282", ""], "127.0.0.1:2282");
     }
 
     /// Regression test: the line after a removed line that ended in a backslash and a space was removed too.
