@@ -70,7 +70,7 @@ groups:
           description: Check the device of dataLogDir, and the kernel's log.
       # The gauge is also 1 on a member that a quorum has outvoted. That member does not serve, and repairs itself.
       - alert: MenagerieTreeDisputed
-        expr: menagerie_tree_disputed == 1 and menagerie_has_leader == 1
+        expr: menagerie_tree_disputed == 1 and on (job, instance) menagerie_has_leader == 1
         for: 1m
         labels: { severity: critical }
         annotations:
