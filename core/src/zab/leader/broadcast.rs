@@ -55,6 +55,7 @@ impl Leader {
                 if let Some(touches) = touches.filter(|touches| !touches.is_empty()) {
                     core.emit(ZabOutput::SessionsTouched(touches));
                 }
+                // Replies are matched by counting, so an extra one would confirm a `sync` too early.
                 if zxid != UNSOLICITED_PING_ZXID {
                     self.on_ping_reply(core, link);
                 }
