@@ -129,6 +129,10 @@ impl ClientBuilder {
     /// the hosts in turn, at an interval that grows from a second to a minute, and moves to the first read-write server
     /// it finds. A session created on a read-only server exists only there, so the client gets a new session when it
     /// moves. It keeps its watches.
+    ///
+    /// Reads may also show uncommitted writes that the next leader discards. A Menagerie server can serve such writes
+    /// after a restart, and a ZooKeeper server even without one. A watch need not fire when a write is discarded, so
+    /// read again once the state is [`SessionState::Connected`](super::SessionState::Connected).
     pub fn allow_read_only(mut self, allow: bool) -> Self {
         self.read_only = allow;
         self
