@@ -72,12 +72,33 @@ async fn subscriber_without_create_permission_survives_a_deleted_directory() -> 
     let topic = Topic::<i32>::at(&path);
     let mut live = topic.clone().on(&client).subscribe(TopicStartPosition::Now).await?;
     service.set_permissions(&path, "drwa").await?;
-    let checks = proxy.request_count(OpCode::Exists);
+    let listings = proxy.request_count(OpCode::GetChildren2);
     publisher.delete(&service.path("topic/messages"), -1).await?;
     let publish = async {
-        // The subscriber checks whether the directory exists after the server has refused to create it.
-        wait_for_requests(&proxy, OpCode::Exists, checks + 1).await?;
+        wait_for_requests(&proxy, OpCode::GetChildren2, listings + 1).await?;
         service.set_permissions(&path, "cdrwa").await?;
+        publish_all(&topic.clone().on(&publisher), 7..8).await
+    };
+    let (message, ()) = tokio::try_join!(next(&mut live), publish)?;
+    assert_eq!((message.payload, message.is_missed_exact), (7, false));
+    Ok(())
+}
+
+/// Regression test: a waiting subscriber recreated a deleted topic and all of its ancestors.
+#[tokio::test]
+async fn subscriber_does_not_recreate_a_deleted_topic() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (tenant, publisher) = (service.path("tenant"), service.client().await?);
+    let topic = Topic::<i32>::at(format!("{tenant}/topic"));
+    let mut live = topic.clone().on(&client).subscribe(TopicStartPosition::Now).await?;
+    let listings = proxy.request_count(OpCode::GetChildren2);
+    publisher.delete_recursive(&tenant).await?;
+    let publish = async {
+        wait_for_requests(&proxy, OpCode::GetChildren2, listings + 1).await?;
+        // These reads share the subscriber's connection, so each lets the subscriber complete another request.
+        for _ in 0..10 {
+            assert!(client.exists(&tenant).await?.is_none(), "the subscriber recreated {tenant}");
+        }
         publish_all(&topic.clone().on(&publisher), 7..8).await
     };
     let (message, ()) = tokio::try_join!(next(&mut live), publish)?;

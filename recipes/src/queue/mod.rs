@@ -22,7 +22,8 @@
 //!
 //! - An item is redelivered if its consumer dies, loses its session or drops the [`Delivery`]. A late acknowledgement
 //!   fails and removes nothing.
-//! - Consumers keep waiting across reconnects and session expiry, and when the queue's directories are deleted.
+//! - Consumers keep waiting across reconnects and session expiry, and when the queue's directories are deleted. By
+//!   default they recreate the directories, so stop the consumers before deleting a queue.
 //! - Items that cannot be decoded, or that reach the [delivery limit](Queue::max_deliveries), are moved to the dead
 //!   letters.
 //! - Servers send no events for a lock whose ACL does not let this consumer read it. The consumer notices the release

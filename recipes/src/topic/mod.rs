@@ -22,7 +22,8 @@
 //!
 //! # Failure handling
 //!
-//! - Subscriptions survive reconnects and the deletion of the topic's directories.
+//! - Subscriptions survive reconnects and the deletion of the topic's directories. They do not recreate them, but wait
+//!   for the next publish.
 //! - Messages that were deleted before they could be read are counted in the next message's
 //!   [`TopicMessage::missed`].
 //! - A restore from a backup sets the sequence numbers back. A subscriber that is ahead of them starts again at the

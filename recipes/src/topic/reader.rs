@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use futures_util::{Stream, StreamExt, stream};
 use menagerie_core::client::{self, Call, Client};
-use menagerie_core::wire::{ErrorCode, Stat, Zxid, path};
+use menagerie_core::wire::{Stat, Zxid, path};
 
 use super::message_name::{sequence_number, sorted_messages};
 use super::position::{SkippedTopicMessages, TopicPosition};
@@ -108,7 +108,6 @@ pub(super) struct TopicReader<T> {
     client: Client,
     messages: String,
     codec: DynCodec<T>,
-    parents: ParentPolicy,
     position: TopicPosition,
     names: ChildTracker,
     /// The known messages that have not been requested yet.
@@ -135,7 +134,6 @@ impl<T: Send + 'static> TopicReader<T> {
             names: ChildTracker::new(messages.clone()),
             messages,
             codec,
-            parents,
             position: TopicPosition::default(),
             listed: BTreeMap::new(),
             next_read: 0,
@@ -145,7 +143,15 @@ impl<T: Send + 'static> TopicReader<T> {
         };
         // Sync first, so that a lagging server cannot make an older message appear new.
         until_answered(|| reader.client.sync(&reader.messages)).await?;
-        let directory = reader.list().await?;
+        let directory = loop {
+            match reader.list().await {
+                // Create the directory, so that the start position can refer to it.
+                Err(error) if error.is_no_node() => {
+                    parents::create_missing_parents(&reader.client, &reader.messages, parents, error).await?;
+                }
+                listed => break listed?,
+            }
+        };
         reader.position = TopicPosition::start(from, &directory, &reader.listed);
         reader.next_read = reader.position.next;
         Ok(reader)
@@ -209,15 +215,13 @@ impl<T: Send + 'static> TopicReader<T> {
         }
         if self.names.is_stale() {
             self.pending_reads.clear();
-            let may_not_create = |error: &client::Error| error.is_no_node() || error.code() == Some(ErrorCode::NoAuth);
             match self.list().await {
                 Ok(directory) => {
                     self.position.enter(&directory, &self.listed);
                     self.next_read = self.position.next;
                 }
-                // The directory is missing, and an ACL or the parent policy forbids creating it. The watch fires when a
-                // publisher creates it. If the listing itself was refused, the tracker is still stale.
-                Err(error) if may_not_create(&error) && !self.names.is_stale() => self.listed.clear(),
+                // The directory was deleted. The watch fires when another client creates it again.
+                Err(error) if error.is_no_node() => self.listed.clear(),
                 Err(error) => return Err(error),
             }
         }
@@ -255,20 +259,10 @@ impl<T: Send + 'static> TopicReader<T> {
 
     /// Lists the messages, and returns the `Stat` of their directory.
     async fn list(&mut self) -> Result<Stat, client::Error> {
-        loop {
-            match self.names.list_with_stat(&self.client).await {
-                // The directory never existed or was deleted. Create it, so that the position can refer to it.
-                Err(error) if error.is_no_node() => {
-                    parents::create_missing_parents(&self.client, &self.messages, self.parents, error).await?;
-                }
-                listed => {
-                    let (names, stat) = listed?;
-                    self.listed = sorted_messages(names).into_iter().collect();
-                    // After the overflow, creates no longer advance the pzxid, but each append writes the directory.
-                    self.listed_at = stat.pzxid.max(stat.mzxid);
-                    return Ok(stat);
-                }
-            }
-        }
+        let (names, stat) = self.names.list_with_stat(&self.client).await?;
+        self.listed = sorted_messages(names).into_iter().collect();
+        // After the overflow, creates no longer advance the pzxid, but each append writes the directory.
+        self.listed_at = stat.pzxid.max(stat.mzxid);
+        Ok(stat)
     }
 }
