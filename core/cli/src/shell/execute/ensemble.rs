@@ -1,5 +1,7 @@
 //! The `config` and `reconfig` commands, which read and change the ensemble's membership.
 
+use std::net::SocketAddr;
+
 use menagerie_core::inspect::activity::MemberClientAddresses;
 use menagerie_core::wire::Stat;
 use menagerie_core::wire::ensemble::EnsembleConfig;
@@ -35,7 +37,7 @@ impl ShellCommandRunner<'_> {
         };
         let text = String::from_utf8_lossy(&data);
         if self.format.json {
-            return config_json(&text, stat, &node, out);
+            return config_json(&text, self.client.status().server, stat, &node, out);
         }
         if client {
             writeln!(out, "{}", client_config_line(&text)?)?;
@@ -58,25 +60,42 @@ impl ShellCommandRunner<'_> {
         let (data, node) = self.client.reconfig(joining, leaving, members.as_deref(), args.version).await?;
         let text = String::from_utf8_lossy(&data);
         if self.format.json {
-            return config_json(&text, args.stat, &node, out);
+            return config_json(&text, self.client.status().server, args.stat, &node, out);
         }
         writeln!(out, "Committed new configuration:\n{text}")?;
         self.print_stat(args.stat, &node, out)
     }
 }
 
-fn config_json(text: &str, stat: bool, node: &Stat, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+/// Prints the configuration as JSON. `server` is the address of the member that sent it, if still connected.
+fn config_json(
+    text: &str,
+    server: Option<SocketAddr>,
+    stat: bool,
+    node: &Stat,
+    out: OutputWriter<'_>,
+) -> Result<(), ShellExecutionError> {
     let ensemble = parse(text)?;
     let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));
     let members: serde_json::Map<_, _> = members.collect();
     let version = format!("{:x}", ensemble.version);
     let addresses = MemberClientAddresses::list(&ensemble, None, None, None);
-    let hosts: Vec<_> = addresses.into_iter().filter_map(|member| member.client).collect();
+    let hosts: Vec<_> =
+        addresses.into_iter().filter_map(|member| connectable_address(member.client?, server)).collect();
     let mut config = json!({ "version": version, "servers": members, "clientHosts": hosts });
     if stat {
         config["stat"] = json!(StatJson::from(node));
     }
     Ok(ShellOutputSettings::json(out, &config)?)
+}
+
+/// Replaces a wildcard host in `listed` with the IP address of `server`, because a member can list only its own host
+/// that way. Returns `None` for a wildcard host if `server` is unknown.
+fn connectable_address(listed: String, server: Option<SocketAddr>) -> Option<String> {
+    match listed.parse::<SocketAddr>() {
+        Ok(address) if address.ip().is_unspecified() => Some(SocketAddr::new(server?.ip(), address.port()).to_string()),
+        _ => Some(listed),
+    }
 }
 
 fn parse(text: &str) -> Result<EnsembleConfig, ShellExecutionError> {
@@ -135,9 +154,25 @@ mod tests {
     #[test]
     fn json_client_hosts_name_the_members() {
         let mut out = Vec::new();
-        assert!(config_json(TEXT, false, &Stat::default(), &mut out).is_ok());
+        assert!(config_json(TEXT, None, false, &Stat::default(), &mut out).is_ok());
         let text = String::from_utf8_lossy(&out);
         assert!(text.contains(r#""clientHosts":["127.0.0.1:2181","h2:2182"]"#), "{text}");
+    }
+
+    /// Regression test: `clientHosts` listed `0.0.0.0` for a member that lists its own host as a wildcard address.
+    #[test]
+    fn json_client_hosts_have_no_wildcard_address() {
+        let list = "server.1=0.0.0.0:1:2;2181\nserver.2=h2:1:2;2182\nversion=0";
+        for (server, expected) in [
+            (Some("10.0.0.1:2181"), r#""clientHosts":["10.0.0.1:2181","h2:2182"]"#),
+            (Some("[::1]:2281"), r#""clientHosts":["[::1]:2181","h2:2182"]"#),
+            (None, r#""clientHosts":["h2:2182"]"#),
+        ] {
+            let (server, mut out) = (server.and_then(|address| address.parse().ok()), Vec::new());
+            assert!(config_json(list, server, false, &Stat::default(), &mut out).is_ok());
+            let text = String::from_utf8_lossy(&out);
+            assert!(text.contains(expected) && text.contains(r#""1":"0.0.0.0:1:2"#), "{text}");
+        }
     }
 
     #[test]
