@@ -222,6 +222,24 @@ fn unqueried_leader_is_not_mistaken_for_an_election() {
     assert_eq!(found, ["the leader was not reached; it must be server.2", "its client port is unknown"]);
 }
 
+/// Regression test: without a known leader, the plan claimed that the leader does not answer `hash`.
+#[test]
+fn plan_blames_hash_only_if_the_leader_was_reached() {
+    let assert_reason = |survey: &EnsembleSurvey, reason: &str| {
+        let report = full_report(survey, ServerImplementation::Menagerie);
+        assert!(report.ends_with(&format!("The trees could not be compared: {reason}.\n")), "{report}");
+    };
+    let mut survey = healthy();
+    server_info_mut(&mut survey, 2).digests = None;
+    assert_reason(&survey, "the leader does not answer `hash`");
+    server_info_mut(&mut survey, 1).mode = "leader".to_owned();
+    assert_reason(&survey, "several members claim to be the leader");
+    let mut survey = healthy();
+    let unknown = FourLetterQueryResult::Unreachable("its client port is unknown".to_owned());
+    survey.members.insert(2, MemberStatus { role: MemberRole::Participant, address: None, state: unknown });
+    assert_reason(&survey, "no leader was reached");
+}
+
 /// Regression test: a standalone ZooKeeper server was reported as not answering `conf`, although it does.
 #[test]
 fn standalone_and_foreign_servers_are_identified() {

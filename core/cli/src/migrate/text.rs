@@ -141,7 +141,12 @@ fn verify_command(step: &MemberMigrationPlan) -> String {
 fn digest_summary(survey: &EnsembleSurvey) -> String {
     let leader = survey.leader().and_then(|(id, info)| Some((id, info.digests.as_ref()?)));
     let Some((leader, leader_digests)) = leader else {
-        return "The trees could not be compared: the leader does not answer `hash`.".to_owned();
+        let reason = match survey.leaders().len() {
+            0 => "no leader was reached",
+            1 => "the leader does not answer `hash`",
+            _ => "several members claim to be the leader",
+        };
+        return format!("The trees could not be compared: {reason}.");
     };
     let others = survey.members.iter().filter(|(id, _)| **id != leader);
     let with = |(id, member): (&i64, &MemberStatus)| {
