@@ -623,7 +623,7 @@ impl ZabPeer {
         self.elections_ended += 1;
         (self.role_started_ms, self.superseded_ms) = (now_ms, None);
         let early_learners = std::mem::take(&mut self.early_learners);
-        tracing::info!(leader = vote.leader, round = vote.round, zxid = %vote.zxid, "election finished");
+        tracing::info!(leader = vote.leader, round = vote.round, winning_vote_zxid = %vote.zxid, "election finished");
         if vote.leader != self.core.config.server_id {
             for link in early_learners.into_keys() {
                 self.core.emit(ZabOutput::Disconnect { link });
