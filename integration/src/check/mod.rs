@@ -72,7 +72,8 @@ pub struct HistorySummary {
 pub enum SyncOpConsistencyLevel {
     /// Everything that any client had seen when the `sync` was sent. This holds if the leader is a Menagerie server.
     Linearizable,
-    /// The writes acknowledged in the leader's own epoch. A deposed ZooKeeper leader still answers `sync`.
+    /// A `sync` must cover the writes that were acknowledged before it was sent, but may miss the writes of a newer
+    /// leader. ZooKeeper guarantees only this, because its leader still answers `sync` after it has been replaced.
     WithinEpoch,
 }
 

@@ -43,7 +43,8 @@ impl SessionPasswords {
         self.is_protecting
     }
 
-    /// Returns the ids of the protected sessions.
+    /// Returns the ids of the protected sessions. A client can resume such a session only with its unguessable
+    /// password, and not with ZooKeeper's password, which anyone can compute from the session id.
     pub fn protected_sessions(&self) -> impl ExactSizeIterator<Item = i64> {
         self.protected.keys().copied()
     }

@@ -62,8 +62,11 @@ struct SentPing {
 pub(super) struct LearnerPingTracker {
     /// The PINGs sent after UPTODATE, oldest first.
     unanswered: VecDeque<SentPing>,
-    /// Whether the learner's PING replies are matched with `unanswered`, which starts when it acknowledges UPTODATE.
-    /// Replies before that belong to PINGs sent during the sync, which a ZooKeeper learner does not answer.
+    /// Whether the learner has acknowledged UPTODATE. From then on, each PING reply is matched with the oldest entry of
+    /// `unanswered`.
+    ///
+    /// PINGs sent before UPTODATE are not in `unanswered`, because a ZooKeeper learner does not answer them. A
+    /// Menagerie learner may answer them, and the leader must not match an early reply with a later PING.
     pub(super) is_counted: bool,
     /// Whether the learner sends probes, and so stops serving by itself when it lags. ZooKeeper does not.
     pub(super) has_probed: bool,

@@ -54,7 +54,7 @@ enum HistoryTransferState {
     None,
     /// The leader may have an older log, so this learner offers its own.
     Offered,
-    /// The leader, whose log ends at `last`, has accepted the offer.
+    /// The elected leader has requested a copy of this learner's more recent history. The leader's log ends at `last`.
     Requested {
         last: Zxid,
     },

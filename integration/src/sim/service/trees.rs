@@ -23,7 +23,8 @@ use crate::sim::world::{SimEvent, SimLinkMessage};
 /// The znode that the corruption fault changes. It is part of the tree's digest, and no client uses it.
 const CORRUPTED_PATH: &str = "/zookeeper";
 
-/// The snapshots in transit and the state of the corruption fault.
+/// The snapshots in transit, and the state of the injected fault that corrupts one member's tree: whether it waits for
+/// the next snapshot, whether it has spread to all voters, and how often each member has discarded its tree.
 #[derive(Debug, Default)]
 pub struct SimSnapshotTransfers {
     /// For each link, the sender of a snapshot and its position and sessions when the transfer began.
