@@ -16,7 +16,7 @@ use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MAX_SERVER_ID, Mem
 use crate::wire::jute::Decode;
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::txn::{Txn, TxnRecord};
-use crate::wire::{ErrorCode, HostPort, OpCode, Perms, Zxid, is_wildcard_host};
+use crate::wire::{ErrorCode, HostPort, OpCode, Perms, Zxid, is_wildcard_host, normalize_host};
 use crate::zab::ProposeError;
 
 /// The byte range of the type field in an encoded transaction header.
@@ -273,11 +273,8 @@ fn addresses(member: &ConfiguredMember) -> Vec<HostPort> {
 
 /// Returns one spelling for all the ways to write `host` that can be recognized without a DNS lookup.
 fn canonical_host(host: &str) -> String {
-    match host.parse::<IpAddr>() {
-        Ok(ip) => ip.to_canonical().to_string(),
-        Err(_) if host.eq_ignore_ascii_case("localhost") => "127.0.0.1".to_owned(),
-        Err(_) => host.to_ascii_lowercase(),
-    }
+    let host = normalize_host(host).to_ascii_lowercase();
+    if host == "localhost" { "127.0.0.1".to_owned() } else { host }
 }
 
 fn is_loopback_or_wildcard(host: &str) -> bool {

@@ -81,7 +81,7 @@ fn config_json(
     let version = format!("{:x}", ensemble.version);
     let addresses = MemberClientAddresses::list(&ensemble, None, None, None);
     let hosts: Vec<_> =
-        addresses.into_iter().filter_map(|member| connectable_address(member.client?, server)).collect();
+        addresses.into_iter().filter_map(|member| replace_wildcard_host(member.client?, server)).collect();
     let mut config = json!({ "version": version, "servers": members, "clientHosts": hosts });
     if stat {
         config["stat"] = json!(StatJson::from(node));
@@ -91,7 +91,7 @@ fn config_json(
 
 /// Replaces a wildcard host in `listed` with the IP address of `server`, because a member can list only its own host
 /// that way. Returns `None` for a wildcard host if `server` is unknown.
-fn connectable_address(listed: String, server: Option<SocketAddr>) -> Option<String> {
+fn replace_wildcard_host(listed: String, server: Option<SocketAddr>) -> Option<String> {
     match listed.parse::<SocketAddr>() {
         Ok(address) if address.ip().is_unspecified() => Some(SocketAddr::new(server?.ip(), address.port()).to_string()),
         _ => Some(listed),
