@@ -213,7 +213,10 @@ async fn drop_after(
     }
     let proxy = FaultProxy::start(service.hosts()).await?;
     let client = proxy.client().await?;
-    let (nodes, watches) = (contender_znodes(holder, path).await?, service.watches().await?);
+    let nodes = contender_znodes(holder, path).await?;
+    // The holder watches each of its znodes, but sets the watches in the background.
+    let (watch_count, holder_watches) = (|| service.watches(), nodes.len());
+    eventually("the holder has set its watches", watch_count, |count| *count == holder_watches).await?;
 
     if let InjectedConnectionFault::Fault(fault) = failure {
         proxy.inject(fault);
@@ -237,8 +240,7 @@ async fn drop_after(
     };
     let tree = || contender_znodes(holder, path);
     eventually(&format!("the znodes are removed {context}"), tree, |left| *left == nodes).await?;
-    let watches_left = || service.watches();
-    eventually(&format!("the watches are removed {context}"), watches_left, |left| *left == watches).await?;
+    eventually(&format!("the watches are removed {context}"), watch_count, |left| *left == holder_watches).await?;
     // Check that the session is alive, which proves that the recipe cleaned up and not a session expiry.
     while let Err(error) = client.exists("/").await {
         assert!(error.is_connection_loss(), "{context}: {error}");
