@@ -140,6 +140,7 @@ async fn member_behind_the_retained_logs_syncs_with_a_snapshot() -> TestResult {
 async fn member_with_a_torn_log_catches_up() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
     create_znodes(&client, 50).await?;
+    wait_until_logged(&mut ensemble, 50)?;
     let victim = kill_follower(&mut ensemble)?;
     let log = newest_log(&ensemble, victim)?;
     let written_len = written_len(&log)?;
@@ -154,6 +155,7 @@ async fn member_with_a_torn_log_catches_up() -> TestResult {
 async fn member_with_a_corrupt_log_reports_file_and_offset_and_resyncs() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
     create_znodes(&client, 50).await?;
+    wait_until_logged(&mut ensemble, 50)?;
     let victim = kill_follower(&mut ensemble)?;
     let log = newest_log(&ensemble, victim)?;
     let mut bytes = fs::read(&log)?;
@@ -179,7 +181,7 @@ async fn damage_found_at_startup_is_reported_as_a_metric() -> TestResult {
     let (mut ensemble, client) = start_three().await?;
     create_znodes(&client, 10).await?;
     let victim = kill_follower(&mut ensemble)?;
-    fs::remove_file(newest_log(&ensemble, victim)?.with_file_name("currentEpoch"))?;
+    fs::remove_file(ensemble.member(victim).version_dir().join("currentEpoch"))?;
     restart_and_sync(&mut ensemble, victim)?;
     for id in 1..=3 {
         let expected = if id == victim { "1" } else { "0" };
@@ -263,6 +265,17 @@ pub(super) async fn connect(ensemble: &ProcessEnsemble) -> TestResult<Client> {
     let client = ensemble.connect().await?;
     client.create("/all", "", CreateMode::Persistent).await?;
     Ok(client)
+}
+
+/// Waits until every member's newest log is large enough to hold `znodes` znodes from [`create_znodes`]. An
+/// acknowledged write may be only in the logs of a quorum.
+fn wait_until_logged(ensemble: &mut ProcessEnsemble, znodes: u64) -> TestResult {
+    let has_logged = |ensemble: &ProcessEnsemble, id| {
+        newest_log(ensemble, id).and_then(|log| written_len(&log)).is_ok_and(|bytes| bytes > znodes * 1000)
+    };
+    Ok(ensemble.wait("a member did not log the znodes", |it| {
+        it.ids().into_iter().all(|id| has_logged(it, id)).then_some(())
+    })?)
 }
 
 /// Kills a follower and returns its id.

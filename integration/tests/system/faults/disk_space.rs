@@ -121,11 +121,10 @@ async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
     let client = connect(&server).await?;
     client.create("/node", "", CreateMode::Persistent).await?;
     let writer = tokio::spawn(async move { write(&client, 2 * WRITES_TO_FILL).await.is_ok() });
-    assert!(
-        wait::until(3 * WRITE_TIMEOUT, || server.log().contains("the disk is almost full")),
-        "{}",
-        server.log_tail()
-    );
+    // A fast writer can fill the disk between two checks for low space, so the warnings come in either order.
+    let warnings = ["disk space is low, but purging is off", "the disk is almost full"];
+    let has_warned = || warnings.iter().all(|warning| server.log().contains(warning));
+    assert!(wait::until(3 * WRITE_TIMEOUT, has_warned), "{}", server.log_tail());
     let applied = four_letter::SrvrStatus::parse(&four_letter::send(server.port(), "srvr")?).ok_or("no zxid")?.zxid;
     writer.abort();
     server.kill()?;
@@ -137,7 +136,7 @@ async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
     let client = connect(&server).await?;
     assert!(client.get_data("/node").await?.1.mzxid >= applied);
     write(&client, 100).await?;
-    assert_eq!(server.log().matches("disk space is low, but purging is off").count(), 1, "{}", server.log_tail());
+    assert_eq!(server.log().matches(warnings[0]).count(), 1, "{}", server.log_tail());
     Ok(())
 }
 
