@@ -87,11 +87,16 @@ async fn release_wakes_only_the_first_waiter() -> TestResult {
     let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(1)).on(&client);
     let mut permit = pool.acquire().await?;
     let head_listings = proxy.request_count(OpCode::GetChildren2) + 1;
+    let queue_listings = proxy.request_count(OpCode::GetChildren) + WAITERS;
+    // Inspect the queue with another client, so that the proxy counts only the listings of the contenders.
+    let observer = pool.clone().on(&service.client().await?);
     let mut tasks = Vec::new();
     for number in 0..WAITERS {
         tasks.push(tokio::spawn(pool.acquire().into_future()));
-        eventually("the waiter is queued", || waiters(&pool), |count| *count == number + 1).await?;
+        eventually("the waiter is queued", || waiters(&observer), |count| *count == number + 1).await?;
     }
+    // Each waiter lists the queue once, some time after its znode appears.
+    wait_for_requests(&proxy, OpCode::GetChildren, queue_listings).await?;
     // The holder and each waiter watch their own znode. The first waiter also has a child watch, which
     // `TestService::watches` does not count on an external service.
     eventually("all waiters have set their watches", || service.watches(), |count| *count > WAITERS).await?;
