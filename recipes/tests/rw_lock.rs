@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, eventually, poll_once, soon, start_with_client, start_with_proxy,
-    wait_for_children, wait_for_fault,
+    wait_for_children, wait_for_fault, wait_for_requests,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
@@ -225,7 +225,10 @@ async fn an_upgrade_survives_lost_replies() -> TestResult {
         ProxyFault::BeforeReply(OpCode::GetData),
         ProxyFault::BeforeReply(OpCode::Delete),
     ] {
+        let reads = proxy.request_count(OpCode::GetData);
         let reader = lock.read().loss_policy(LossPolicy::Expired).await?;
+        // The reader watches its znode in the background. Wait for that request, so that the fault hits the upgrade.
+        wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
         proxy.inject(fault);
         let writer = expect_upgrade(reader).await?;
         assert!(!proxy.is_armed(), "{fault:?} did not fire");
