@@ -295,25 +295,32 @@ impl Replica {
 
     /// Proposes the transaction that closes `session` and deletes its ephemeral znodes.
     pub(super) fn propose_close(&mut self, now: MonotonicAndWallTime, session: i64, cxid: i32, origin: TxnOrigin) {
-        let zxid = self.peer.next_zxid();
-        let shared = std::sync::Arc::clone(&self.shared);
-        let tree = shared.tree();
-        self.leading.pending.begin();
-        let mut paths = self.leading.pending.stage_close(&tree, zxid, session);
-        self.charge_close(zxid, 1 + paths.len() as u64);
-        // Omit the paths that do not fit. Applying the close also deletes any unlisted znodes that the session owns.
+        let mut paths = self.stage_close(session);
         let mut bytes = ENTRY_OVERHEAD + 4;
-        let fit = paths.iter().take_while(|path| {
+        let excess = paths.iter().rposition(|path| {
             bytes += 4 + path.len();
-            bytes <= self.config.max_txn_bytes
+            bytes > self.config.max_txn_bytes
         });
-        paths.truncate(fit.count());
-        drop(tree);
+        // The paths that do not fit get transactions of their own. The log must name every deleted znode, because a
+        // fuzzy snapshot may lack the znode, and replay must still update its parent's `pzxid`.
+        if let Some(last) = excess.filter(|_| self.config.close_session_txn_enabled) {
+            self.leading.pending.roll_back();
+            paths.truncate(last + 1);
+            self.delete_ahead_of_close(session, paths);
+            paths = self.stage_close(session);
+        }
+        self.charge_close(self.peer.next_zxid(), 1 + paths.len() as u64);
         if self.config.local_sessions_enabled {
             self.leading.closed_sessions.insert(session);
         }
         let paths = self.config.close_session_txn_enabled.then_some(paths);
         self.propose(now, session, cxid, Txn::CloseSession { paths }, origin);
+    }
+
+    /// Stages the close of `session` as the next proposal, and returns the sorted paths of the znodes that it deletes.
+    fn stage_close(&mut self, session: i64) -> Vec<String> {
+        self.leading.pending.begin();
+        self.leading.pending.stage_close(&self.shared.tree(), self.peer.next_zxid(), session)
     }
 
     /// Returns whether writes may be proposed. Returns `false` after Zab has rejected a proposal, or while a role

@@ -329,8 +329,7 @@ impl Replica {
         self.propose_queued_close(session, closing);
     }
 
-    /// If `session` is queued for closing, proposes its close now, regardless of the budget and without further
-    /// batches.
+    /// If `session` is queued for closing, proposes its close now, regardless of the budget.
     pub(super) fn finish_close(&mut self, session: i64) {
         // A deferred `closeSession` can queue the session again.
         while let Some(closing) = self.leading.close_queue.waiting.remove(&session) {
@@ -377,20 +376,50 @@ impl Replica {
         let tree = shared.tree();
         let left = self.leading.pending.unchanged_ephemerals(&tree, session).take(batch_limit.saturating_add(1));
         let mut paths: Vec<String> = left.collect();
-        let mut bytes = MULTI_OVERHEAD;
-        let fit = paths.iter().take(batch_limit).take_while(|path| {
-            bytes += DELETE_OVERHEAD + path.len();
-            bytes <= self.config.max_txn_bytes
-        });
-        let fit = fit.count();
+        drop(tree);
+        let fit = self.batch_len(&paths);
         if paths.len() <= batch_limit || fit == 0 {
             return false;
         }
         paths.truncate(fit);
         if !std::mem::replace(&mut closing.is_marked, true) {
-            let marker = Txn::CreateSession { timeout_ms: CLOSING_MARKER_TIMEOUT_MS, password: None };
-            self.propose(self.now, session, NO_CXID, marker, TxnOrigin::Internal);
+            self.propose_closing_marker(session);
         }
+        self.propose_deletions(paths);
+        true
+    }
+
+    /// Marks `session` as closing, and proposes the deletion of its ephemeral znodes at `paths` regardless of the
+    /// budget. A repeated marker has no effect.
+    pub(super) fn delete_ahead_of_close(&mut self, session: i64, mut paths: Vec<String>) {
+        self.propose_closing_marker(session);
+        while !paths.is_empty() {
+            // One deletion always fits, because it is smaller than the znode's create transaction.
+            let fit = self.batch_len(&paths).max(1);
+            self.propose_deletions(paths.drain(..fit).collect());
+        }
+    }
+
+    /// Returns how many of the first `paths` one batch of deletions can hold.
+    fn batch_len(&self, paths: &[String]) -> usize {
+        let batch_limit = usize::try_from(self.config.work_per_iteration).unwrap_or(usize::MAX);
+        let mut bytes = MULTI_OVERHEAD;
+        let fit = paths.iter().take(batch_limit).take_while(|path| {
+            bytes += DELETE_OVERHEAD + path.len();
+            bytes <= self.config.max_txn_bytes
+        });
+        fit.count()
+    }
+
+    fn propose_closing_marker(&mut self, session: i64) {
+        let marker = Txn::CreateSession { timeout_ms: CLOSING_MARKER_TIMEOUT_MS, password: None };
+        self.propose(self.now, session, NO_CXID, marker, TxnOrigin::Internal);
+    }
+
+    /// Proposes one multi that deletes the ephemeral znodes at `paths`.
+    fn propose_deletions(&mut self, paths: Vec<String>) {
+        let shared = std::sync::Arc::clone(&self.shared);
+        let tree = shared.tree();
         let zxid = self.peer.next_zxid();
         self.leading.pending.begin();
         self.charge_close(zxid, paths.len() as u64);
@@ -401,7 +430,6 @@ impl Replica {
         }
         drop(tree);
         self.propose(self.now, 0, 0, Txn::Multi(deletions), TxnOrigin::Internal);
-        true
     }
 
     /// Charges `work` for a close, or a batch of its deletions, that is proposed as `zxid`.

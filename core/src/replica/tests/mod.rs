@@ -24,7 +24,7 @@ use super::leader::ContainerAndTtlReaper;
 use super::read::{self, ReadRequestCaller};
 use super::*;
 use crate::state::auth::AclVerdictCache;
-use crate::state::tree::DataTree;
+use crate::state::tree::{DataTree, SnapshotCursor, TreeLoader};
 use crate::state::watch::OneShotWatchKind;
 use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{
@@ -436,6 +436,42 @@ fn close_of_a_session_with_many_ephemerals_fits_in_the_log() {
         }
     }
     assert_eq!(member.shared.tree().ephemeral_count(), 0);
+}
+
+/// Regression test: a session's close omitted the ephemeral znodes that did not fit in the transaction. If a fuzzy
+/// snapshot had the parent from before the close but not the znode, replay never updated the parent's `pzxid`.
+#[test]
+fn close_of_a_session_with_many_ephemerals_replays_over_a_fuzzy_snapshot() {
+    let (mut member, session) = TestReplica::connected();
+    member.replica.config.max_txn_bytes = 400;
+    for (path, flags) in [("/a", 0), ("/b", 0), ("/b/e", 1)] {
+        member.call(session, OpCode::Create, &create(path, flags));
+    }
+    for number in 0..20 {
+        member.call(session, OpCode::Create, &create(&format!("/a/{number:060}"), 1));
+    }
+    let (mut cursor, mut loader) = (SnapshotCursor::new(&member.shared.tree()), TreeLoader::new(0));
+    let mut copy_until = |tree: &DataTree, last: Option<&str>| {
+        cursor.next_batch(tree, usize::MAX, |visited| {
+            loader.node(visited.path, visited.node.data(), -1, visited.node.persisted()).unwrap();
+            Some(visited.path) != last
+        });
+    };
+    copy_until(&member.shared.tree(), Some("/b"));
+    member.send(CONN, session, OpCode::CloseSession, &Vec::<i32>::new());
+    let outputs = member.run_until_idle();
+    copy_until(&member.shared.tree(), None);
+    let mut recovered = loader.finish(cursor.start()).unwrap();
+    for output in outputs {
+        if let ReplicaOutput::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
+            let record = TxnRecord::from_bytes(&payload).unwrap();
+            recovered.apply(&record.header, &record.txn, &mut Vec::new());
+        }
+    }
+    let tree = member.shared.tree();
+    assert_eq!(tree.ephemeral_count(), 0);
+    assert_eq!(recovered.node("/b").unwrap().stat(), tree.node("/b").unwrap().stat());
+    assert_eq!(recovered.digest(), tree.digest());
 }
 
 /// A write is rejected if its log entry, including the header and digest, would exceed `max_txn_bytes`.
