@@ -83,10 +83,13 @@ impl<'a> ParsedCertificate<'a> {
     /// Returns whether the certificate's own fields allow it to act as a CA.
     pub(super) fn is_ca(&self) -> bool {
         // Version 1 certificates have no CA flag, so a self-issued one is treated as a root.
-        let has_ca_flag =
-            self.0.is_ca() || (self.is_version_1() && self.0.issuer().as_raw() == self.0.subject().as_raw());
+        let has_ca_flag = self.0.is_ca() || (self.is_version_1() && self.is_self_issued());
         let usage = self.0.key_usage().ok().flatten();
         has_ca_flag && usage.is_none_or(|usage| usage.value.key_cert_sign())
+    }
+
+    pub(super) fn is_self_issued(&self) -> bool {
+        self.0.issuer().as_raw() == self.0.subject().as_raw()
     }
 
     /// Returns whether the certificate has name constraints. An unparsable extension counts as a constraint.

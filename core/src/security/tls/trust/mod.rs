@@ -7,8 +7,8 @@
 use rustls::pki_types::{CertificateDer, CertificateRevocationListDer, TrustAnchor, UnixTime};
 use rustls::{CertificateError, DistinguishedName, OtherError};
 use webpki::{
-    CertRevocationList, EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage, OwnedCertRevocationList,
-    RevocationOptionsBuilder, UnknownStatusPolicy, anchor_from_trusted_cert,
+    Cert, CertRevocationList, EndEntityCert, ExtendedKeyUsageValidator, KeyPurposeIdIter, KeyUsage,
+    OwnedCertRevocationList, RevocationOptionsBuilder, UnknownStatusPolicy, VerifiedPath, anchor_from_trusted_cert,
 };
 
 use super::certificate::{CertificateUsage, ParsedCertificate};
@@ -34,12 +34,13 @@ impl TrustStore {
         certificates: Vec<CertificateDer<'static>>,
         revoked: &[CertificateRevocationListDer<'static>],
     ) -> Result<Self, webpki::Error> {
+        let revoked = revoked.iter().map(|list| OwnedCertRevocationList::from_der(list).map(Into::into));
+        let revoked: Vec<CertRevocationList<'static>> = revoked.collect::<Result<_, _>>()?;
         let is_ca =
-            |der: &&CertificateDer<'_>| ParsedCertificate::parse(der).is_some_and(|certificate| certificate.is_ca());
+            |der: &&CertificateDer<'_>| ParsedCertificate::parse(der).is_some_and(|it| is_unrevoked_ca(&it, &revoked));
         let anchor = |der| anchor_from_trusted_cert(der).ok().map(|anchor| anchor.to_owned());
         let authorities = certificates.iter().filter(is_ca).filter_map(anchor).collect();
-        let revoked = revoked.iter().map(|list| OwnedCertRevocationList::from_der(list).map(Into::into));
-        Ok(TrustStore { revoked: revoked.collect::<Result<_, _>>()?, certificates, authorities })
+        Ok(TrustStore { certificates, authorities, revoked })
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -72,7 +73,7 @@ impl TrustStore {
             if !certificate.is_version_1() {
                 return self.verify_chain(leaf, intermediates, usage, now);
             }
-            verify_v1_issuer(&certificate, &self.certificates)?;
+            verify_v1_issuer(&certificate, &self.certificates, &self.revoked)?;
         }
         if self.revoked.iter().any(|list| certificate.is_revoked_by(list)) {
             Err(CertificateError::Revoked)
@@ -102,6 +103,7 @@ impl TrustStore {
             CertificateUsage::Server => KeyUsage::server_auth(),
             CertificateUsage::Client => KeyUsage::client_auth(),
         };
+        let check_all_lists = |path: &VerifiedPath<'_>| self.check_all_lists(path);
         let chain = certificate.verify_for_usage(
             algorithms().all,
             &self.authorities,
@@ -109,10 +111,32 @@ impl TrustStore {
             now,
             AnyExtendedKeyUsageValidator(usage),
             revocation,
-            None,
+            Some(&check_all_lists),
         );
         chain.map(|_| ()).map_err(to_certificate_error)
     }
+
+    /// Fails if any list revokes a certificate in `path`.
+    fn check_all_lists(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
+        if self.is_revoked(path.end_entity()) || path.intermediate_certificates().any(|ca| self.is_revoked(ca)) {
+            Err(webpki::Error::CertRevoked)
+        } else {
+            Ok(())
+        }
+    }
+
+    fn is_revoked(&self, certificate: &Cert<'_>) -> bool {
+        self.revoked.iter().any(|list| {
+            list.issuer() == certificate.issuer() && !matches!(list.find_serial(certificate.serial()), Ok(None))
+        })
+    }
+}
+
+/// Returns whether a certificate from the trust store may sign others. Path validation takes a trust anchor as given
+/// (RFC 5280, section 6.1), so a revoked CA must not become one. A root is exempt, because its own serial number can
+/// equal that of a certificate that it has issued.
+fn is_unrevoked_ca(certificate: &ParsedCertificate<'_>, revoked: &[CertRevocationList<'_>]) -> bool {
+    certificate.is_ca() && (certificate.is_self_issued() || !revoked.iter().any(|list| certificate.is_revoked_by(list)))
 }
 
 /// Accepts `anyExtendedKeyUsage` (OID 2.5.29.37.0) in place of the required usage, as Java does.
@@ -166,10 +190,13 @@ fn to_certificate_error(error: webpki::Error) -> CertificateError {
 pub(super) fn verify_v1_issuer(
     certificate: &ParsedCertificate<'_>,
     trusted: &[CertificateDer<'_>],
+    revoked: &[CertRevocationList<'_>],
 ) -> Result<(), CertificateError> {
     // Name constraints are not evaluated here, so a CA that has any is not accepted as the issuer.
-    let mut authorities =
-        trusted.iter().filter_map(ParsedCertificate::parse).filter(|it| it.is_ca() && !it.has_name_constraints());
+    let mut authorities = trusted
+        .iter()
+        .filter_map(ParsedCertificate::parse)
+        .filter(|it| is_unrevoked_ca(it, revoked) && !it.has_name_constraints());
     let is_signed = authorities.any(|authority| certificate.is_signed_by(&authority));
     if is_signed { Ok(()) } else { Err(CertificateError::UnknownIssuer) }
 }

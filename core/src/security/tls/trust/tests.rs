@@ -132,21 +132,7 @@ fn key_usage_is_enforced() {
 fn certificate_in_a_crl_is_rejected() {
     let ca = authority("ours");
     let numbered = |number: u64| signed(&ca, |params| params.serial_number = Some(number.into()));
-    let list = CertificateRevocationListParams {
-        this_update: date_time_ymd(2029, 1, 1),
-        next_update: date_time_ymd(2031, 1, 1),
-        crl_number: SerialNumber::from(1_u64),
-        issuing_distribution_point: None,
-        revoked_certs: vec![RevokedCertParams {
-            serial_number: SerialNumber::from(7_u64),
-            revocation_time: date_time_ymd(2029, 1, 1),
-            reason_code: None,
-            invalidity_date: None,
-        }],
-        key_identifier_method: KeyIdMethod::Sha256,
-    };
-    let list = list.signed_by(&ca).unwrap().der().clone();
-    let lists = [list];
+    let lists = [revocation_list(&ca, 7)];
     let trust = TrustStore::new(vec![ca.der().clone()], &lists).unwrap();
     assert_eq!(verify(&trust, &numbered(7)), Err(CertificateError::Revoked));
     assert_eq!(verify(&trust, &numbered(8)), Ok(()));
@@ -213,4 +199,56 @@ fn rejection_of_an_unsupported_certificate_names_the_cause() {
     let leaf = signed(&issuer, |_| {});
     let message = explain(trust.verify(&leaf, &[issuer.der().clone()], CertificateUsage::Client, now()));
     assert!(message.contains("key usage"), "{message}");
+}
+
+fn revocation_list(ca: &TestCa, serial: u64) -> CertificateRevocationListDer<'static> {
+    let list = CertificateRevocationListParams {
+        this_update: date_time_ymd(2029, 1, 1),
+        next_update: date_time_ymd(2031, 1, 1),
+        crl_number: SerialNumber::from(serial),
+        issuing_distribution_point: None,
+        revoked_certs: vec![RevokedCertParams {
+            serial_number: SerialNumber::from(serial),
+            revocation_time: date_time_ymd(2029, 1, 1),
+            reason_code: None,
+            invalidity_date: None,
+        }],
+        key_identifier_method: KeyIdMethod::Sha256,
+    };
+    list.signed_by(ca).unwrap().der().clone()
+}
+
+fn ca_params(name: &str, serial: u64) -> CertificateParams {
+    let mut params = params(name);
+    params.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
+    params.serial_number = Some(serial.into());
+    params
+}
+
+/// Regression test: some revocations in `ssl.crlFile` were not applied.
+#[test]
+fn revocation_matches_the_issuer_and_the_serial_number() {
+    let (ca, other) = (authority("ours"), authority("other"));
+    let trust = TrustStore::new(Vec::new(), &[revocation_list(&other, 6), revocation_list(&ca, 7)]).unwrap();
+    for (issuer, serial, expected) in [(&ca, 6_u64, false), (&ca, 7, true), (&other, 6, true), (&other, 7, false)] {
+        let leaf = signed(issuer, |params| params.serial_number = Some(serial.into()));
+        assert_eq!(trust.is_revoked(&EndEntityCert::try_from(&leaf).unwrap()), expected, "serial number {serial}");
+    }
+}
+
+/// Regression test: the revocation of an intermediate CA had no effect if that CA was also in the trust store.
+#[test]
+fn revoked_ca_in_the_trust_store_is_not_trusted() {
+    // The root has the revoked serial number too, and must stay trusted.
+    let root = TestCa::self_signed(ca_params("root", 7), KeyPair::generate().unwrap()).unwrap();
+    let [revoked, valid] = [("revoked", 7), ("valid", 8)]
+        .map(|(name, serial)| TestCa::signed_by(ca_params(name, serial), KeyPair::generate().unwrap(), &root).unwrap());
+    let certificates = vec![root.der().clone(), revoked.der().clone(), valid.der().clone()];
+    let trust = TrustStore::new(certificates, &[revocation_list(&root, 7)]).unwrap();
+    let leaf = signed(&revoked, |_| {});
+    assert_eq!(verify(&trust, &leaf), Err(CertificateError::UnknownIssuer));
+    let with_chain = trust.verify(&leaf, &[revoked.der().clone()], CertificateUsage::Client, now());
+    assert_eq!(with_chain, Err(CertificateError::Revoked));
+    assert_eq!(verify(&trust, &signed(&valid, |_| {})), Ok(()));
+    assert_eq!(verify(&trust, &signed(&root, |_| {})), Ok(()));
 }
