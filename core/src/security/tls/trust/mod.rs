@@ -116,7 +116,7 @@ impl TrustStore {
         chain.map(|_| ()).map_err(to_certificate_error)
     }
 
-    /// Fails if any list revokes a certificate in `path`.
+    /// Fails if any list revokes a certificate in `path`. This is required in addition to the revocation options.
     fn check_all_lists(&self, path: &VerifiedPath<'_>) -> Result<(), webpki::Error> {
         if self.is_revoked(path.end_entity()) || path.intermediate_certificates().any(|ca| self.is_revoked(ca)) {
             Err(webpki::Error::CertRevoked)
@@ -125,6 +125,7 @@ impl TrustStore {
         }
     }
 
+    /// Like [`ParsedCertificate::is_revoked_by`], for all lists and for a certificate that `webpki` has parsed.
     fn is_revoked(&self, certificate: &Cert<'_>) -> bool {
         self.revoked.iter().any(|list| {
             list.issuer() == certificate.issuer() && !matches!(list.find_serial(certificate.serial()), Ok(None))

@@ -225,7 +225,6 @@ fn ca_params(name: &str, serial: u64) -> CertificateParams {
     params
 }
 
-/// Regression test: some revocations in `ssl.crlFile` were not applied.
 #[test]
 fn revocation_matches_the_issuer_and_the_serial_number() {
     let (ca, other) = (authority("ours"), authority("other"));
