@@ -213,6 +213,10 @@ async fn follower_is_synced_from_the_disk_log_when_smaller_than_a_snapshot() {
         client.create(&format!("/large{n:02}"), vec![b'x'; 50_000], CreateMode::Persistent).await.unwrap();
     }
     let behind = ensemble.ids().into_iter().find(|id| *id != leader).unwrap();
+    // A quorum does not need this follower. If it missed ten large writes, the leader would send it a snapshot.
+    let follower = self::client(ensemble.address(behind).unwrap().to_string()).await;
+    follower.sync("/").await.unwrap();
+    follower.close().await.unwrap();
     ensemble.kill(behind).await;
     // Write more than the 500 transactions that the leader keeps in memory, but far fewer bytes than the tree holds.
     let calls: Vec<_> = (0..3_000).map(|n| client.set_data("/large00", format!("{n}"), Version::Any)).collect();
