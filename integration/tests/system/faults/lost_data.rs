@@ -260,10 +260,12 @@ async fn running_member_that_finds_damage_restarts_and_heals() -> TestResult {
     create_znodes(&client, BATCH).await?;
     ensemble.wait_until_consistent()?;
     let files = MemberDataFiles::of(&ensemble, leader)?;
-    let committed_len = written_len(files.newest_log())?;
     others.iter().try_for_each(|id| ensemble.member(*id).pause())?;
     let _uncommitted = client.create("/all/uncommitted", "", CreateMode::Persistent);
-    ensemble.wait("nothing was logged", |_| (written_len(files.newest_log()).ok()? > committed_len).then_some(()))?;
+    // The log may also grow by earlier writes, which the leader can commit before it has logged them.
+    let has_proposal = |log: Vec<u8>| log.windows(12).any(|text| text == b"/uncommitted");
+    ensemble
+        .wait("the proposal was not logged", |_| fs::read(files.newest_log()).is_ok_and(has_proposal).then_some(()))?;
     ensemble.kill_members(&[1, 2, 3])?;
     ensemble.start_members(&others)?;
     ensemble.wait_until_all_serve()?;
