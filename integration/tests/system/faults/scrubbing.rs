@@ -130,7 +130,9 @@ async fn graceful_stop_repairs_the_damage_that_scrubbing_has_found() -> TestResu
 #[tokio::test(flavor = "multi_thread")]
 async fn concurrent_appends_snapshots_and_purges_are_not_damage() -> TestResult {
     let settings = [("scrub.interval", "1ms"), ("snapCount", "50"), ("autopurge.purgeInterval", "20ms")];
-    let mut ensemble = launch(builder(1)?.set_all(&settings))?;
+    // At the default rate, a fast server writes three snapshots and purges the logs during every pass over the growing
+    // tree. Such a pass has no result and is not counted.
+    let mut ensemble = launch(builder(1)?.set_all(&settings).set("scrub.rateInKb", "1048576"))?;
     let mut writers = BackgroundWriters::connect(&ensemble.connect_string(), 1).await?;
     writers.start_round().await?;
     ensemble.wait("too few passes and snapshots", |ensemble| {
