@@ -223,7 +223,8 @@ async fn queue_priorities_delays_and_ids_are_compatible() -> TestResult {
     let later = queue("/later", QueueLayout::CuratorDelay);
     let before = SystemTime::now();
     fixture.run("put-delay /later late 400")?;
-    later.put(&"soon".to_owned()).delay(Duration::from_millis(200)).await?;
+    // An absolute due time keeps the order independent of how long Curator's put takes.
+    later.put(&"soon".to_owned()).not_before(before + Duration::from_millis(200)).await?;
     assert_eq!([take(&later).await?, take(&later).await?], ["soon", "late"]);
     assert!(before.elapsed()? >= Duration::from_millis(400));
     later.put(&"ours".to_owned()).delay(Duration::from_millis(100)).await?;
