@@ -11,6 +11,7 @@ use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{four_letter, process};
 use menagerie_integration::{TestResult, workspace};
+use regex_lite::Regex;
 
 /// ZooKeeper's `mntr` metrics that Menagerie omits, grouped by reason.
 #[rustfmt::skip]
@@ -208,7 +209,10 @@ impl FourLetterFixture {
             text = text.replace(&format!("0x{id:x}"), &format!("<session {number}>"));
         }
         let home = self.server.data_dir().display().to_string();
-        text = text.replace(&home, "<data>").replace(&self.server.port().to_string(), "<port>");
+        text = text.replace(&home, "<data>");
+        // Match whole numbers only, because a timestamp or a digest can contain the digits of the port.
+        let port = Regex::new(&format!(r"\b{}\b", self.server.port()))?;
+        let text = port.replace_all(&text, "<port>");
         let mut lines: Vec<String> = text.lines().map(|line| normalize_line(word, line)).collect();
         match word {
             // Drop the expiry-bucket headings, which `normalize_line` has blanked. Bucket boundaries depend on the
