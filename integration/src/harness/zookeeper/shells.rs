@@ -17,7 +17,8 @@ impl ZooKeeperInstall {
 
     /// Runs one Java shell command given as command-line arguments, and returns all its output.
     pub fn java_command(&self, hosts: &str, args: &[&str]) -> io::Result<String> {
-        process::combined_output(self.java_shell_command(hosts).args(args))
+        // Otherwise another thread could print the connection event in the middle of the command's output.
+        process::combined_output(self.java_shell_command(hosts).arg("-waitforconnection").args(args))
     }
 
     /// Returns the command that starts the Java shell, for callers that set up its streams themselves. A shell command

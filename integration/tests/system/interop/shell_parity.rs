@@ -206,7 +206,12 @@ fn shells_agree_on_the_exit_status_of_a_single_command() -> TestResult {
 }
 
 fn compare(zookeeper: &ZooKeeperInstall, software: &ServerSoftware) -> TestResult {
-    let java = run_script(software, |hosts| Ok(zookeeper.java_shell_command(hosts)))?;
+    let java = run_script(software, |hosts| {
+        let mut command = zookeeper.java_shell_command(hosts);
+        // Otherwise another thread could print the connection event in the middle of the first listing.
+        command.arg("-waitforconnection");
+        Ok(command)
+    })?;
     let menagerie = run_script(software, |hosts| {
         let mut command = binary::binary(CargoProfile::Dev)?.command();
         command.args(["cli", "-server", hosts]);
@@ -246,7 +251,7 @@ fn run_script(
     let mut outputs = Vec::new();
     let mut events = Vec::new();
     process.send_and_expect("printwatches", END_MARKER)?;
-    // ZooKeeper's shell may not be connected yet. This first request waits for the connection.
+    // The script repeats this command with `redo 1`.
     process.send_and_expect("ls /", "[zookeeper]\n")?;
     for step in SCRIPT {
         process.send_line(step.line)?;
