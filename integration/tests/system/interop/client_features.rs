@@ -51,11 +51,13 @@ async fn connect(server: &ServerProcess, chroot: &str) -> TestResult<Client> {
     Ok(Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?)
 }
 
-fn restart(server: &mut ServerProcess) -> TestResult {
-    tokio::task::block_in_place(|| {
-        server.kill()?;
-        server.start_again()
-    })?;
+/// Kills the server, and starts it again once `clients` have noticed. Their next requests then use new connections.
+async fn restart(server: &mut ServerProcess, clients: &[&Client]) -> TestResult {
+    server.kill()?;
+    for client in clients {
+        client.states().wait_for(|state| state == SessionState::Suspended).await;
+    }
+    tokio::task::block_in_place(|| server.start_again())?;
     Ok(())
 }
 
@@ -94,7 +96,7 @@ async fn chroot(mut server: ServerProcess) -> TestResult {
     let (_, missing) = app.exists_and_watch("/missing").await?;
     let (_, _, children) = app.get_children_and_watch("/dir").await?;
     let mut recursive = app.watch("/", AddWatchMode::PersistentRecursive).await?;
-    restart(&mut server)?;
+    restart(&mut server, &[&root_client, &app]).await?;
     let resynced = recursive.next().await.ok_or("the stream has ended")?;
     assert_eq!((resynced.kind, resynced.path.as_str()), (WatchedEventKind::Resynced, "/"));
     root_client.set_data("/app/dir", "x", Version::Any).await?;
@@ -131,7 +133,7 @@ async fn credentials(mut server: ServerProcess) -> TestResult {
     assert_eq!(eve.get_data("/shared").await?.0, "y");
     eve.close().await?;
 
-    restart(&mut server)?;
+    restart(&mut server, &[&owner]).await?;
     assert_eq!(owner.get_data("/private").await?.0, "x", "the client must resend its credentials after a reconnect");
     assert_eq!(owner.get_acl("/shared").await?.0, shared);
 
@@ -157,7 +159,7 @@ async fn watches(mut server: ServerProcess) -> TestResult {
     drop(node);
     client.create("/a/b", "", CreateMode::Persistent).await?;
     client.sync("/").await?;
-    restart(&mut server)?;
+    restart(&mut server, &[&client]).await?;
     client.set_data("/a/b", "2", Version::Any).await?;
     let mut events = Vec::new();
     while events.last() != Some(&WatchedEventKind::NodeDataChanged) {

@@ -187,10 +187,10 @@ async fn client_logs_in_again_after_reconnecting() -> TestResult {
         let bob = Client::builder().hosts(&hosts).sasl(BOB.0, BOB.1).connect().await?;
         let creator_only = CreateOptions::from(CreateMode::Persistent).acl(Acl::creator_all());
         bob.create("/mine", "1", creator_only).await?;
-        block_in_place(|| {
-            server.kill()?;
-            server.start_again()
-        })?;
+        server.kill()?;
+        // A write fails if the client has not yet noticed that its connection is closed.
+        bob.states().wait_for(|state| state == SessionState::Suspended).await;
+        block_in_place(|| server.start_again())?;
         bob.set_data("/mine", "2", Version::Any).await?;
         assert!(bob.status().connections > 1);
 
