@@ -265,8 +265,11 @@ async fn promoted_observer_listens_on_its_new_address() {
     };
     tokio::time::timeout(TEST_TIMEOUT, dial).await.unwrap();
     member.until(|input| matches!(input, ZabInput::Accepted { .. }).then_some(())).await;
-    assert!(
-        TcpStream::connect(format!("{network}.1:{ELECTION_PORT}")).await.is_err(),
-        "the old address is no longer bound"
-    );
+    // The old listener has its own task, which may close it after the new listener has accepted a connection.
+    let closed = async {
+        while TcpStream::connect(format!("{network}.1:{ELECTION_PORT}")).await.is_ok() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    assert!(tokio::time::timeout(TEST_TIMEOUT, closed).await.is_ok(), "the old address is still bound");
 }
