@@ -114,12 +114,12 @@ async fn leak_assertions_name_the_leftover_znodes_and_watches() -> TestResult {
     client.create(&format!("{directory}/{stray}"), "", CreateMode::Persistent).await?;
     client.create(&format!("{directory}/task-0000000001"), "", CreateMode::Persistent).await?;
 
-    let orphans = failure_message(&client, service.assert_no_orphans(&directory)).await?;
+    let orphans = failure_message(&client, &directory, service.assert_no_orphans(&directory)).await?;
     let session = format!("0x{:x}", client.session_id());
     assert!(orphans.contains(&format!("{}: ephemeral, of session {session}, \"host-7\"", guard.path())), "{orphans}");
     assert!(orphans.contains(&format!("{directory}/{stray}: a contender without a session")), "{orphans}");
     assert!(!orphans.contains("task-"), "{orphans}");
-    let watches = failure_message(&client, service.assert_no_watches()).await?;
+    let watches = failure_message(&client, &directory, service.assert_no_watches()).await?;
     assert!(watches.contains(&format!("{} (session {session})", guard.path())), "{watches}");
 
     guard.release().await?;
@@ -130,13 +130,23 @@ async fn leak_assertions_name_the_leftover_znodes_and_watches() -> TestResult {
 }
 
 /// Returns the message with which `assertion` fails at its timeout, without waiting in real time. The clock advances
-/// only after each server reply, so that the client does not consider the server dead.
-async fn failure_message(client: &Client, assertion: impl Future<Output = TestResult>) -> TestResult<String> {
+/// only after each server reply, so that the client does not consider the server dead. Overwrites the data of
+/// the znode at `path`.
+async fn failure_message(
+    client: &Client,
+    path: &str,
+    assertion: impl Future<Output = TestResult>,
+) -> TestResult<String> {
     let clock = PausedClockGuard::stop()?;
     let advance_clock = async {
         loop {
-            client.exists("/").await?;
-            clock.advance(Duration::from_millis(100)).await;
+            // An assertion may open and close a session, which waits for an fsync. Reads do not wait for it, so without
+            // this write the clock could reach that session's timeout during one slow fsync.
+            client.set_data(path, "", Version::Any).await?;
+            for _ in 0..10 {
+                client.exists("/").await?;
+                clock.advance(Duration::from_millis(100)).await;
+            }
         }
     };
     tokio::select! {
