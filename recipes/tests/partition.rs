@@ -58,11 +58,12 @@ impl PartitionWorker {
         let task = tokio::spawn(async move {
             let work = |share: PartitionShareGuard| {
                 let (item, token) = (share.item().to_owned(), share.token());
+                // Record the history first, because tests read it as soon as they see the item in `holding`.
+                lock_ignoring_poison(&ever).push((item.clone(), token));
                 assert!(
                     lock_ignoring_poison(&now).insert(item.clone(), token).is_none(),
                     "{item} is held twice by one member"
                 );
-                lock_ignoring_poison(&ever).push((item.clone(), token));
                 let held_guard = HeldPartitionItemGuard(Arc::clone(&now), item);
                 async move {
                     let _held_guard = held_guard;
