@@ -82,7 +82,9 @@ async fn promise_01_mass_cancellation_does_not_block_other_clients() -> TestResu
     Ok(())
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+/// Runs on one thread, so that every cleanup task sees its lost reply before the client has reconnected. With several
+/// workers, a task on a preempted worker can miss the shared listing, and then correctly sends one of its own.
+#[tokio::test]
 async fn lost_replies_cost_one_listing_per_directory() -> TestResult {
     let fixture = MassCancelFixture::start().await?;
     fixture.proxy.cut();
