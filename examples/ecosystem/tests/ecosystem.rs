@@ -195,7 +195,8 @@ async fn axum_example_hands_over_its_job_and_drains_before_it_exits() -> Result 
     first.terminate().await?;
     assert_ne!(second.next_line(JOB).await?, first_epoch);
     first.wait_for_response("/ready", "503 Service Unavailable").await?;
-    assert_eq!(service.children("/services/web").await?.len(), 1);
+    // The instance reports that it is not ready before it deletes its znode.
+    eventually("one instance is left", || service.children("/services/web"), |names| names.len() == 1).await?;
     first.wait_for_response("/", "hello").await?;
 
     first.terminate().await?;
