@@ -40,6 +40,10 @@ async fn main() -> ExampleResult {
         call_service(&web, &["web-2", "web-3", "web-4"]).await?;
         println!("every call was answered by a live instance");
         instances.shutdown().await;
+        // The instances unregister in the background. If the process exited first, the next run would discover them.
+        while !web.instances().is_empty() {
+            tokio::time::sleep(Duration::from_millis(5)).await;
+        }
         client.close().await?;
         Ok(())
     })
