@@ -116,8 +116,17 @@ async fn documented_reconfig_steps_work() -> Result {
 
     // Member 3 has been removed, so its dynamic configuration file no longer lists it.
     let removed = hosts.home.path().join("3");
-    servers.remove(2).stop().await;
     let arguments = [removed.join("zoo.cfg").display().to_string()];
+    // The reconfig can commit without member 3, which then rewrites its files after the shell has got the reply.
+    let is_removed =
+        || ServerConfig::from_args(&arguments).is_err_and(|error| error.to_string().contains("no server.3"));
+    let rewritten = async {
+        while !is_removed() {
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+    };
+    tokio::time::timeout(JOIN_TIMEOUT, rewritten).await.map_err(|_| "server.3 still lists itself")?;
+    servers.remove(2).stop().await;
     let refused = ServerConfig::from_args(&arguments).err().ok_or("server.3 still loads")?.to_string();
     let (_, list) = refused.split_once("there is no server.3 in ").ok_or_else(|| refused.clone())?;
     let (list, _) = list.split_once(": ").ok_or("no advice")?;
