@@ -30,20 +30,38 @@ pub(super) fn process_using(dir: &Path) -> Option<(u32, String)> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::process::{Command, Stdio};
+    use std::time::{Duration, Instant};
 
     use super::*;
+
+    /// Calls `process_using` until it returns `expected` or a minute has passed, and returns the last result.
+    ///
+    /// A child that another test spawns holds this process's files until its `exec`. A child also keeps the name of its
+    /// parent for a moment after `spawn` has returned.
+    #[cfg(target_os = "linux")]
+    fn wait_for_result(dir: &Path, expected: Option<&(u32, String)>) -> Option<(u32, String)> {
+        let began = Instant::now();
+        loop {
+            let found = process_using(dir);
+            if found.as_ref() == expected || began.elapsed() > Duration::from_mins(1) {
+                return found;
+            }
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
 
     #[test]
     #[cfg(target_os = "linux")]
     fn finds_process_with_an_open_file_until_it_exits() {
         let dir = tempfile::tempdir().unwrap();
         let file = fs::File::create(dir.path().join("log.1")).unwrap();
-        assert_eq!(process_using(dir.path()), None, "this process does not count");
+        assert_eq!(wait_for_result(dir.path(), None), None, "this process does not count");
         let mut other = Command::new("cat").stdin(Stdio::piped()).stdout(file).spawn().unwrap();
-        let found = process_using(dir.path());
+        let expected = (other.id(), "cat".to_owned());
+        let found = wait_for_result(dir.path(), Some(&expected));
         other.kill().unwrap();
         other.wait().unwrap();
-        assert_eq!(found, Some((other.id(), "cat".to_owned())));
-        assert_eq!(process_using(dir.path()), None);
+        assert_eq!(found, Some(expected));
+        assert_eq!(wait_for_result(dir.path(), None), None);
     }
 }
