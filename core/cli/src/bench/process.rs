@@ -150,7 +150,23 @@ mod tests {
         let this = MonitoredProcesses::current().usage().unwrap();
         assert!(this.rss_kib > 100);
         assert!(this.threads.values().any(|cpu| !cpu.is_zero()), "{:?}", this.threads);
-        let twice = MonitoredProcesses::new(vec![std::process::id(); 2]).usage().unwrap();
-        assert!(twice.peak_rss_kib >= 2 * this.peak_rss_kib);
+    }
+
+    /// Measures an idle child, because the kernel's peak value is approximate, and can fall when another test unmaps
+    /// memory.
+    #[test]
+    #[cfg(target_os = "linux")]
+    fn sums_the_usage_of_several_processes() {
+        use std::io::{Read, Write};
+        use std::process::{Command, Stdio};
+
+        let mut idle = Command::new("cat").stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap();
+        // The echo shows that the child has finished its startup.
+        idle.stdin.as_mut().unwrap().write_all(b"x").unwrap();
+        idle.stdout.as_mut().unwrap().read_exact(&mut [0]).unwrap();
+        let [once, twice] = [1, 2].map(|count| MonitoredProcesses::new(vec![idle.id(); count]).usage().unwrap());
+        // `wait` closes the child's input, which ends it.
+        idle.wait().unwrap();
+        assert!(once.peak_rss_kib > 0 && twice.peak_rss_kib >= 2 * once.peak_rss_kib, "{once:?} {twice:?}");
     }
 }
