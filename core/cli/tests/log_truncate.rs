@@ -6,6 +6,7 @@ use std::fs;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::{Duration, Instant};
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
@@ -29,6 +30,8 @@ fn truncate_moves_snapshots_from_another_file_system() {
     };
     let logs = home.path().join("whole");
     move_snapshots(&logs, snapshots.path());
+    wait_for_inherited_files(home.path());
+    wait_for_inherited_files(snapshots.path());
     let mut command = menagerie();
     command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(snapshots.path()).arg(&logs);
     let output = command.output().unwrap();
@@ -44,6 +47,7 @@ fn truncate_moves_snapshots_from_another_file_system() {
 fn truncate_accepts_two_paths_to_one_directory() {
     let home = offline_files::prepare();
     let logs = home.path().join("whole");
+    wait_for_inherited_files(home.path());
     let mut command = menagerie();
     command.current_dir(home.path()).args(["log", "truncate", "--to", "0x30", "--snapshots", "whole"]).arg(&logs);
     let output = command.output().unwrap();
@@ -63,6 +67,7 @@ fn failed_backup_keeps_the_watermarks_and_the_damage_marker() {
     }
     // A directory cannot be created below a file, even by root.
     let backup = logs.join("log.1/backup");
+    wait_for_inherited_files(home.path());
     let mut command = menagerie();
     command.args(["log", "truncate", "--to", "0x30", "--backup"]).arg(&backup).arg(&logs);
     let output = command.output().unwrap();
@@ -80,6 +85,7 @@ fn truncate_refuses_a_snapshot_directory_that_contains_logs() {
     let (logs, _) = separate_directories(home.path());
     let other = home.path().join("torn");
     fs::write(other.join(WATERMARKS_FILE), "").unwrap();
+    wait_for_inherited_files(home.path());
     let mut command = menagerie();
     command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&other).arg(&logs);
     let output = command.output().unwrap();
@@ -107,6 +113,7 @@ fn truncate_refuses_the_snapshots_of_another_history() {
         let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
         snapshot::write(&RealDisk, &other, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
     }
+    wait_for_inherited_files(home.path());
     let mut command = menagerie();
     command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&other).arg(&logs);
     let output = command.output().unwrap();
@@ -142,6 +149,7 @@ fn truncate_accepts_a_snapshot_after_a_multi_on_the_root() {
     log.sync().unwrap();
     drop(log);
     write_snapshot(&tree);
+    wait_for_inherited_files(home.path());
     let mut command = menagerie();
     command.args(["log", "truncate", "--to", "0x1", "--dry-run", "--snapshots"]).arg(&snapshots).arg(&logs);
     let output = command.output().unwrap();
@@ -166,6 +174,7 @@ fn truncate_removes_transactions_that_are_in_two_logs() {
         }
         log.sync().unwrap();
     }
+    wait_for_inherited_files(home.path());
     let output = menagerie().args(["log", "truncate", "--to", "0x5", "--no-backup"]).arg(dir).output().unwrap();
     assert!(output.status.success(), "{output:?}");
     let mut log = LogIterator::from_zxid(&disk, dir, Zxid::ZERO, 1 << 20).unwrap();
@@ -178,6 +187,7 @@ fn truncate_removes_transactions_that_are_in_two_logs() {
 fn truncate_without_snapshots_suggests_the_option() {
     let home = offline_files::prepare();
     let (logs, _) = separate_directories(home.path());
+    wait_for_inherited_files(home.path());
     let output = menagerie().args(["log", "truncate", "--to", "0x30", "--dry-run"]).arg(&logs).output().unwrap();
     assert_eq!(output.status.code(), Some(3), "{output:?}");
     assert!(stderr(&output).contains("contains no snapshot") && stderr(&output).contains("--snapshots"), "{output:?}");
@@ -192,6 +202,7 @@ fn truncate_moves_the_watermark_files_to_the_backup() {
     for name in names {
         fs::write(snapshots.join(name), name).unwrap();
     }
+    wait_for_inherited_files(home.path());
     let mut command = menagerie();
     command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&snapshots).arg(&logs);
     let output = command.output().unwrap();
@@ -221,6 +232,21 @@ fn fix_checksums_reports_an_unreadable_last_record() {
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("not copied: the record at byte 104"), "{output:?}");
+}
+
+/// Waits until no process has a file below `dir` open, because `log truncate` refuses a directory that is in use.
+///
+/// A child that another test spawns while this test writes a file holds that file until its `exec`.
+fn wait_for_inherited_files(dir: &Path) {
+    let (dir, began) = (dir.canonicalize().unwrap(), Instant::now());
+    let entries = |path: PathBuf| fs::read_dir(path).into_iter().flatten().flatten().map(|entry| entry.path());
+    while entries(PathBuf::from("/proc"))
+        .flat_map(|process| entries(process.join("fd")))
+        .any(|descriptor| fs::read_link(descriptor).is_ok_and(|target| target.starts_with(&dir)))
+    {
+        assert!(began.elapsed() < Duration::from_mins(1), "a file in {} is still open", dir.display());
+        std::thread::sleep(Duration::from_millis(5));
+    }
 }
 
 /// Splits the fixture `whole` into a `dataLogDir` and a `dataDir`, and returns them in that order.
