@@ -2,7 +2,7 @@
 //! cause, and a script must exit.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
@@ -113,8 +113,17 @@ async fn diff_exits_when_the_second_ensemble_is_down() {
     // `diff` reads the first subtree's root before it sends a request to the second ensemble.
     let stop_second = async move {
         second.stop().await;
+        // A child that another test is spawning holds the server's listener until its `exec`.
+        let replacement = loop {
+            match TcpListener::bind(address).await {
+                Err(error) if error.kind() == ErrorKind::AddrInUse => {
+                    tokio::time::sleep(Duration::from_millis(5)).await;
+                }
+                bound => break bound.unwrap(),
+            }
+        };
         // An attempt to reconnect shows that the shell has detected the disconnect.
-        TcpListener::bind(address).await.unwrap().accept().await.unwrap();
+        replacement.accept().await.unwrap();
     };
     let forward = async {
         proxy(listener, first.connect_string(), OpCode::GetAcl, "/", stop_second).await;
