@@ -6,9 +6,10 @@ use std::io::{BufRead, BufReader, ErrorKind, Write};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use menagerie_core::embedded::Server;
+use menagerie_core::embedded::{Server, port};
 use menagerie_core::wire::OpCode;
-use tokio::net::TcpListener;
+use tokio::io::AsyncWriteExt;
+use tokio::net::{TcpListener, TcpStream};
 
 use crate::delete_all::proxy;
 use crate::program::{menagerie, stderr};
@@ -40,9 +41,22 @@ fn script(hosts: &str, flags: &[&str]) -> Child {
 #[tokio::test(flavor = "multi_thread")]
 async fn script_exits_with_the_cause_when_servers_are_down() {
     let server = start(0).await;
-    let hosts = server.connect_string();
+    let listener = TcpListener::bind(("127.0.0.1", port::free().unwrap())).await.unwrap();
+    let (hosts, address) = (listener.local_addr().unwrap().to_string(), server.address());
+    let forward = tokio::spawn(async move {
+        let (mut shell, _) = listener.accept().await.unwrap();
+        drop(listener);
+        let mut upstream = TcpStream::connect(address).await.unwrap();
+        // An error means that the server has reset the connection. Pass that on as a close too.
+        if tokio::io::copy_bidirectional(&mut shell, &mut upstream).await.is_err() {
+            let _ = shell.shutdown().await;
+            let _ = tokio::io::copy(&mut shell, &mut tokio::io::sink()).await;
+        }
+    });
     let mut child = script(&hosts, &[]);
     server.stop().await;
+    // Wait until the shell has closed its end. An earlier command would fail with a connection loss instead of waiting.
+    forward.await.unwrap();
     let mut input = child.stdin.take().unwrap();
     input.write_all(b"get /a\n").unwrap();
     // Keep stdin open, to show that the shell does not exit because of EOF.
@@ -104,7 +118,7 @@ async fn diff_exits_when_the_second_ensemble_is_down() {
     let first = Server::start().await.unwrap();
     let second = Server::builder().tick_time(Duration::from_millis(500)).max_session_timeout(Duration::from_secs(2));
     // No other test can take this port, which is bound again below.
-    let second = second.port(menagerie_core::embedded::port::free().unwrap()).start().await.unwrap();
+    let second = second.port(port::free().unwrap()).start().await.unwrap();
     let (hosts, address) = (second.connect_string(), second.address());
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut command = tokio::process::Command::from(menagerie());
