@@ -67,17 +67,27 @@ pub trait Disk: Debug + Send + Sync + 'static {
 #[derive(Debug)]
 pub struct DirLock {
     /// The locked directory handle, or `None` if the disk does not support locks.
-    _directory: Option<File>,
+    directory: Option<File>,
 }
 
 impl DirLock {
     pub(super) fn new(directory: File) -> Self {
-        DirLock { _directory: Some(directory) }
+        DirLock { directory: Some(directory) }
     }
 
     /// Returns a no-op lock, for disks that do not support locking.
     pub fn none() -> Self {
-        DirLock { _directory: None }
+        DirLock { directory: None }
+    }
+}
+
+impl Drop for DirLock {
+    fn drop(&mut self) {
+        // Closing the descriptor is not enough, because a child process shares it between `fork` and `exec`.
+        if let Some(directory) = &self.directory {
+            // If this fails, the lock is released when the last descriptor is closed.
+            let _ = directory.unlock();
+        }
     }
 }
 

@@ -185,4 +185,16 @@ mod tests {
         drop(lock);
         RealDisk.lock_dir(dir.path()).unwrap();
     }
+
+    /// Regression test: a child process that was being spawned shared the lock's descriptor, and so kept the directory
+    /// locked after an embedded server had stopped.
+    #[test]
+    fn directory_lock_is_released_although_its_descriptor_is_shared() {
+        let dir = tempfile::tempdir().unwrap();
+        let directory = File::open(dir.path()).unwrap();
+        directory.try_lock().unwrap();
+        let _inherited = directory.try_clone().unwrap();
+        drop(DirLock::new(directory));
+        RealDisk.lock_dir(dir.path()).unwrap();
+    }
 }
