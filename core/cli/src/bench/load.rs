@@ -44,7 +44,7 @@ pub(super) async fn run(
     let workload = options.workload.unwrap_or(BenchWorkload::Get);
     let workers = interrupt.run_until_interrupted(prepare(options, client, bench_root, workload)).await?;
     let ops = Arc::new(AtomicU64::new(0));
-    let (window, controller) = MeasurementWindow::new();
+    let (window, mut controller) = MeasurementWindow::new(options, server);
     let scheduler = options.rate.map(|rate| RequestPacer::start(rate, options.connections)).transpose()?;
     let mut tasks = JoinSet::new();
     for (number, worker) in (0..).zip(workers) {
@@ -326,7 +326,7 @@ mod tests {
         let (workload, directory) = (BenchWorkload::Create, "relative".to_owned());
         let requests = BenchRequestGenerator::new(&options, workload, Vec::new().into(), &Bytes::new(), directory, 0);
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
-        let (window, controller) = MeasurementWindow::new();
+        let (window, controller) = MeasurementWindow::new(&options, None);
         drop(controller);
         let (worker, stats) = (ClientLoadWorker { client, requests, depth }, BenchConnectionStats::new().unwrap());
         let run = worker.run(RequestPacing::ClosedLoop, stats, window, Arc::default());

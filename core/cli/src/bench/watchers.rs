@@ -40,7 +40,7 @@ pub(super) async fn run(
     let data = Bytes::from(vec![b'x'; options.size]);
     let watchers = interrupt.run_until_interrupted(prepare(options, client, bench_root, &data)).await?;
     let tracker = Arc::new(WatchDeliveryCountdown::new(watchers.len()));
-    let (window, controller) = MeasurementWindow::new();
+    let (window, mut controller) = MeasurementWindow::new(options, server);
     let events = Arc::new(AtomicU64::new(0));
     let mut tasks = JoinSet::new();
     for watcher in watchers {

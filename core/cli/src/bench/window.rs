@@ -35,13 +35,26 @@ pub(super) struct BenchWindowStats {
 
 /// Opens and closes the measurement window. Dropping it makes the connections stop waiting for their outstanding
 /// requests.
-pub(super) struct MeasurementController(watch::Sender<bool>);
+pub(super) struct MeasurementController {
+    is_over: watch::Sender<bool>,
+    /// Set if there is no warm-up, so that the window was open from the start.
+    start: Option<MeasurementStart>,
+}
+
+/// The time at which the window opened, and the server's resource use at that time.
+struct MeasurementStart {
+    began: Instant,
+    before: Option<ResourceUsage>,
+}
 
 impl MeasurementWindow {
-    /// Creates a window that is not open yet, and its controller.
-    pub(super) fn new() -> (Self, MeasurementController) {
+    /// Creates a window and its controller. Without a warm-up, the window is open at once, so that the first replies
+    /// count too.
+    pub(super) fn new(options: &BenchOptions, server: Option<&MonitoredProcesses>) -> (Self, MeasurementController) {
         let (sender, is_over) = watch::channel(false);
-        (Self { is_open: Arc::default(), is_over }, MeasurementController(sender))
+        let window = Self { is_open: Arc::default(), is_over };
+        let start = (options.warmup == 0).then(|| window.open(options, server));
+        (window, MeasurementController { is_over: sender, start })
     }
 
     /// Returns whether replies currently count towards the results.
@@ -60,29 +73,36 @@ impl MeasurementWindow {
         // The predicate is never true, so this returns only when the sender is dropped.
         let _ = self.is_over.wait_for(|_| false).await;
     }
+
+    fn open(&self, options: &BenchOptions, server: Option<&MonitoredProcesses>) -> MeasurementStart {
+        let start = MeasurementStart { began: Instant::now(), before: usage(server) };
+        self.is_open.store(true, Ordering::Relaxed);
+        options.measurement_started.notify_one();
+        start
+    }
 }
 
 impl MeasurementController {
     /// Opens the window after the warm-up, shows progress until the time is up or an interrupt arrives, and closes the
     /// window. Returns `None` if interrupted during the warm-up.
     pub(super) async fn measure(
-        &self,
+        &mut self,
         window: &MeasurementWindow,
         options: &BenchOptions,
         ops: &AtomicU64,
         server: Option<&MonitoredProcesses>,
         interrupt: &mut InterruptCounter,
     ) -> Option<BenchWindowStats> {
-        tokio::select! {
-            () = tokio::time::sleep(Duration::from_secs(options.warmup)) => {}
-            () = interrupt.wait_for_count(1) => {
-                self.0.send_replace(true);
-                return None;
-            }
-        }
-        let (began, before) = (Instant::now(), usage(server));
-        window.is_open.store(true, Ordering::Relaxed);
-        options.measurement_started.notify_one();
+        let MeasurementStart { began, before } = match self.start.take() {
+            Some(start) => start,
+            None => tokio::select! {
+                () = tokio::time::sleep(Duration::from_secs(options.warmup)) => window.open(options, server),
+                () = interrupt.wait_for_count(1) => {
+                    self.is_over.send_replace(true);
+                    return None;
+                }
+            },
+        };
         let mut longest_pause = Duration::ZERO;
         tokio::select! {
             () = report_progress(began + Duration::from_secs(options.seconds), ops) => {}
@@ -91,7 +111,7 @@ impl MeasurementController {
         }
         window.is_open.store(false, Ordering::Relaxed);
         let (elapsed, after) = (began.elapsed(), usage(server));
-        self.0.send_replace(true);
+        self.is_over.send_replace(true);
         let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
         Some(BenchWindowStats { elapsed, longest_pause, cost })
     }
