@@ -20,3 +20,4 @@ mod server_log;
 mod service;
 mod signals;
 mod standalone;
+mod watch_events;

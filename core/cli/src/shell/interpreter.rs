@@ -125,6 +125,10 @@ impl Shell {
     /// Fails if the command is invalid or does not succeed.
     pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
+        // A script's output must not depend on timing. At a prompt, printing can block until the next line is read.
+        if self.mode != ShellOutputDestination::Interactive {
+            self.watches.flush().await;
+        }
         if result.is_err() {
             for name in self.command_names(words) {
                 self.on_failed_command(&name).await;
@@ -237,11 +241,12 @@ impl Shell {
                 self.watches.set_printing(*on);
                 Ok(())
             }
-            ShellCommand::RemoveWatches { path, kinds } => match self.watches.remove(path, *kinds, self.client.state())
-            {
-                0 => Err(ShellError::refused(format_args!("KeeperErrorCode = No such watcher for {path}"))),
-                _ => Ok(()),
-            },
+            ShellCommand::RemoveWatches { path, kinds } => {
+                match self.watches.remove(path, *kinds, self.client.state()).await {
+                    0 => Err(ShellError::refused(format_args!("KeeperErrorCode = No such watcher for {path}"))),
+                    _ => Ok(()),
+                }
+            }
             ShellCommand::Close => {
                 self.close().await;
                 Ok(())
@@ -258,7 +263,7 @@ impl Shell {
             ShellCommand::Pwd => Ok(writeln!(out, "{}", self.directory)?),
             ShellCommand::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
             _ => {
-                let (client, watches, options) = (&self.client, &mut self.watches, &self.options);
+                let (client, watches, options) = (&self.client, &self.watches, &self.options);
                 let is_interactive = self.mode == ShellOutputDestination::Interactive;
                 ShellCommandRunner { client, watches, options, format, is_interactive }.run(command, out).await?;
                 if let ShellCommand::Move { from, to } = command {

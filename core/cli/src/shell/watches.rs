@@ -1,15 +1,16 @@
-//! The watches that a shell has set. Each watch has its own task, which prints its events.
+//! The watches that a shell has set. One task owns them all and prints their events.
 
-use std::future::poll_fn;
 use std::pin::Pin;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, Mutex, PoisonError, Weak};
-use std::task::{Context, Poll, Waker, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures_core::Stream;
+use futures_util::stream::{self, BoxStream, SelectAll};
+use futures_util::{FutureExt, Stream, StreamExt};
 use menagerie_core::client::{OneshotWatch, PersistentWatch, SessionState, SessionStateWatch, WatchedEvent};
-use tokio::task::{AbortHandle, JoinSet};
+use tokio::sync::{mpsc, oneshot};
+use tokio::task::JoinSet;
 
 use super::command::WatchKindFilter;
 use super::format::PrintedEvent;
@@ -30,153 +31,201 @@ pub(super) enum WatchedChangeKind {
 
 /// Maximum time to wait for pending events to be printed after the session has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// Maximum number of events that a watch's task prints before it yields. Equal to the number of events that a watch can
-/// buffer.
-const MAX_EVENTS_PER_POLL: usize = 4096;
+/// The number of events that a watch can buffer. It limits a flush, which a busy watch could otherwise prolong forever.
+const MAX_BUFFERED_EVENTS: usize = 4096;
 
 /// The watches of one shell session. They are removed when the session ends or this value is dropped. The final event
 /// that each watch gets at the end of the session is not printed.
 pub(super) struct ShellWatches {
-    print_event: EventPrinter,
-    /// Whether events are printed (the `printwatches` setting).
-    printing: Arc<AtomicBool>,
-    /// Whether events are printed as JSON.
-    json: bool,
+    output: WatchEventOutput,
+    /// Requests for the task that owns the watches. Holds at most one request per watch, plus one per waiting command.
+    requests: mpsc::UnboundedSender<WatchRequest>,
     tasks: JoinSet<()>,
-    active: Vec<ActiveShellWatch>,
 }
-
-struct ActiveShellWatch {
-    path: String,
-    target: WatchedChangeKind,
-    /// The watch's events. Weak, because the printing task owns the watch.
-    events: Weak<Mutex<dyn PollWatchEventFn>>,
-    task: AbortHandle,
-}
-
-/// A poll function that yields the next event of a one-shot or persistent watch.
-trait PollWatchEventFn: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send {}
-
-impl<F: FnMut(&mut Context<'_>) -> Poll<Option<WatchedEvent>> + Send> PollWatchEventFn for F {}
 
 impl ShellWatches {
     /// Creates an empty set of watches, with printing enabled.
     pub(super) fn new(print_event: EventPrinter, json: bool) -> Self {
-        Self { print_event, printing: Arc::new(AtomicBool::new(true)), json, tasks: JoinSet::new(), active: Vec::new() }
+        let output = WatchEventOutput { print_event, printing: Arc::new(AtomicBool::new(true)), json };
+        let (requests, receiver) = mpsc::unbounded_channel();
+        let mut tasks = JoinSet::new();
+        tasks.spawn(WatchTask { watches: SelectAll::new(), output: output.clone() }.run(receiver));
+        Self { output, requests, tasks }
     }
 
     /// Starts printing the session's state changes.
     pub(super) fn add_states(&mut self, mut states: SessionStateWatch) {
-        let print = self.printer();
+        let output = self.output.clone();
         self.tasks.spawn(async move {
             while let Some(state) = states.next().await {
-                print(PrintedEvent::from_state(state));
+                output.print(&PrintedEvent::from_state(state));
             }
         });
     }
 
     /// Turns the printing of events on or off.
     pub(super) fn set_printing(&self, on: bool) {
-        self.printing.store(on, Ordering::Relaxed);
+        self.output.printing.store(on, Ordering::Relaxed);
     }
 
     /// Returns whether events are printed.
     pub(super) fn is_printing(&self) -> bool {
-        self.printing.load(Ordering::Relaxed)
+        self.output.printing.load(Ordering::Relaxed)
     }
 
     /// Registers a one-shot watch and prints its event when it fires.
-    pub(super) fn add(&mut self, path: &str, target: WatchedChangeKind, mut watch: OneshotWatch) {
-        // After its event, a one-shot watch yields a final `Closed` event, which ends the task.
-        self.spawn_watch(path, target, move |context: &mut Context<'_>| watch.poll_changed(context).map(Some));
+    pub(super) fn add(&self, path: &str, target: WatchedChangeKind, watch: OneshotWatch) {
+        self.add_stream(path, target, stream::once(watch.changed()).boxed());
     }
 
     /// Registers a persistent watch and prints each of its events.
-    pub(super) fn add_persistent(&mut self, path: &str, mut watch: PersistentWatch) {
-        self.spawn_watch(path, WatchedChangeKind::Both, move |context: &mut Context<'_>| {
-            Pin::new(&mut watch).poll_next(context)
-        });
+    pub(super) fn add_persistent(&self, path: &str, watch: PersistentWatch) {
+        self.add_stream(path, WatchedChangeKind::Both, watch.boxed());
+    }
+
+    /// Waits until the events that the client has already received are printed.
+    pub(super) async fn flush(&self) {
+        let (reply, flushed) = oneshot::channel();
+        self.send(WatchRequest::Flush { reply });
+        let _session_ended = flushed.await;
     }
 
     /// Removes the matching watches, prints a removal event for each, and returns their number.
-    pub(super) fn remove(&mut self, path: &str, kinds: WatchKindFilter, state: SessionState) -> usize {
-        self.remove_finished();
-        let matches = |active_watch: &ActiveShellWatch| {
-            active_watch.path == path
-                && match kinds {
-                    WatchKindFilter::All => true,
-                    WatchKindFilter::Children => active_watch.target != WatchedChangeKind::Data,
-                    WatchKindFilter::Data => active_watch.target != WatchedChangeKind::Children,
-                }
-        };
-        let (removed, kept): (Vec<_>, Vec<_>) = std::mem::take(&mut self.active).into_iter().partition(matches);
-        self.active = kept;
-        // Aborting a task drops its watch, which removes the watch from the server.
-        let print = self.printer();
-        for active_watch in &removed {
-            if let Some(events) = active_watch.events.upgrade() {
-                // Print events that the task has not handled yet, so that the abort does not lose them.
-                let _ = print_pending(&events, &mut Context::from_waker(Waker::noop()), &print);
-            }
-            active_watch.task.abort();
-            let kind = match active_watch.target {
-                WatchedChangeKind::Children => "ChildWatchRemoved",
-                WatchedChangeKind::Data => "DataWatchRemoved",
-                WatchedChangeKind::Both => "PersistentWatchRemoved",
-            };
-            print(PrintedEvent { state, kind, path: active_watch.path.clone() });
-        }
-        removed.len()
+    pub(super) async fn remove(&self, path: &str, kinds: WatchKindFilter, state: SessionState) -> usize {
+        let (reply, count) = oneshot::channel();
+        self.send(WatchRequest::Remove { path: path.to_owned(), kinds, state, reply });
+        count.await.unwrap_or(0)
     }
 
     /// Waits up to `DRAIN_TIMEOUT` for the tasks to print all pending events. Call this only after the session has
     /// ended.
     pub(super) async fn finish(&mut self) {
+        self.send(WatchRequest::Finish);
         let all = async { while self.tasks.join_next().await.is_some() {} };
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
-    fn spawn_watch(&mut self, path: &str, target: WatchedChangeKind, events: impl PollWatchEventFn + 'static) {
-        // `ls -R -w` adds one watch per znode, so a scan for each new watch would take quadratic time.
-        if self.active.len().is_power_of_two() {
-            self.remove_finished();
-        }
-        let events: Arc<Mutex<dyn PollWatchEventFn>> = Arc::new(Mutex::new(events));
-        let (own, print) = (Arc::clone(&events), self.printer());
-        let task = self.tasks.spawn(poll_fn(move |context| print_pending(&own, context, &print)));
-        self.active.push(ActiveShellWatch { path: path.to_owned(), target, events: Arc::downgrade(&events), task });
+    fn add_stream(&self, path: &str, target: WatchedChangeKind, events: BoxStream<'static, WatchedEvent>) {
+        self.send(WatchRequest::Add(ShellWatch { path: path.to_owned(), target, events }));
     }
 
-    fn remove_finished(&mut self) {
-        self.active.retain(|active_watch| !active_watch.task.is_finished());
-        while self.tasks.try_join_next().is_some() {}
-    }
-
-    fn printer(&self) -> impl Fn(PrintedEvent) + Send + 'static {
-        let (print_event, on, json) = (self.print_event.clone(), self.printing.clone(), self.json);
-        move |event| {
-            if on.load(Ordering::Relaxed) {
-                print_event(if json { event.json() } else { event.to_string() });
-            }
-        }
+    fn send(&self, request: WatchRequest) {
+        let _session_ended = self.requests.send(request);
     }
 }
 
-/// Prints up to `MAX_EVENTS_PER_POLL` events that are available now. Returns `Ready` once the watch has ended.
-fn print_pending(
-    events: &Mutex<dyn PollWatchEventFn>,
-    context: &mut Context<'_>,
-    print: &impl Fn(PrintedEvent),
-) -> Poll<()> {
-    let mut next = events.lock().unwrap_or_else(PoisonError::into_inner);
-    for _ in 0..MAX_EVENTS_PER_POLL {
-        match ready!(next(context)).filter(|event| !event.kind.is_final()) {
-            Some(event) => print(PrintedEvent::from_watch(&event)),
-            None => return Poll::Ready(()),
+enum WatchRequest {
+    Add(ShellWatch),
+    Flush { reply: oneshot::Sender<()> },
+    Remove { path: String, kinds: WatchKindFilter, state: SessionState, reply: oneshot::Sender<usize> },
+    Finish,
+}
+
+/// The task that owns a shell's watches. `SelectAll` polls them in the order in which they were woken, whereas the
+/// runtime may run separate tasks in any order.
+struct WatchTask {
+    watches: SelectAll<ShellWatch>,
+    output: WatchEventOutput,
+}
+
+impl WatchTask {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<WatchRequest>) {
+        loop {
+            tokio::select! {
+                biased;
+                request = requests.recv() => match request {
+                    Some(WatchRequest::Add(watch)) => self.watches.push(watch),
+                    Some(WatchRequest::Flush { reply }) => {
+                        self.print_pending();
+                        let _cancelled = reply.send(());
+                    }
+                    Some(WatchRequest::Remove { path, kinds, state, reply }) => {
+                        let _cancelled = reply.send(self.remove(&path, kinds, state));
+                    }
+                    Some(WatchRequest::Finish) | None => break,
+                },
+                Some(event) = self.watches.next() => self.output.print_change(&event),
+            }
+            // The watches do not use Tokio's budget, so a busy one would never yield.
+            tokio::task::coop::consume_budget().await;
+        }
+        drop(requests);
+        while let Some(event) = self.watches.next().await {
+            self.output.print_change(&event);
         }
     }
-    context.waker().wake_by_ref();
-    Poll::Pending
+
+    /// Prints the events that are available now, and forgets the watches that have ended.
+    fn print_pending(&mut self) {
+        for _ in 0..self.watches.len() + MAX_BUFFERED_EVENTS {
+            let Some(event) = self.watches.next().now_or_never().flatten() else { break };
+            self.output.print_change(&event);
+        }
+    }
+
+    fn remove(&mut self, path: &str, kinds: WatchKindFilter, state: SessionState) -> usize {
+        self.print_pending();
+        let (removed, kept): (Vec<_>, Vec<_>) =
+            std::mem::take(&mut self.watches).into_iter().partition(|watch| watch.matches(path, kinds));
+        self.watches.extend(kept);
+        for watch in &removed {
+            let kind = match watch.target {
+                WatchedChangeKind::Children => "ChildWatchRemoved",
+                WatchedChangeKind::Data => "DataWatchRemoved",
+                WatchedChangeKind::Both => "PersistentWatchRemoved",
+            };
+            self.output.print(&PrintedEvent { state, kind, path: watch.path.clone() });
+        }
+        removed.len()
+    }
+}
+
+/// A one-shot or persistent watch, as a stream of its events. Dropping it removes the watch from the server.
+struct ShellWatch {
+    path: String,
+    target: WatchedChangeKind,
+    events: BoxStream<'static, WatchedEvent>,
+}
+
+impl ShellWatch {
+    fn matches(&self, path: &str, kinds: WatchKindFilter) -> bool {
+        self.path == path
+            && match kinds {
+                WatchKindFilter::All => true,
+                WatchKindFilter::Children => self.target != WatchedChangeKind::Data,
+                WatchKindFilter::Data => self.target != WatchedChangeKind::Children,
+            }
+    }
+}
+
+impl Stream for ShellWatch {
+    type Item = WatchedEvent;
+
+    fn poll_next(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Option<WatchedEvent>> {
+        self.events.poll_next_unpin(context).map(|event| event.filter(|event| !event.kind.is_final()))
+    }
+}
+
+/// The destination and the format of printed events.
+#[derive(Clone)]
+struct WatchEventOutput {
+    print_event: EventPrinter,
+    /// Whether events are printed (the `printwatches` setting).
+    printing: Arc<AtomicBool>,
+    /// Whether events are printed as JSON.
+    json: bool,
+}
+
+impl WatchEventOutput {
+    fn print_change(&self, event: &WatchedEvent) {
+        self.print(&PrintedEvent::from_watch(event));
+    }
+
+    fn print(&self, event: &PrintedEvent) {
+        if self.printing.load(Ordering::Relaxed) {
+            (self.print_event)(if self.json { event.json() } else { event.to_string() });
+        }
+    }
 }
 
 #[cfg(test)]
@@ -185,18 +234,16 @@ mod tests {
     use super::*;
     use menagerie_core::client::WatchedEventKind;
 
-    /// Regression test: `removewatches` right after a change lost that change's event if the watch's task had not run
+    /// Regression test: `removewatches` right after a change lost that change's event if it had not been printed
     /// yet.
     #[tokio::test]
     async fn pending_event_is_printed_before_the_removal_event() {
         let (print_event, printed) = std::sync::mpsc::channel();
-        let mut watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
+        let watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
         let state = SessionState::Connected;
-        let mut waiting = Some(WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state });
-        watches.spawn_watch("/w", WatchedChangeKind::Both, move |_: &mut Context<'_>| {
-            waiting.take().map_or(Poll::Pending, |event| Poll::Ready(Some(event)))
-        });
-        assert_eq!(watches.remove("/w", WatchKindFilter::All, state), 1);
+        let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
+        watches.add_stream("/w", WatchedChangeKind::Both, stream::iter([event]).chain(stream::pending()).boxed());
+        assert_eq!(watches.remove("/w", WatchKindFilter::All, state).await, 1);
         let lines: Vec<String> = printed.try_iter().collect();
         assert!(
             matches!(&lines[..], [first, last] if first.contains("NodeDataChanged") && last.contains("WatchRemoved")),

@@ -21,7 +21,7 @@ const MAX_FILE_BYTES: u64 = 1024 * 1024;
 
 impl ShellCommandRunner<'_> {
     pub(super) async fn config(
-        &mut self,
+        &self,
         client: bool,
         watch: bool,
         stat: bool,
@@ -47,11 +47,7 @@ impl ShellCommandRunner<'_> {
         self.print_stat(stat, &node, out)
     }
 
-    pub(super) async fn reconfig(
-        &mut self,
-        args: &ReconfigArgs,
-        out: OutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn reconfig(&self, args: &ReconfigArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let members = match &args.file {
             Some(file) => Some(read_members_file(file)?),
             None => args.members.clone(),

@@ -28,7 +28,7 @@ use crate::pipe::IgnoreBrokenPipe;
 /// The client, watches and output settings that a command runs with.
 pub(super) struct ShellCommandRunner<'a> {
     pub(super) client: &'a Client,
-    pub(super) watches: &'a mut ShellWatches,
+    pub(super) watches: &'a ShellWatches,
     pub(super) options: &'a ShellOptions,
     pub(super) format: ShellOutputSettings,
     /// Whether the shell is interactive, so that Ctrl-C can cancel a command that waits for a server.
@@ -66,7 +66,7 @@ impl From<ShellError> for ShellExecutionError {
 
 impl ShellCommandRunner<'_> {
     /// Runs a command. Commands that need no server are ignored here; `Shell` handles them.
-    pub(super) async fn run(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellError> {
+    pub(super) async fn run(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellError> {
         let done = match command {
             ShellCommand::Ls { .. }
             | ShellCommand::Get { .. }
@@ -104,7 +104,7 @@ impl ShellCommandRunner<'_> {
         })
     }
 
-    async fn run_other(&mut self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    async fn run_other(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Sync { path } => {
                 self.client.sync(path).await?;

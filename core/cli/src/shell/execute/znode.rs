@@ -14,11 +14,7 @@ use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn read(
-        &mut self,
-        command: &ShellCommand,
-        out: OutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn read(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Ls { path, recursive: true, watch, .. } => {
                 if *watch {
@@ -65,11 +61,7 @@ impl ShellCommandRunner<'_> {
     }
 
     /// Runs `getEphemerals`, `getAllChildrenNumber` or `whoami`.
-    pub(super) async fn query(
-        &mut self,
-        command: &ShellCommand,
-        out: OutputWriter<'_>,
-    ) -> Result<(), ShellExecutionError> {
+    pub(super) async fn query(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::GetEphemerals { prefix } => {
                 let mut paths = self.client.get_ephemerals(prefix).await?;
@@ -106,7 +98,7 @@ impl ShellCommandRunner<'_> {
         Ok(())
     }
 
-    async fn children(&mut self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Error> {
+    async fn children(&self, path: &str, watch: bool) -> Result<(Vec<String>, Stat), Error> {
         if !watch {
             return self.client.get_children_with_stat(path).await;
         }
@@ -115,7 +107,7 @@ impl ShellCommandRunner<'_> {
         Ok((names, stat))
     }
 
-    async fn data(&mut self, path: &str, watch: bool) -> Result<(bytes::Bytes, Stat), Error> {
+    async fn data(&self, path: &str, watch: bool) -> Result<(bytes::Bytes, Stat), Error> {
         if !watch {
             return self.client.get_data(path).await;
         }
@@ -125,7 +117,7 @@ impl ShellCommandRunner<'_> {
     }
 
     /// Runs `stat`. As in `zkCli.sh`, a missing znode is an error, but `-w` still sets a watch for its creation.
-    async fn stat(&mut self, path: &str, watch: bool, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    async fn stat(&self, path: &str, watch: bool, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let stat = if watch {
             let (stat, watch) = self.client.exists_and_watch(path).await?;
             self.watches.add(path, WatchedChangeKind::Data, watch);
@@ -150,7 +142,7 @@ impl ShellCommandRunner<'_> {
     }
 
     /// Watches the data of `root` and the children of every znode in its subtree, like `ZKUtil.visitSubTreeDFS`.
-    async fn watch_subtree(&mut self, root: &str) -> Result<(), Error> {
+    async fn watch_subtree(&self, root: &str) -> Result<(), Error> {
         self.data(root, true).await?;
         let mut pending = vec![root.to_owned()];
         while let Some(parent) = pending.pop() {

@@ -1,0 +1,49 @@
+//! Tests when, and in which order, a script's watch events are printed.
+#![allow(clippy::unwrap_used, reason = "tests")]
+
+use std::sync::{Arc, mpsc};
+use std::time::Duration;
+
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
+use menagerie_core::embedded::Server;
+
+/// Regression test: each watch had its own printing task, and the next command did not wait for it. Events were printed
+/// out of order, `printwatches off` could hide an earlier event, and `removewatches` could find a watch that had fired.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn events_of_a_command_are_printed_before_the_next_command() {
+    let server = Server::start().await.unwrap();
+    let options = ShellOptions {
+        server: server.connect_string(),
+        timeout: 30_000,
+        readonly: false,
+        waitforconnection: false,
+        login: PasswordLoginOptions::default(),
+        jaas: None,
+        client_configuration: None,
+        json: false,
+        command: Vec::new(),
+    };
+    let (sender, printed) = mpsc::channel();
+    let slow_printer = move |text: String| {
+        tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(20)));
+        sender.send(text.split_once("type:").unwrap().1.trim_end().to_owned()).unwrap();
+    };
+    let mut shell = Shell::open(options, Arc::new(slow_printer), ShellOutputDestination::Raw).unwrap();
+    let script: &[(&str, &[&str])] = &[
+        ("create /a", &[]),
+        ("ls -w /a", &[]),
+        ("get -w /a", &[]),
+        ("create /a/child", &["NodeChildrenChanged path:/a"]),
+        ("set /a new", &["NodeDataChanged path:/a"]),
+        ("stat -w /a", &[]),
+        ("stat -w /a/child", &[]),
+        ("deleteall /a", &["NodeDeleted path:/a/child", "NodeDeleted path:/a"]),
+    ];
+    for (line, events) in script {
+        shell.run_line(line, &mut Vec::new()).await.unwrap();
+        assert_eq!(printed.try_iter().collect::<Vec<_>>(), *events, "{line}");
+    }
+    let refused = shell.run_line("removewatches /a", &mut Vec::new()).await.unwrap_err();
+    assert!(refused.to_string().contains("No such watcher"), "{refused}");
+    shell.close().await;
+}
