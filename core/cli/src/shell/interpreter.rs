@@ -125,10 +125,8 @@ impl Shell {
     /// Fails if the command is invalid or does not succeed.
     pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
-        // A script's output must not depend on timing. At a prompt, printing can block until the next line is read.
-        if self.mode != ShellOutputDestination::Interactive {
-            self.watches.flush().await;
-        }
+        // Print the events that this command has triggered before the next one runs, which may be `printwatches off`.
+        self.watches.flush().await;
         if result.is_err() {
             for name in self.command_names(words) {
                 self.on_failed_command(&name).await;

@@ -25,6 +25,7 @@ mod options;
 mod output;
 mod parser;
 mod progress;
+mod prompt_printer;
 mod quota;
 mod record;
 mod style;

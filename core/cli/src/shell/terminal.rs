@@ -5,7 +5,7 @@
 use std::env;
 use std::io::Write;
 use std::path::PathBuf;
-use std::sync::{Arc, Mutex, PoisonError};
+use std::sync::Arc;
 
 use rustyline::error::ReadlineError;
 use rustyline::history::FileHistory;
@@ -18,8 +18,8 @@ use super::error::ShellError;
 use super::interpreter::{MAX_HISTORY_LEN, Shell, ShellFlow, ShellOutputDestination, has_credentials};
 use super::options::ShellOptions;
 use super::parser::parse_command;
+use super::prompt_printer::PromptPrinter;
 use super::style::TerminalStyle;
-use super::watches::EventPrinter;
 use super::words;
 
 /// Reads and runs commands until `quit` or the end of input.
@@ -31,7 +31,12 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
     let config = Config::builder().completion_type(CompletionType::List).auto_add_history(false);
     let config = config.max_history_size(MAX_HISTORY_LEN).map_err(terminal)?.build();
     let mut editor: Editor<ShellCompleter, FileHistory> = Editor::with_config(config).map_err(terminal)?;
-    let print_event = printer(editor.create_external_printer().map_err(terminal)?, style);
+    let mut external = editor.create_external_printer().map_err(terminal)?;
+    // Printing events is best effort.
+    let printer =
+        PromptPrinter::start(move |text| drop(external.print(text))).map_err(|error| terminal(error.into()))?;
+    let send = printer.sender();
+    let print_event = Arc::new(move |text: String| send(&style.event(&text)));
     let _entered = runtime.enter();
     let mut shell = Shell::open(options, print_event, ShellOutputDestination::Interactive)?;
     let history = history_file();
@@ -105,14 +110,6 @@ fn run_line(shell: &mut Shell, line: &str, style: TerminalStyle, runtime: &Handl
             ShellFlow::Continue
         }
     }
-}
-
-fn printer(printer: impl ExternalPrinter + Send + 'static, style: TerminalStyle) -> EventPrinter {
-    let printer = Mutex::new(printer);
-    Arc::new(move |text| {
-        // Printing events is best effort.
-        let _ = printer.lock().unwrap_or_else(PoisonError::into_inner).print(style.event(&text));
-    })
 }
 
 /// Adds a line to the history, except for `addauth`, whose password must not reach the history file.

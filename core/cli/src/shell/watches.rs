@@ -31,7 +31,7 @@ pub(super) enum WatchedChangeKind {
 
 /// Maximum time to wait for pending events to be printed after the session has ended.
 const DRAIN_TIMEOUT: Duration = Duration::from_secs(2);
-/// The number of events that a watch can buffer. It limits a flush, which a busy watch could otherwise prolong forever.
+/// The number of events that a persistent watch can buffer.
 const MAX_BUFFERED_EVENTS: usize = 4096;
 
 /// The watches of one shell session. They are removed when the session ends or this value is dropped. The final event
@@ -49,7 +49,7 @@ impl ShellWatches {
         let output = WatchEventOutput { print_event, printing: Arc::new(AtomicBool::new(true)), json };
         let (requests, receiver) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
-        tasks.spawn(WatchTask { watches: SelectAll::new(), output: output.clone() }.run(receiver));
+        tasks.spawn(WatchTask { watches: SelectAll::new(), persistent_count: 0, output: output.clone() }.run(receiver));
         Self { output, requests, tasks }
     }
 
@@ -121,10 +121,14 @@ enum WatchRequest {
     Finish,
 }
 
-/// The task that owns a shell's watches. `SelectAll` polls them in the order in which they were woken, whereas the
-/// runtime may run separate tasks in any order.
+/// The task that owns a shell's watches.
+///
+/// `SelectAll` polls them in the order in which they were woken, so one-shot watches print their events in order of
+/// arrival. A persistent watch with a backlog takes turns with the others, one event at a time.
 struct WatchTask {
     watches: SelectAll<ShellWatch>,
+    /// The number of persistent watches in `watches`.
+    persistent_count: usize,
     output: WatchEventOutput,
 }
 
@@ -134,7 +138,7 @@ impl WatchTask {
             tokio::select! {
                 biased;
                 request = requests.recv() => match request {
-                    Some(WatchRequest::Add(watch)) => self.watches.push(watch),
+                    Some(WatchRequest::Add(watch)) => self.push(watch),
                     Some(WatchRequest::Flush { reply }) => {
                         self.print_pending();
                         let _cancelled = reply.send(());
@@ -155,9 +159,15 @@ impl WatchTask {
         }
     }
 
+    fn push(&mut self, watch: ShellWatch) {
+        self.persistent_count += usize::from(watch.target == WatchedChangeKind::Both);
+        self.watches.push(watch);
+    }
+
     /// Prints the events that are available now, and forgets the watches that have ended.
     fn print_pending(&mut self) {
-        for _ in 0..self.watches.len() + MAX_BUFFERED_EVENTS {
+        // Stop after as many events as the watches can buffer, because new events may keep arriving.
+        for _ in 0..self.watches.len() + self.persistent_count * MAX_BUFFERED_EVENTS {
             let Some(event) = self.watches.next().now_or_never().flatten() else { break };
             self.output.print_change(&event);
         }
@@ -167,7 +177,10 @@ impl WatchTask {
         self.print_pending();
         let (removed, kept): (Vec<_>, Vec<_>) =
             std::mem::take(&mut self.watches).into_iter().partition(|watch| watch.matches(path, kinds));
-        self.watches.extend(kept);
+        self.persistent_count = 0;
+        for watch in kept {
+            self.push(watch);
+        }
         for watch in &removed {
             let kind = match watch.target {
                 WatchedChangeKind::Children => "ChildWatchRemoved",
@@ -249,5 +262,25 @@ mod tests {
             matches!(&lines[..], [first, last] if first.contains("NodeDataChanged") && last.contains("WatchRemoved")),
             "{lines:?}"
         );
+    }
+
+    #[test]
+    fn flush_prints_the_full_buffer_of_every_persistent_watch() {
+        let (print_event, printed) = std::sync::mpsc::channel();
+        let output = WatchEventOutput {
+            print_event: Arc::new(move |line| print_event.send(line).unwrap()),
+            printing: Arc::new(AtomicBool::new(true)),
+            json: false,
+        };
+        let mut task = WatchTask { watches: SelectAll::new(), persistent_count: 0, output };
+        let (path, state) = ("/w".to_owned(), SessionState::Connected);
+        let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: path.clone(), state };
+        for _ in 0..2 {
+            // These streams never run out, so the test also checks that the flush ends.
+            let events = stream::repeat(event.clone()).boxed();
+            task.push(ShellWatch { path: path.clone(), target: WatchedChangeKind::Both, events });
+        }
+        task.print_pending();
+        assert!(printed.try_iter().count() >= 2 * MAX_BUFFERED_EVENTS);
     }
 }
