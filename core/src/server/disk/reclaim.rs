@@ -25,6 +25,9 @@ use crate::zab::ZabInput;
 /// Space counts as low this far above the point at which writes pause, so that writes can continue while space is
 /// freed. The unit is the default value of `minFreeDiskInKb` for the file system.
 const MARGIN_IN_RESERVES: u64 = 4;
+/// Free space is checked after this many logged bytes, even if the last check is recent. On a small disk, a fast writer
+/// could otherwise use up the whole margin between two checks.
+const CHECK_INTERVAL_BYTES: u64 = 256 << 10;
 /// How long an estimate of the snapshot size is used. Estimating takes the tree lock.
 const ESTIMATE_TTL: Duration = Duration::from_secs(1);
 /// How long to wait for the tree to catch up with the log, so that the snapshot covers every closed log.
@@ -42,6 +45,8 @@ const UNCOMPRESSED_PERMILLE: u64 = 1000;
 pub(crate) struct SpaceReclaimer {
     job: Arc<DiskSpaceReclaimJob>,
     next_check: Instant,
+    /// The number of bytes logged since the last check.
+    logged_bytes: u64,
     last_attempt: Instant,
     /// The estimated snapshot size in bytes, and when the estimate expires.
     estimate: (u64, Instant),
@@ -86,17 +91,30 @@ impl SpaceReclaimer {
             failures: AtomicU32::new(0),
         };
         let now = Instant::now();
-        SpaceReclaimer { job: Arc::new(job), next_check: now, last_attempt: now, estimate: (0, now), has_warned: false }
+        SpaceReclaimer {
+            job: Arc::new(job),
+            next_check: now,
+            logged_bytes: 0,
+            last_attempt: now,
+            estimate: (0, now),
+            has_warned: false,
+        }
+    }
+
+    /// Counts `bytes` of new log entries towards the next check.
+    pub(super) fn record_logged(&mut self, bytes: u64) {
+        self.logged_bytes += bytes;
     }
 
     /// Returns whether to roll the log and call [`SpaceReclaimer::start`] now, to free space. If space should be freed
     /// but purging is off, logs a warning and returns false.
     pub(super) fn is_due(&mut self, snapshotter: &Snapshotter) -> bool {
         let now = Instant::now();
-        if now < self.next_check || snapshotter.is_busy() {
+        if (now < self.next_check && self.logged_bytes < CHECK_INTERVAL_BYTES) || snapshotter.is_busy() {
             return false;
         }
         self.next_check = now + MEASUREMENT_TTL;
+        self.logged_bytes = 0;
         if now >= self.estimate.1 {
             self.estimate = (self.job.snapshot_bytes(), now + ESTIMATE_TTL);
         }
@@ -279,4 +297,29 @@ impl DiskSpaceReclaimJob {
 /// Returns whether a snapshot of `bytes` fits if it may use most of the reserve.
 fn snapshot_fits(space: &FileSystemSpace<'_>, bytes: u64) -> bool {
     space.free > bytes + space.default_reserve / 4
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+
+    /// Regression test: only a timer triggered the check, so a fast writer could fill a small disk between two checks.
+    #[test]
+    fn logged_bytes_trigger_a_check_before_the_timer_does() {
+        let home = tempfile::tempdir().unwrap();
+        let (data_dir, data_log_dir) = (home.path().to_owned(), home.path().to_owned());
+        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
+        let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::default());
+        let snapshotter = Snapshotter::new(&config, None, Arc::clone(&shared), Arc::clone(&metrics));
+        let space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
+        let mut reclaimer = SpaceReclaimer::new(&config, &space, &shared, &metrics);
+        let distant = Instant::now() + Duration::from_hours(1);
+        for (bytes, is_checked) in [(CHECK_INTERVAL_BYTES - 1, false), (1, true), (1, false)] {
+            reclaimer.next_check = distant;
+            reclaimer.record_logged(bytes);
+            reclaimer.is_due(&snapshotter);
+            assert_eq!(reclaimer.next_check != distant, is_checked, "after {bytes} more bytes");
+        }
+    }
 }

@@ -28,6 +28,9 @@ use crate::storage::{
 const MAX_INLINE_BYTES: u64 = 16 << 10;
 /// Interval for rechecking free space while the disk is almost full.
 const FULL_DISK_POLL_INTERVAL: Duration = Duration::from_millis(250);
+/// The same interval while the snapshot thread is busy, and may free space at any moment. The other members keep
+/// committing meanwhile, so a long wait could queue more entries than a small disk can hold.
+const RECLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A data tree and its session timeouts in milliseconds, keyed by session ID.
 type TreeAndSessions = (DataTree, BTreeMap<i64, i32>);
@@ -205,6 +208,7 @@ impl DiskWorker {
     /// disk: it bounds the queue and lets the other members continue without this one.
     fn wait_for_space(&mut self, mut tasks: Vec<DiskTask>) -> Result<Vec<DiskTask>, DiskThreadExit> {
         loop {
+            let was_busy = self.snapshotter.is_busy();
             if self.space.admit(tasks.iter().map(DiskTask::log_bytes).sum(), || self.snapshotter.purge()) {
                 return Ok(tasks);
             }
@@ -218,7 +222,8 @@ impl DiskWorker {
                 self.execute(vec![tasks.remove(0)])?;
                 continue;
             }
-            std::thread::sleep(FULL_DISK_POLL_INTERVAL);
+            let is_reclaiming = was_busy || self.snapshotter.is_busy();
+            std::thread::sleep(if is_reclaiming { RECLAIM_POLL_INTERVAL } else { FULL_DISK_POLL_INTERVAL });
             if self.queue.is_closed() {
                 return Err(DiskThreadExit::EventLoopStopped);
             }
@@ -295,6 +300,7 @@ impl DiskWorker {
         self.queue.fsync_time.record(took);
         self.is_concurrent = entries > 1 || self.is_ensemble_member();
         self.notify(LoopEvent::Persisted(through))?;
+        self.reclaimer.record_logged(bytes);
         self.due = self.trigger.record_sync(txns, bytes, self.store.file_bytes());
         Ok(())
     }
