@@ -1,5 +1,5 @@
 //! Tests when, and in which order, a script's watch events are printed.
-#![allow(clippy::unwrap_used, reason = "tests")]
+#![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::sync::{Arc, mpsc};
 use std::time::Duration;

@@ -93,15 +93,16 @@ impl MeasurementController {
         server: Option<&MonitoredProcesses>,
         interrupt: &mut InterruptCounter,
     ) -> Option<BenchWindowStats> {
-        let MeasurementStart { began, before } = match self.start.take() {
-            Some(start) => start,
-            None => tokio::select! {
+        let MeasurementStart { began, before } = if let Some(start) = self.start.take() {
+            start
+        } else {
+            tokio::select! {
                 () = tokio::time::sleep(Duration::from_secs(options.warmup)) => window.open(options, server),
                 () = interrupt.wait_for_count(1) => {
                     self.is_over.send_replace(true);
                     return None;
                 }
-            },
+            }
         };
         let mut longest_pause = Duration::ZERO;
         tokio::select! {
