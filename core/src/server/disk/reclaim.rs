@@ -25,8 +25,8 @@ use crate::zab::ZabInput;
 /// Space counts as low this far above the point at which writes pause, so that writes can continue while space is
 /// freed. The unit is the default value of `minFreeDiskInKb` for the file system.
 const MARGIN_IN_RESERVES: u64 = 4;
-/// Free space is checked after this many logged bytes, even if the last check is recent. On a small disk, a fast writer
-/// could otherwise use up the whole margin between two checks.
+/// The disk thread checks free space after this many logged bytes, even if the last check is recent. On a small disk, a
+/// fast writer could otherwise use up the whole margin between two checks. Inline writes rely on the timer alone.
 const CHECK_INTERVAL_BYTES: u64 = 256 << 10;
 /// How long an estimate of the snapshot size is used. Estimating takes the tree lock.
 const ESTIMATE_TTL: Duration = Duration::from_secs(1);
@@ -104,6 +104,11 @@ impl SpaceReclaimer {
     /// Counts `bytes` of new log entries towards the next check.
     pub(super) fn record_logged(&mut self, bytes: u64) {
         self.logged_bytes += bytes;
+    }
+
+    /// Makes the next call of [`SpaceReclaimer::is_due`] check free space, even if the last check is recent.
+    pub(super) fn request_check(&mut self) {
+        self.next_check = Instant::now();
     }
 
     /// Returns whether to roll the log and call [`SpaceReclaimer::start`] now, to free space. If space should be freed

@@ -28,8 +28,8 @@ use crate::storage::{
 const MAX_INLINE_BYTES: u64 = 16 << 10;
 /// Interval for rechecking free space while the disk is almost full.
 const FULL_DISK_POLL_INTERVAL: Duration = Duration::from_millis(250);
-/// The same interval while the snapshot thread is busy, and may free space at any moment. The other members keep
-/// committing meanwhile, so a long wait could queue more entries than a small disk can hold.
+/// Interval for rechecking free space while the snapshot thread is running, and may free space at any moment. The other
+/// members keep committing meanwhile, so a long wait could queue more entries than a small disk can hold.
 const RECLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 
 /// A data tree and its session timeouts in milliseconds, keyed by session ID.
@@ -207,10 +207,15 @@ impl DiskWorker {
     /// Waits until the disk has space for `tasks` and any tasks queued meanwhile. Zab treats the wait like a stalled
     /// disk: it bounds the queue and lets the other members continue without this one.
     fn wait_for_space(&mut self, mut tasks: Vec<DiskTask>) -> Result<Vec<DiskTask>, DiskThreadExit> {
+        let mut is_first_refusal = true;
         loop {
+            // The snapshot thread may free space and finish between `admit` and the sleep.
             let was_busy = self.snapshotter.is_busy();
             if self.space.admit(tasks.iter().map(DiskTask::log_bytes).sum(), || self.snapshotter.purge()) {
                 return Ok(tasks);
+            }
+            if std::mem::take(&mut is_first_refusal) {
+                self.reclaimer.request_check();
             }
             self.restart_if_deadlocked()?;
             self.maintain()?;
