@@ -3,12 +3,13 @@
 //! The line editor's printer can block from the end of one prompt until the start of the next. A command may wait for
 //! the task that prints watch events, so that task must not call the printer itself.
 
-use std::fmt::Write as _;
+use std::collections::VecDeque;
 use std::io;
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-/// Maximum size of the text that waits for the terminal. Further events are dropped and counted.
+/// Maximum size of the text that waits for the terminal. Beyond it, events are dropped and counted until the
+/// terminal has caught up.
 const MAX_PENDING_BYTES: usize = 16 << 20;
 /// Maximum time to wait for the terminal when the shell exits.
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
@@ -24,7 +25,9 @@ struct PrintQueue {
 
 #[derive(Default)]
 struct PendingText {
-    text: String,
+    events: VecDeque<String>,
+    /// The total size of `events`.
+    bytes: usize,
     dropped_events: u64,
     is_closed: bool,
     /// Whether the queue is closed and the thread has printed all text.
@@ -32,7 +35,8 @@ struct PendingText {
 }
 
 impl PromptPrinter {
-    /// Starts a thread that passes the queued text to `print`.
+    /// Starts a thread that calls `print` for each queued event. Events are not merged, because the line editor reads
+    /// no keys during a call.
     ///
     /// # Errors
     /// Fails if the thread cannot be started.
@@ -45,12 +49,13 @@ impl PromptPrinter {
     }
 
     /// Returns a function that queues the text of one event. It never waits for the terminal.
-    pub(super) fn sender(&self) -> impl Fn(&str) + Send + Sync + use<> {
+    pub(super) fn sender(&self) -> impl Fn(String) + Send + Sync + use<> {
         let queue = Arc::clone(&self.0);
         move |text| {
             let mut pending = queue.lock();
-            if pending.text.len() < MAX_PENDING_BYTES {
-                pending.text.push_str(text);
+            if pending.bytes < MAX_PENDING_BYTES && pending.dropped_events == 0 {
+                pending.bytes += text.len();
+                pending.events.push_back(text);
             } else {
                 pending.dropped_events += 1;
             }
@@ -70,20 +75,28 @@ impl Drop for PromptPrinter {
 
 impl PrintQueue {
     fn run(&self, mut print: impl FnMut(String)) {
-        loop {
-            let waited = self.changed.wait_while(self.lock(), |pending| pending.text.is_empty() && !pending.is_closed);
-            let mut pending = waited.unwrap_or_else(PoisonError::into_inner);
-            if pending.text.is_empty() {
-                pending.is_drained = true;
-                self.changed.notify_all();
-                return;
-            }
-            let (mut text, dropped) = (std::mem::take(&mut pending.text), std::mem::take(&mut pending.dropped_events));
-            drop(pending);
-            if dropped > 0 {
-                let _ = writeln!(text, "the terminal is too slow; events not printed: {dropped}");
-            }
+        while let Some(text) = self.next() {
             print(text);
+        }
+        self.lock().is_drained = true;
+        self.changed.notify_all();
+    }
+
+    /// Waits for the next text to print. Returns `None` once the queue is closed and empty.
+    fn next(&self) -> Option<String> {
+        let mut pending = self.lock();
+        loop {
+            if let Some(text) = pending.events.pop_front() {
+                pending.bytes -= text.len();
+                return Some(text);
+            }
+            if let dropped @ 1.. = std::mem::take(&mut pending.dropped_events) {
+                return Some(format!("the terminal is too slow; events not printed: {dropped}\n"));
+            }
+            if pending.is_closed {
+                return None;
+            }
+            pending = self.changed.wait(pending).unwrap_or_else(PoisonError::into_inner);
         }
     }
 
@@ -110,12 +123,12 @@ mod tests {
         });
         let printer = printer.unwrap();
         let send = printer.sender();
-        send("first\n");
+        send("first\n".to_owned());
         assert_eq!(printed.recv().unwrap(), "first\n");
 
         let large = "x".repeat(MAX_PENDING_BYTES);
         for text in ["second\n", &large, "third\n", "fourth\n"] {
-            send(text);
+            send(text.to_owned());
         }
         drop(unblock);
         drop(printer);

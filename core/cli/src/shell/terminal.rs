@@ -36,7 +36,7 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
     let printer =
         PromptPrinter::start(move |text| drop(external.print(text))).map_err(|error| terminal(error.into()))?;
     let send = printer.sender();
-    let print_event = Arc::new(move |text: String| send(&style.event(&text)));
+    let print_event = Arc::new(move |text: String| send(style.event(&text)));
     let _entered = runtime.enter();
     let mut shell = Shell::open(options, print_event, ShellOutputDestination::Interactive)?;
     let history = history_file();

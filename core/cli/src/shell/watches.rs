@@ -83,7 +83,7 @@ impl ShellWatches {
         self.add_stream(path, WatchedChangeKind::Both, watch.boxed());
     }
 
-    /// Waits until the events that the client has already received are printed.
+    /// Waits until the events that the client has already received are passed to the [`EventPrinter`].
     pub(super) async fn flush(&self) {
         let (reply, flushed) = oneshot::channel();
         self.send(WatchRequest::Flush { reply });
@@ -166,8 +166,9 @@ impl WatchTask {
 
     /// Prints the events that are available now, and forgets the watches that have ended.
     fn print_pending(&mut self) {
-        // Stop after as many events as the watches can buffer, because new events may keep arriving.
-        for _ in 0..self.watches.len() + self.persistent_count * MAX_BUFFERED_EVENTS {
+        // Stop after as many events as the watches can buffer, because new events may keep arriving. One more
+        // poll removes a one-shot watch that has yielded the last of these events.
+        for _ in 0..=self.watches.len() + self.persistent_count * MAX_BUFFERED_EVENTS {
             let Some(event) = self.watches.next().now_or_never().flatten() else { break };
             self.output.print_change(&event);
         }
@@ -262,6 +263,15 @@ mod tests {
             matches!(&lines[..], [first, last] if first.contains("NodeDataChanged") && last.contains("WatchRemoved")),
             "{lines:?}"
         );
+    }
+
+    #[tokio::test]
+    async fn fired_one_shot_watch_cannot_be_removed() {
+        let watches = ShellWatches::new(Arc::new(|_| {}), false);
+        let state = SessionState::Connected;
+        let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
+        watches.add_stream("/w", WatchedChangeKind::Data, stream::iter([event]).boxed());
+        assert_eq!(watches.remove("/w", WatchKindFilter::All, state).await, 0);
     }
 
     #[test]
