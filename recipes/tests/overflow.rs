@@ -235,8 +235,8 @@ async fn topic_delivers_in_order_after_sequence_overflow() -> TestResult {
     Ok(())
 }
 
-/// Regression test: after the overflow, only a delete advances the directory's `pzxid`, and subscribers skipped
-/// messages newer than the `pzxid`.
+/// Regression test: once the sequence counter has overflowed, creates no longer advance the directory's `pzxid`.
+/// Subscribers skipped messages newer than the `pzxid`, so they saw them only after a delete.
 #[tokio::test]
 async fn message_is_visible_without_a_delete_after_sequence_overflow() -> TestResult {
     let preloaded = PreloadedZnode::start([

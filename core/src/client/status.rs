@@ -22,7 +22,8 @@ pub struct SessionStatus {
     pub negotiated_timeout: Duration,
     /// The highest zxid seen in a reply.
     pub last_zxid: Zxid,
-    /// See [`Client::valid_until`].
+    /// The time until which the session should remain valid. An ensemble can expire it earlier: see
+    /// [`Client::valid_until`].
     pub valid_until: Option<Instant>,
     /// Number of requests waiting to be sent.
     pub queued: usize,

@@ -63,7 +63,8 @@ const VERSION: &str = concat!("3.9.5-menagerie-", env!("CARGO_PKG_VERSION"), ", 
 #[doc(hidden)]
 pub const DISK_FULL_NOTICE: &str = "Disk: almost full, writes wait\n";
 
-/// The start of the line that `srvr` adds to its refusal if this member or other members may have lost data.
+/// Prefix of the line that `srvr` adds to its "not serving" reply if a member may have lost data, or if this member
+/// refuses the leader's history.
 #[doc(hidden)]
 pub const DAMAGE_NOTICE_PREFIX: &str = "Reason: ";
 

@@ -441,8 +441,8 @@ async fn restart_keeps_the_election_port_of_an_unlisted_server() {
     restart_after_reconfig(253, &members, async {}, is_open).await;
 }
 
-/// Regression test: a server with `standaloneEnabled=true` that had adopted a list with one voter tried to restart as a
-/// standalone server, and exited.
+/// Regression test: a server with `standaloneEnabled=true` adopted an ensemble configuration whose only voter was
+/// another server. It then tried to restart as a standalone server, and exited.
 #[tokio::test]
 async fn member_does_not_restart_as_a_standalone_server() {
     let [own, peer, _] = hosts(252);

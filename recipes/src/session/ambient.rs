@@ -1,4 +1,5 @@
-//! The *ambient client*, which recipes use unless `.on(&client)` selects another one. It connects on first use.
+//! The *ambient client*, which recipes use unless `.on(&client)` selects another one. It is the client set by
+//! `with_client` or `init`, or else one that connects on first use.
 
 use std::sync::{Mutex, PoisonError};
 

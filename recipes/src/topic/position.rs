@@ -57,7 +57,8 @@ impl TopicPosition {
     /// backup. `listed` holds its messages.
     pub(super) fn enter(&mut self, directory: &Stat, listed: &BTreeMap<SequenceNumber, String>) {
         let end = end_of(directory, listed);
-        // After the overflow, every message so far has a number below the one that is derived from the last append.
+        // Once the sequence counter has overflowed, each append writes the directory. All messages so far are therefore
+        // numbered below the synthetic number for its `mzxid`.
         let limit = if is_from_counter(end) { end } else { end.max(synthetic_number(directory.mzxid, 0)) };
         if self.epoch != directory.czxid.0 {
             self.next = 0;

@@ -144,8 +144,8 @@ impl BenchReport {
         each
     }
 
-    /// Returns the growth of the server's RSS per created znode or session, in bytes. `None` for a workload, or if the
-    /// server's memory use is unknown.
+    /// Returns the growth of the server's RSS per created znode or session, in bytes. `None` unless the run uses
+    /// `--znodes` or `--sessions` and the server's memory use is known.
     fn bytes_per_item(&self) -> Option<f64> {
         let grown = self.server.as_ref()?.rss_kib.saturating_sub(self.memory_baseline?.rss_before_kib()?);
         Some(grown as f64 * 1024.0 / self.operations.max(1) as f64)

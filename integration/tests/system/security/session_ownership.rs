@@ -79,8 +79,9 @@ fn only_the_same_identity_resumes_a_session_on_any_member() -> TestResult {
     Ok(())
 }
 
-/// Regression test: if the ensemble returned to ZooKeeper's session passwords (a release) while a client was logging
-/// in, that client kept its old password. A ZooKeeper server would then report its session as expired.
+/// Regression test: if `session.zookeeperPasswords=true` switched the ensemble back to ZooKeeper's session passwords
+/// while a client was logging in, that client kept its old password. A ZooKeeper server would then report its session
+/// as expired.
 #[test]
 fn release_during_a_login_makes_the_client_reconnect() -> TestResult {
     let settings = [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest")];

@@ -14,7 +14,8 @@ use crate::server::admin::console::members::MemberStatusQueryResult;
 use crate::server::admin::console::params::link;
 
 pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
-    // A `MemberReport` does not say whether data was lost, but this member learns that from the election.
+    // A `MemberReport` does not say whether possible data loss on any member, or a conflicting history, blocks the
+    // election. Only this member's view of that is available here.
     let knows_of_damage = request.context.damage_explanation().is_some();
     let observations = members.iter().filter_map(|member| observation(member, member.is_this && knows_of_damage));
     let separate = conflict(request, members).as_deref().map(DiagnosticFinding::separate_ensembles);
