@@ -73,6 +73,13 @@ async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestRes
         block_in_place(|| ensemble.wait_until_serving(new))?;
     }
     assert_eq!(client.config().await?.0.participant_count(), 3);
+    // Until the followers know that the last reconfig is committed, an election also needs a quorum of members 1 and 2.
+    for id in [2, 3] {
+        let follower = ensemble.connect_to(&[id]).await?;
+        follower.sync("/").await?;
+        assert_eq!(follower.config().await?.0.participant_count(), 3);
+        follower.close().await?;
+    }
     ensemble.member_mut(1).kill9()?;
     block_in_place(|| ensemble.wait_until_all_serve())?;
     let client = ensemble.connect().await?;
