@@ -4,6 +4,7 @@
 use std::io::{BufRead, BufReader};
 use std::process::{Child, Command, Output};
 
+use menagerie::shell::{PasswordLoginOptions, ShellOptions};
 use rustix::process::{Pid, Signal, kill_process};
 
 /// Environment variables that are removed before the program starts, because they affect its behavior or output.
@@ -47,4 +48,19 @@ pub(crate) fn read_until(log: &mut impl Iterator<Item = String>, needle: &str) -
         lines.push(log.next().unwrap_or_else(|| panic!("exited before logging `{needle}`: {lines:?}")));
     }
     lines
+}
+
+/// Returns the options for a shell that runs inside the test process and connects to `server`.
+pub(crate) fn shell_options(server: String) -> ShellOptions {
+    ShellOptions {
+        server,
+        timeout: 30_000,
+        readonly: false,
+        waitforconnection: false,
+        login: PasswordLoginOptions::default(),
+        jaas: None,
+        client_configuration: None,
+        json: false,
+        command: Vec::new(),
+    }
 }

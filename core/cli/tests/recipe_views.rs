@@ -3,10 +3,12 @@
 
 use std::sync::Arc;
 
-use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
+use menagerie::shell::{Shell, ShellOutputDestination};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{Acl, CreateMode, Perms};
+
+use crate::program::shell_options;
 
 const GUID: &str = "01234567-89ab-cdef-0123-456789abcdef";
 
@@ -21,17 +23,7 @@ impl ShellFixture {
     async fn new() -> Self {
         let server = Server::start().await.unwrap();
         let client = Client::connect(server.connect_string()).await.unwrap();
-        let options = ShellOptions {
-            server: server.connect_string(),
-            timeout: 30_000,
-            readonly: false,
-            waitforconnection: false,
-            login: PasswordLoginOptions::default(),
-            jaas: None,
-            client_configuration: None,
-            json: false,
-            command: Vec::new(),
-        };
+        let options = shell_options(server.connect_string());
         let shell = Shell::open(options, Arc::new(|_| {}), ShellOutputDestination::Raw).unwrap();
         ShellFixture { server, client, shell }
     }

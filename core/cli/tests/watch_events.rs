@@ -4,25 +4,17 @@
 use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
-use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
+use menagerie::shell::{Shell, ShellOutputDestination};
 use menagerie_core::embedded::Server;
+
+use crate::program::shell_options;
 
 /// Regression test: each watch had its own printing task, and the next command did not wait for it. Events were printed
 /// out of order, `printwatches off` could hide an earlier event, and `removewatches` could find a watch that had fired.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn events_of_a_command_are_printed_before_the_next_command() {
     let server = Server::start().await.unwrap();
-    let options = ShellOptions {
-        server: server.connect_string(),
-        timeout: 30_000,
-        readonly: false,
-        waitforconnection: false,
-        login: PasswordLoginOptions::default(),
-        jaas: None,
-        client_configuration: None,
-        json: false,
-        command: Vec::new(),
-    };
+    let options = shell_options(server.connect_string());
     let (sender, printed) = mpsc::channel();
     let slow_printer = move |text: String| {
         tokio::task::block_in_place(|| std::thread::sleep(Duration::from_millis(20)));
