@@ -94,7 +94,9 @@ impl TrustStore {
         now: UnixTime,
     ) -> Result<(), CertificateError> {
         let certificate = EndEntityCert::try_from(leaf).map_err(to_certificate_error)?;
-        let revoked: Vec<&CertRevocationList<'_>> = self.revoked.iter().collect();
+        // `webpki` verifies the first list with the issuer's name against the issuer's key. That fails if several CAs
+        // share the name, as in a key rollover, so only `check_all_lists` applies their lists.
+        let revoked: Vec<_> = self.revoked.iter().filter(|list| !self.is_shared_ca_name(list.issuer())).collect();
         // Accept certificates from CAs for which no revocation list is configured.
         let revocation = RevocationOptionsBuilder::new(&revoked)
             .map(|options| options.with_status_policy(UnknownStatusPolicy::Allow).build())
@@ -114,6 +116,14 @@ impl TrustStore {
             Some(&check_all_lists),
         );
         chain.map(|_| ()).map_err(to_certificate_error)
+    }
+
+    /// Returns whether trusted CAs with different keys have the subject `name`.
+    fn is_shared_ca_name(&self, name: &[u8]) -> bool {
+        let mut named = self.authorities.iter().filter(|anchor| anchor.subject.as_ref() == name);
+        named
+            .next()
+            .is_some_and(|first| named.any(|other| other.subject_public_key_info != first.subject_public_key_info))
     }
 
     /// Fails if any list revokes a certificate in `path`. This is required in addition to the revocation options.

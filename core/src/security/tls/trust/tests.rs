@@ -251,3 +251,27 @@ fn revoked_ca_in_the_trust_store_is_not_trusted() {
     assert_eq!(verify(&trust, &signed(&valid, |_| {})), Ok(()));
     assert_eq!(verify(&trust, &signed(&root, |_| {})), Ok(()));
 }
+
+/// Regression test: if a new CA had the name of the old one, the old CA's revocation list made every certificate of the
+/// new CA invalid.
+#[test]
+fn cas_with_the_same_name_can_have_revocation_lists() {
+    let (old, new) = (authority("ours"), authority("ours"));
+    let numbered = |ca: &TestCa, serial: u64| signed(ca, |params| params.serial_number = Some(serial.into()));
+    let certificates = vec![old.der().clone(), new.der().clone()];
+    let lists = [revocation_list(&old, 6), revocation_list(&new, 7)];
+    let trust = TrustStore::new(certificates.clone(), &lists[..1]).unwrap();
+    assert_eq!(verify(&trust, &numbered(&new, 8)), Ok(()));
+    let trust = TrustStore::new(certificates, &lists).unwrap();
+    for (ca, revoked) in [(&old, 6), (&new, 7)] {
+        assert_eq!(verify(&trust, &numbered(ca, 8)), Ok(()));
+        assert_eq!(verify(&trust, &numbered(ca, revoked)), Err(CertificateError::Revoked));
+    }
+}
+
+#[test]
+fn revocation_list_with_a_wrong_signature_is_an_error() {
+    let (trusted, other) = (authority("ours"), authority("ours"));
+    let trust = TrustStore::new(vec![trusted.der().clone()], &[revocation_list(&other, 6)]).unwrap();
+    assert!(verify(&trust, &signed(&trusted, |params| params.serial_number = Some(8_u64.into()))).is_err());
+}
