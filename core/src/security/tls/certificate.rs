@@ -9,9 +9,13 @@ use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::{GeneralName, ParsedExtension};
 use x509_parser::prelude::FromDer;
 use x509_parser::time::ASN1Time;
+use x509_parser::x509::AttributeTypeAndValue;
 
 use super::provider::algorithms;
 use super::subject;
+
+/// The DER tag of a `TeletexString`.
+const TELETEX_STRING_TAG: u32 = 20;
 
 /// The role in which a peer presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -63,7 +67,7 @@ impl<'a> ParsedCertificate<'a> {
             }
         }
         let common_names = self.0.subject().iter_common_name();
-        names.common_name = common_names.last().and_then(|name| name.as_str().ok()).map(str::to_owned);
+        names.common_name = common_names.last().and_then(attribute_text).map(str::to_owned);
         names
     }
 
@@ -160,6 +164,12 @@ impl<'a> ParsedCertificate<'a> {
     }
 }
 
+/// Returns the text of a name's attribute. Unlike `as_str`, this accepts a `TeletexString`, as Java does.
+fn attribute_text<'a>(attribute: &AttributeTypeAndValue<'a>) -> Option<&'a str> {
+    let value = attribute.attr_value();
+    if value.tag().0 == TELETEX_STRING_TAG { std::str::from_utf8(value.data).ok() } else { attribute.as_str().ok() }
+}
+
 fn seconds(time: UnixTime) -> i64 {
     i64::try_from(time.as_secs()).unwrap_or(i64::MAX)
 }
@@ -246,6 +256,19 @@ mod tests {
                 && !names(&[], &[[10, 0, 0, 1]], "zk1").matches_host("zk1")
         );
         assert!(!CertificateNames::default().matches_host("zk1"));
+    }
+
+    /// Regression test: a common name of type `TeletexString`, which older OpenSSL versions use for a name with a
+    /// wildcard or an underscore, matched no host. ZooKeeper accepts it.
+    #[test]
+    fn teletex_common_name_matches_its_host() -> Result<(), rcgen::Error> {
+        let mut params = rcgen::CertificateParams::default();
+        let name = rcgen::string::TeletexString::try_from("*.example.org")?;
+        params.distinguished_name.push(rcgen::DnType::CommonName, rcgen::DnValue::TeletexString(name));
+        let certificate = params.self_signed(&rcgen::KeyPair::generate()?)?;
+        let found = ParsedCertificate::parse(certificate.der()).map(|parsed| parsed.names()).unwrap_or_default();
+        assert!(found.matches_host("zk1.example.org") && !found.matches_host("zk1.example.com"), "{found:?}");
+        Ok(())
     }
 
     #[test]
