@@ -256,6 +256,9 @@ impl Client {
     /// session timeout. The client is closed regardless. While its runtime is running, it keeps trying in the
     /// background until the session timeout has passed and the ensemble expires the session itself.
     ///
+    /// Fails with the server's error code if the server refuses the close, for example because it requires a login. The
+    /// client is closed, but the session stays open until it expires.
+    ///
     /// # Cancel safety
     /// Dropping the future does not cancel the close.
     pub async fn close(&self) -> Result<(), Error> {

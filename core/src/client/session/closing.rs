@@ -18,7 +18,7 @@ use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
 use crate::client::event::WatchedEventKind;
-use crate::wire::OpCode;
+use crate::wire::{ErrorCode, OpCode};
 
 /// State of a session that is being closed.
 #[derive(Debug)]
@@ -68,6 +68,17 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
                 self.connection_state = ConnectionState::Handshake { deadline, sent_at };
             }
             _ => {}
+        }
+    }
+
+    /// Ends the client after the reply to `closeSession`. If the server refused the request, the `close` calls fail
+    /// with its error code.
+    pub(super) fn on_close_reply(&mut self, code: ErrorCode) {
+        let is_refused = !matches!(code, ErrorCode::Ok | ErrorCode::SessionExpired);
+        let refused = self.closing.take_if(|_| is_refused).map(|closing| closing.responders).unwrap_or_default();
+        self.finish(SessionState::Closed, true);
+        for responder in refused {
+            self.complete(Some(responder), Err(ClientErrorCause::Code { code, write: false }));
         }
     }
 

@@ -98,7 +98,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             self.remove_from_server(removal);
         }
         match request.special {
-            Some(SessionControlRequestKind::Close) => return self.finish(SessionState::Closed, true),
+            Some(SessionControlRequestKind::Close) => return self.on_close_reply(code),
             // An error is harmless here: the server does not have the watch, or does not support `removeWatches`.
             Some(SessionControlRequestKind::RemoveWatch) if err != 0 => {
                 tracing::debug!(%code, "watch not removed from the server");

@@ -7,7 +7,7 @@ use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
 use crate::client::session::request::{SessionCommand, WatchKind};
 use crate::client::{SessionCredentials, SessionState};
-use crate::wire::{OpCode, Zxid};
+use crate::wire::{ErrorCode, OpCode, Zxid};
 
 #[test]
 fn close_completes_earlier_calls_and_rejects_later_ones() {
@@ -242,4 +242,21 @@ fn detach_fails_while_closing() {
     harness.reply(1, 5, 0);
     assert!(close.is_ok());
     assert!(matches!(harness.detach().cause(), ClientErrorCause::Closed));
+}
+
+/// Regression test: `close` succeeded although the server had refused it, for example because a client had resumed the
+/// session without the required login. The session and its ephemeral znodes remained.
+#[test]
+fn close_fails_if_the_server_refuses_it() {
+    let close_with = |reply: ErrorCode| {
+        let mut harness = SessionHarness::connected(1);
+        let close = harness.close();
+        harness.sent();
+        harness.reply(1, 0, reply.code());
+        assert!(harness.session.is_ended() && harness.state() == SessionState::Closed);
+        close
+    };
+    let refusal = ErrorCode::SessionClosedRequireSaslAuth;
+    assert!(matches!(close_with(refusal).cause(), ClientErrorCause::Code { code, .. } if code == refusal));
+    assert!(close_with(ErrorCode::SessionExpired).is_ok(), "an expired session needs no close");
 }
