@@ -105,6 +105,9 @@ impl Client {
     /// failing. If the server rejects them, the client ends in
     /// [`SessionState::AuthFailed`](crate::client::SessionState::AuthFailed). Later sessions use them too, even if the
     /// current session expires before this call completes.
+    ///
+    /// # Cancel safety
+    /// Unlike with other calls, dropping the call does not cancel it.
     pub fn add_auth(&self, scheme: &str, credentials: impl Into<Secret>) -> Call<()> {
         let credentials = credentials.into();
         let record = AuthPacket { kind: 0, scheme: scheme.to_owned(), auth: Some(credentials.clone()) };

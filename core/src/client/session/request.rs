@@ -128,9 +128,11 @@ impl<T, W> UnsentRequest<T, W> {
 }
 
 impl<T: CallResponder, W> UnsentRequest<T, W> {
-    /// Returns whether the caller has dropped or cancelled the call, so that it need not be sent.
+    /// Returns whether the caller has dropped or cancelled the call, so that it need not be sent. Credentials are
+    /// always sent, because the client has already stored them for its later sessions.
     pub(crate) fn is_abandoned(&self) -> bool {
-        self.responder.as_ref().is_some_and(CallResponder::is_abandoned)
+        self.special != Some(SessionControlRequestKind::Auth)
+            && self.responder.as_ref().is_some_and(CallResponder::is_abandoned)
     }
 }
 

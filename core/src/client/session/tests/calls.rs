@@ -112,6 +112,17 @@ fn repeated_credentials_are_resent_once() {
     assert!(second.is_ok() && third.is_ok());
 }
 
+/// Regression test: dropping an unsent `add_auth` call withheld the credentials from the current session, but later
+/// sessions used them. The client's identity then changed at the next expiry.
+#[test]
+fn dropped_auth_call_is_still_sent() {
+    let mut harness = SessionHarness::new(1);
+    harness.auth().abandon();
+    harness.read();
+    harness.accept();
+    assert_eq!(harness.ops(), [OpCode::Auth, OpCode::GetData]);
+}
+
 #[test]
 fn refused_credentials_end_the_session() {
     let mut harness = SessionHarness::connected(1);
