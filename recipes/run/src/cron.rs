@@ -142,6 +142,9 @@ async fn run_tick(
             doubt = session.doubt_or(tick.lost()) => doubt,
             result = wait_or_stop(&mut job, &tick, options.timeout, &mut signals) => return result,
         };
+        if let Some(status) = job.status_if_finished(doubt.kill_at).await {
+            return check_status(status);
+        }
         // A command that was already being stopped, for example after its timeout, must not run again.
         let was_shutting_down = job.is_shutting_down();
         job.stop(doubt.kill_at).await;

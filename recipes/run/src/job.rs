@@ -194,6 +194,15 @@ impl RunningCommand {
         Ok(status)
     }
 
+    /// Returns the exit status if the command has already exited without a shutdown signal, and
+    /// [`wait`](RunningCommand::wait) returns by `deadline`. Its remaining processes may still be writing its output.
+    pub(crate) async fn status_if_finished(&mut self, deadline: Instant) -> Option<ExitStatus> {
+        if self.is_shutting_down || !matches!(self.child.try_wait(), Ok(Some(_))) {
+            return None;
+        }
+        timeout_at(deadline, self.wait()).await.ok()?.ok()
+    }
+
     /// Sends SIGTERM, and SIGKILL at `deadline` unless all processes have exited by then.
     pub(crate) async fn stop(&mut self, deadline: Instant) {
         self.signal(Signal::TERM);

@@ -213,6 +213,9 @@ async fn run_job(
             doubt = session.doubt() => doubt,
             status = wait_or_stop(&mut job, cancelled) => return Some(status),
         };
+        if let Some(status) = job.status_if_finished(doubt.kill_at).await {
+            return Some(Ok(status));
+        }
         job.stop(doubt.kill_at).await;
         note!("stopped a command: {}; its task will run again", doubt.reason);
         None

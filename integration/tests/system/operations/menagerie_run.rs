@@ -177,6 +177,38 @@ fn cron_timeout_does_not_fail_a_command_that_has_exited() -> TestResult {
     check(script, "done\n")
 }
 
+/// Runs `start`, which must start a runner last, with the command `sh job`. The first command exits while its runner is
+/// paused for half of the session timeout. Checks that the second command has another fencing token.
+fn check_finished_command_is_not_repeated(start: &str) -> TestResult {
+    // If a slow machine makes the runner lose its session, the command runs again, but with a new token.
+    let script = format!(
+        r"
+        echo '[ -e pid ] || {{ kill -STOP $PPID; echo $$ >new; mv new pid; }}' >job
+        echo 'echo $MENAGERIE_TOKEN >>tokens' >>job
+        {start} --session-timeout 2s -- sh job &
+        await pid; gone $(cat pid); sleep 1; kill -CONT $!
+        until [ $(wc -l <tokens) -ge 2 ]; do sleep 0.05; done
+        kill $(jobs -p); wait
+        head -n 2 tokens | uniq | wc -l"
+    );
+    check(&script, "2\n")
+}
+
+/// Regression test: if the session was in doubt when `cron` noticed that its command had exited, the run counted as
+/// stopped. It was recorded as failed, or repeated with `--retry-interrupted`.
+#[test]
+fn cron_does_not_repeat_a_finished_command() -> TestResult {
+    check_finished_command_is_not_repeated("menagerie-run cron /s '* * * * * *' --retry-interrupted")
+}
+
+/// Regression test: if the session was in doubt when `worker` noticed that its command had exited, it discarded the
+/// result and ran the command again.
+#[test]
+fn worker_does_not_repeat_a_finished_command() -> TestResult {
+    let start = "menagerie-run master & seq 2 | menagerie-run submit job --lines >/dev/null; menagerie-run worker job";
+    check_finished_command_is_not_repeated(start)
+}
+
 /// Regression test: `cron` and `leader` noticed a mistyped command only at the first tick or after a failover.
 #[test]
 fn cron_and_leader_check_their_command_at_startup() -> TestResult {
