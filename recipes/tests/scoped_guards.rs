@@ -1,10 +1,13 @@
 //! Tests for the `with` methods, which run work under a guard and release the guard before they return.
 
-use crate::support::{TestResult, TestService};
+use crate::support::{LONG_SESSION_TIMEOUT, PausedClockGuard, TestResult, TestService, start_with_client};
+use futures_util::FutureExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::semaphore::SemaphoreLimit;
-use menagerie_recipes::{Barrier, Election, Error, Group, Lock, LossReason, RwLock, Semaphore, with_client};
+use menagerie_recipes::{
+    Barrier, Election, Error, Group, GuardedWorkError, Lock, LossReason, RwLock, Semaphore, with_client,
+};
 
 /// Returns the number of ephemeral znodes that the client's session owns.
 async fn count_ephemerals(client: &Client) -> Result<usize, Error> {
@@ -53,5 +56,26 @@ async fn with_releases_the_guard_on_error_and_reports_a_loss() -> TestResult {
         })
         .await;
     assert!(matches!(&lost, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{lost:?}");
+    Ok(())
+}
+
+/// Regression test: after a pause of the process, `run` and `with` could poll the work before the task that detects a
+/// loss had run. The work then continued to its next await point, although another client could hold the lock.
+#[tokio::test]
+async fn work_is_not_polled_after_the_deadline() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let guard = Lock::acquire(service.path("lock")).on(&client).await?;
+    let (clock, mut was_polled) = (PausedClockGuard::stop()?, false);
+    // The first poll advances the clock. No other task runs, because this one does not yield.
+    let _ = clock.advance(LONG_SESSION_TIMEOUT).now_or_never();
+    assert!(!guard.is_valid() && guard.lost().loss().is_none());
+    let work = async {
+        was_polled = true;
+        Ok::<_, Error>(())
+    };
+    let outcome = guard.run(work).await;
+    assert!(!was_polled);
+    assert!(matches!(outcome, Err(GuardedWorkError::Lost { loss: LossReason::DeadlinePassed, .. })), "{outcome:?}");
+    assert_eq!(guard.lost().loss(), Some(LossReason::DeadlinePassed));
     Ok(())
 }
