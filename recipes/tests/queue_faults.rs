@@ -309,6 +309,27 @@ async fn put_back_rejects_a_dead_letter_from_another_queue() -> TestResult {
     Ok(())
 }
 
+/// Regression test: item names repeat after a queue is recreated. Given an old dead letter, `put_back` and
+/// `delete_dead_letter` deleted the newer one with the same name, and `put_back` also queued the old item again.
+#[tokio::test]
+async fn stale_dead_letter_does_not_remove_a_newer_one_with_its_name() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    let jobs = queue(&client, &path, QueueLayout::Curator);
+    put(&jobs, &["old"]).await?;
+    take(&jobs).await?.reject("no").await?;
+    let old = jobs.dead_letters().await?.remove(0);
+    assert!(jobs.delete_dead_letter(&old).await?);
+    client.delete(&path, Version::Any).await?;
+    put(&jobs, &["new"]).await?;
+    take(&jobs).await?.reject("no").await?;
+    let letters = jobs.dead_letters().await?;
+    assert_eq!(letters[0].path, old.path);
+    assert!(!jobs.put_back(&old).await? && !jobs.delete_dead_letter(&old).await?);
+    assert_eq!((jobs.dead_letters().await?, jobs.len().await?), (letters, 0));
+    Ok(())
+}
+
 #[tokio::test]
 async fn delete_dead_letter_applies_once_and_only_to_its_own_queue() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

@@ -2,14 +2,14 @@
 
 use bytes::{BufMut, Bytes, BytesMut};
 use menagerie_core::client::{Client, Version};
-use menagerie_core::wire::{CreateMode, ErrorCode, path};
+use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::warn;
 
 use super::config::QueueConfig;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::random;
-use crate::common::retry::{Backoff, await_or_retry, children_or_empty};
+use crate::common::retry::{Backoff, await_or_retry, children_or_empty, until_answered};
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 
 /// The reason why an item was moved to the dead letters.
@@ -74,6 +74,8 @@ pub struct DeadLetter<T> {
     pub attempts: u32,
     /// The decoded payloads, in order. Empty if the data cannot be decoded.
     pub payloads: Vec<T>,
+    /// Distinguishes this dead letter from a later one with the same path.
+    pub(super) czxid: Zxid,
 }
 
 impl<T> DeadLetter<T> {
@@ -215,10 +217,10 @@ pub(super) async fn list<T>(
     let mut letters = Vec::with_capacity(reads.len());
     for (read, path) in reads {
         match await_or_retry(read, || client.get_data(&path)).await {
-            Ok((encoded, _)) => {
+            Ok((encoded, stat)) => {
                 let (reason, attempts, data) = decode(&encoded).unwrap_or((DeadLetterReason::Unknown, 0, encoded));
                 let payloads = config.layout.read(codec, &data).unwrap_or_default();
-                letters.push(DeadLetter { path, data, reason, attempts, payloads });
+                letters.push(DeadLetter { path, data, reason, attempts, payloads, czxid: stat.czxid });
             }
             Err(error) if error.is_no_node() => {}
             Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
@@ -236,10 +238,14 @@ pub(super) async fn put_back(
     client: &Client,
     config: &QueueConfig,
     dead_path: &str,
+    czxid: Zxid,
     data: &Bytes,
 ) -> Result<bool, Error> {
     let stem = config.layout.stem(path::name(dead_path)).filter(|_| path::parent(dead_path) == config.dead_letters());
     let stem = stem.ok_or_else(|| foreign_letter_error(config, dead_path))?;
+    if is_replaced(client, dead_path, czxid).await? {
+        return Ok(false);
+    }
     let directory = config.items();
     let item = path::join(&directory, stem);
     let description = format!("requeueing {dead_path}");
@@ -266,9 +272,12 @@ pub(super) async fn put_back(
 }
 
 /// Deletes a dead letter. Returns `false` if it no longer exists.
-pub(super) async fn delete(client: &Client, config: &QueueConfig, dead_path: &str) -> Result<bool, Error> {
+pub(super) async fn delete(client: &Client, config: &QueueConfig, dead_path: &str, czxid: Zxid) -> Result<bool, Error> {
     if path::parent(dead_path) != config.dead_letters() {
         return Err(foreign_letter_error(config, dead_path));
+    }
+    if is_replaced(client, dead_path, czxid).await? {
+        return Ok(false);
     }
     let description = format!("deleting {dead_path}");
     // After a lost reply, only a receipt shows whether this call deleted the dead letter or another client put it back.
@@ -284,6 +293,14 @@ pub(super) async fn delete(client: &Client, config: &QueueConfig, dead_path: &st
             _ => return Err(error.into()),
         }
     }
+}
+
+/// Returns `true` if a dead letter that is newer than `czxid` is at `dead_path`. Item names repeat after the items
+/// directory is recreated.
+///
+/// A multi cannot check a czxid, so a replacement after this read is not detected.
+async fn is_replaced(client: &Client, dead_path: &str, czxid: Zxid) -> Result<bool, Error> {
+    Ok(until_answered(|| client.exists(dead_path)).await?.is_some_and(|stat| stat.czxid > czxid))
 }
 
 fn foreign_letter_error(config: &QueueConfig, dead_path: &str) -> Error {

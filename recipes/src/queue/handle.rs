@@ -395,8 +395,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Invalid`] if the dead letter belongs to another queue.
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     pub async fn put_back(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
-        let put_back =
-            |session| async move { dead_letter::put_back(&session, self.config(), &letter.path, &letter.data).await };
+        let put_back = |session| async move {
+            dead_letter::put_back(&session, self.config(), &letter.path, letter.czxid, &letter.data).await
+        };
         across_sessions(&self.config().client().await?, put_back).await
     }
 
@@ -426,7 +427,8 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Invalid`] if the dead letter belongs to another queue.
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     pub async fn delete_dead_letter(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
-        let delete = |session| async move { dead_letter::delete(&session, self.config(), &letter.path).await };
+        let delete =
+            |session| async move { dead_letter::delete(&session, self.config(), &letter.path, letter.czxid).await };
         across_sessions(&self.config().client().await?, delete).await
     }
 
