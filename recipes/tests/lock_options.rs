@@ -6,6 +6,7 @@ use std::time::Duration;
 use crate::support::{
     AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
     eventually, expire_while_partitioned, poll_times, soon, start_with_client, start_with_proxy, wait_for_children,
+    wait_for_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
@@ -387,6 +388,24 @@ async fn reclaim_keeps_a_pending_revocation_request() -> TestResult {
     assert!(holder.revocation.is_some() && holder.payload == "run 2", "{holder:?}");
     assert_eq!(soon("the new guard receives the request", guard.revocation()).await??.reason, "maintenance");
     guard.release().await?;
+    Ok(())
+}
+
+/// Regression test: `reclaim` erased a revocation request that was written after it had read the owner's znode.
+#[tokio::test]
+async fn reclaim_keeps_a_revocation_request_that_arrives_during_the_call() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, path) = (service.client().await?, service.path("lock"));
+    let lock = Lock::at(&path).on(&other);
+    let _old = lock.acquire().durable("host-7").await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+    let reclaiming = tokio::spawn(Lock::acquire(&path).on(&client).durable("host-7").reclaim());
+    wait_for_fault(&proxy).await?;
+    lock.request_revoke("maintenance").await?.ok_or("no holder")?;
+    proxy.heal();
+    let guard = soon("`reclaim` returns", reclaiming).await???.ok_or("nothing to reclaim")?;
+    let holder = Lock::at(&path).on(&client).contenders().await?.swap_remove(0);
+    assert!(holder.path == guard.path() && holder.revocation.is_some(), "{holder:?}");
     Ok(())
 }
 

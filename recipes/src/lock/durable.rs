@@ -62,7 +62,7 @@ impl LockBuilder {
     /// [token](crate::HeldResource::token) does not change, because the waiters already have higher tokens. External
     /// resources therefore cannot distinguish the two processes.
     ///
-    /// The new guard receives a [revocation request](crate::HeldResource::revocation) that was sent before this call.
+    /// The new guard receives a [revocation request](crate::HeldResource::revocation) that was sent to the old znode.
     /// With [`LockBuilder::revoke_after`], that request releases the new guard automatically.
     ///
     /// # Errors
@@ -99,10 +99,12 @@ impl LockBuilder {
                 None => payload.to_vec(),
             };
             let data = DurableLockOwnerHeader::encode(Some(&header), &body);
-            let swap = || replacement.create(client.multi(), &data).delete(&old.path, Version::Any);
+            let swap = || replacement.create(client.multi(), &data).delete(&old.path, Version::Is(old.version));
             match replacement.apply(0, swap).await {
                 // Another process with the same owner reclaimed or released the lock first.
                 Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => continue,
+                // A revocation request was written after the listing, and must be copied to the replacement.
+                Err(Error::Client(error)) if error.is_bad_version() => continue,
                 outcome => outcome?,
             }
             debug!(path = replacement.path(), owner, "reclaimed");

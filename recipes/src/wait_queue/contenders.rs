@@ -51,6 +51,8 @@ pub struct ContenderInfo {
     pub token: FencingToken,
     /// The time at which the contender joined the queue, by the server's clock.
     pub since: SystemTime,
+    /// The data version of the contender's znode.
+    pub(crate) version: i32,
 }
 
 /// Lists the contenders under `directory` in queue order. Returns an empty list if the znode does not exist.
@@ -257,5 +259,6 @@ fn decode(path: String, data: &Bytes, stat: &Stat) -> ContenderInfo {
         token: header.as_ref().and_then(|header| header.token).unwrap_or(stat.czxid.into()),
         owner: header.map(|header| header.owner),
         since: created_at(stat),
+        version: stat.version,
     }
 }
