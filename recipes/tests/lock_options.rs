@@ -409,6 +409,26 @@ async fn reclaim_keeps_a_revocation_request_that_arrives_during_the_call() -> Te
     Ok(())
 }
 
+/// Regression test: a revocation request did not reach the server, and the owner reclaimed the lock before the retry.
+/// `request_revoke` took the missing znode for a release and reported success, but the holder had no request.
+#[tokio::test]
+async fn retried_revocation_request_reaches_a_reclaimed_lock() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, path) = (service.client().await?, service.path("lock"));
+    let lock = Lock::at(&path).on(&other);
+    let _old = lock.acquire().durable("host-7").await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
+    let requester = Lock::at(&path).on(&client);
+    let requesting = tokio::spawn(async move { requester.request_revoke("maintenance").await });
+    wait_for_fault(&proxy).await?;
+    let guard = lock.reclaim("host-7").await?.ok_or("nothing to reclaim")?;
+    proxy.heal();
+    let asked = soon("the request returns", requesting).await???.ok_or("no holder")?;
+    assert_eq!(asked.path, guard.path());
+    assert_eq!(soon("the new guard receives the request", guard.revocation()).await??.reason, "maintenance");
+    Ok(())
+}
+
 #[tokio::test]
 async fn watching_and_revocation_work_with_every_naming_scheme() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -46,10 +46,16 @@ pub(crate) async fn request_first(
     // Sync first: a lagging server may not have seen the holder acquire through another server.
     until_answered(|| client.sync(directory)).await?;
     while let Some(holder) = list(client, directory, naming).await?.into_iter().next() {
-        if request(client, &holder, format, reason).await? {
+        if !request(client, &holder, format, reason).await? {
+            // The holder released in the meantime. Ask the next one.
+            continue;
+        }
+        // After a lost connection, `request` cannot distinguish a release from a `reclaim` that came before the write.
+        let queue = if holder.owner.is_some() { list(client, directory, naming).await? } else { Vec::new() };
+        let is_reclaimed = |now: &ContenderInfo| now.token == holder.token && now.path != holder.path;
+        if !queue.iter().any(|now| is_reclaimed(now) && now.revocation.is_none()) {
             return Ok(Some(holder));
         }
-        // The holder released in the meantime. Ask the next one.
     }
     Ok(None)
 }
