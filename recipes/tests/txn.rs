@@ -2,6 +2,7 @@
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use crate::support::{
     PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
@@ -418,5 +419,37 @@ async fn stale_read_causes_a_retry_although_an_earlier_operation_is_rejected() -
         })
         .await?;
     assert_eq!((children, runs.load(Ordering::SeqCst)), (1, 2));
+    Ok(())
+}
+
+/// Regression test: a retry waited for an earlier one on the same znode only if it was already queued when that one
+/// started. Transactions that conflicted at different times therefore retried concurrently.
+#[tokio::test]
+async fn retry_waits_for_a_retry_that_is_already_running() -> TestResult {
+    let (service, client, path, _) = setup().await?;
+    let runner = TxnRunner::new().on(&client).witnesses(service.path("witnesses"));
+    let retries = tokio::sync::watch::Sender::new(0_usize);
+    let (runner, client, path, retries) = (&runner, &client, path.as_str(), &retries);
+    // Conflicts once `earlier` retries have started. Its own retry then runs until both retries have started.
+    let conflict_once = |earlier: usize| {
+        let mut has_run = false;
+        runner.run(move |txn| {
+            let is_retry = std::mem::replace(&mut has_run, true);
+            async move {
+                if is_retry {
+                    retries.send_modify(|count| *count += 1);
+                    drop(retries.subscribe().wait_for(|count| *count == 2).await);
+                    return Ok::<(), Error>(());
+                }
+                drop(retries.subscribe().wait_for(|count| *count == earlier).await);
+                txn.read(path).await?;
+                client.set_data(path, "1", Version::Any).await?;
+                txn.write(path, "2")
+            }
+        })
+    };
+    let started = tokio::time::Instant::now();
+    soon("both transactions return", futures_util::future::try_join(conflict_once(0), conflict_once(1))).await??;
+    assert!(started.elapsed() >= Duration::from_secs(1), "the second retry must wait for the first one's time limit");
     Ok(())
 }

@@ -42,14 +42,14 @@ struct CallCombinerRegistry<Q, R>(Mutex<BTreeMap<CallCombinerKey, CallCombinerTa
 
 struct CallCombinerTaskHandle<Q, R> {
     queue: Arc<CallCombinerQueue<Q, R>>,
-    /// The number of calls that have not returned, including answered ones.
+    /// The number of calls whose `QueuedCallGuard` exists, including answered ones.
     calls: usize,
     /// Dropping this sender cancels the worker.
     _stop: oneshot::Sender<Infallible>,
 }
 
-/// Removes a call from its queue on drop.
-struct QueuedCallGuard<Q, R> {
+/// Removes a call from its queue on drop, and keeps the worker running until then.
+pub(crate) struct QueuedCallGuard<Q, R> {
     registry: Arc<CallCombinerRegistry<Q, R>>,
     key: CallCombinerKey,
     queue: Arc<CallCombinerQueue<Q, R>>,
@@ -74,6 +74,22 @@ where
     R: Send + 'static,
     W: Future<Output = Infallible> + Send + 'static,
 {
+    call_and_keep_worker(client, path, options, request, start).await.map(|(reply, _guard)| reply)
+}
+
+/// Like [`call`], but the worker keeps running, and serves later callers, until the returned guard is dropped.
+pub(crate) async fn call_and_keep_worker<Q, R, W>(
+    client: &Client,
+    path: &str,
+    options: String,
+    request: Q,
+    start: impl FnOnce(CombinerCallers<Q, R>) -> W,
+) -> Result<(R, QueuedCallGuard<Q, R>), Error>
+where
+    Q: Send + 'static,
+    R: Send + 'static,
+    W: Future<Output = Infallible> + Send + 'static,
+{
     if client.has_ended() {
         // This request fails with the error that ended the session.
         client.exists(path).await?;
@@ -92,7 +108,7 @@ where
         Arc::clone(&worker.queue)
     };
     let (id, reply) = queue.push(request);
-    let _call = QueuedCallGuard { registry, key, queue: Arc::clone(&queue), id };
+    let guard = QueuedCallGuard { registry, key, queue: Arc::clone(&queue), id };
     if let Some(stopped) = stopped {
         let worker = start(CombinerCallers(queue));
         client.spawn(async move {
@@ -104,7 +120,7 @@ where
         });
     }
     match reply.await {
-        Ok(reply) => reply,
+        Ok(reply) => Ok((reply?, guard)),
         Err(_) => Err(match client.exists(path).await {
             Err(source) => Error::Indeterminate { detail: format!("updating {path}"), source },
             Ok(_) => Error::lost(path, LossReason::SessionClosed),

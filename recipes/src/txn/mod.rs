@@ -28,7 +28,7 @@
 //! read.
 //!
 //! Transactions on one client that conflicted on the same znode retry one at a time, so they do not keep conflicting
-//! with each other.
+//! with each other. A retry that takes longer than a second no longer delays the next one.
 //!
 //! Nothing is written until the closure returns `Ok`. An error from the closure is returned only if its reads formed a
 //! consistent snapshot. If the server rejects a write, the reads are checked too, and the closure runs again if one of
@@ -186,7 +186,8 @@ impl TxnRunner {
             back_off(attempt).await;
             // Wait for this client's earlier retries on the same znode. That is only an optimization, so ignore errors:
             // if the session has ended, the next attempt reports it.
-            turn = combiner::call(&client.bind_session(), &path, String::new(), (), grant_turns).await.ok();
+            let session = client.bind_session();
+            turn = combiner::call_and_keep_worker(&session, &path, String::new(), (), grant_turns).await.ok();
         }
     }
 }
