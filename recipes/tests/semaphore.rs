@@ -439,3 +439,14 @@ async fn ticket_reports_its_queue_position() -> TestResult {
     assert!(pool.holders().await?.is_empty());
     Ok(())
 }
+
+/// Regression test: a request for millions of permits was accepted, although their znodes cannot fit in one request. At
+/// the head of the queue, it allocated memory for each permit, which could abort the process.
+#[tokio::test]
+async fn request_for_millions_of_permits_is_rejected() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(1 << 30)).on(&client);
+    let refused = pool.acquire_many(100_000_000).enqueue().await;
+    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    Ok(())
+}

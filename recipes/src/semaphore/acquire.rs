@@ -18,6 +18,10 @@ use crate::wait_queue::builder::{AcquireOptions, options};
 use crate::wait_queue::queue::{LEASES, WaitQueueEntry};
 use crate::wait_queue::ticket::WaitQueueTicket;
 
+/// The maximum number of permits in one request. Each needs memory before the client can check the size of the multi.
+/// This is about ten times as many as the default `jute.maxbuffer` allows.
+const MAX_PERMITS_PER_REQUEST: u32 = 100_000;
+
 /// A builder for acquiring semaphore permits. Await it to wait for the permits and get a guard.
 ///
 /// ```
@@ -150,6 +154,9 @@ impl SemaphoreAcquireBuilder {
         if self.count == 0 {
             return Err(Error::Invalid(format!("{path}: cannot acquire zero permits")));
         }
+        if self.count > MAX_PERMITS_PER_REQUEST {
+            return Err(Error::Invalid(format!("{path}: {} permits do not fit in one request", self.count)));
+        }
         match &self.permits {
             SemaphoreLimit::Fixed(permits) if self.count > *permits => {
                 Err(Error::Invalid(format!("{path}: cannot acquire {} permits; the limit is {permits}", self.count)))
@@ -170,8 +177,8 @@ impl IntoFuture for SemaphoreAcquireBuilder {
     /// the limit is raised.
     ///
     /// # Errors
-    /// - [`Error::Invalid`] if the request is for zero permits or exceeds a fixed limit, or if other clients use a
-    ///   different fixed limit.
+    /// - [`Error::Invalid`] if the request is for zero or more than 100,000 permits, if it exceeds a fixed limit, or if
+    ///   other clients use a different fixed limit.
     /// - [`Error::ForeignNames`] if a lock or an election has contenders at the same path.
     /// - `Error::Client` if the znode of a shared limit does not exist when this contender reaches the head of the
     ///   queue.

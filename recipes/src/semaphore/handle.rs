@@ -52,6 +52,9 @@ impl Semaphore {
     }
 
     /// Acquires `count` permits atomically. Returns a builder: set any options, then await it to get the guard.
+    ///
+    /// Each permit is a znode, and one request creates them all. The default `jute.maxbuffer` therefore limits `count`
+    /// to several thousand.
     pub fn acquire_many(&self, count: u32) -> SemaphoreAcquireBuilder {
         SemaphoreAcquireBuilder::new(self.client.clone(), self.path.clone(), self.permits.clone(), count)
     }
