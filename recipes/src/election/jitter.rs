@@ -45,12 +45,13 @@ impl CampaignJitter {
 
     /// Maps a uniform sample in (0, 1] to a delay.
     fn delay_at(self, uniform: f64) -> Duration {
-        match self {
-            CampaignJitter::Random(max) => max.mul_f64(uniform),
+        let (base, factor) = match self {
+            CampaignJitter::Random(max) => (max, uniform),
             CampaignJitter::Weight { weight, unit } => {
-                (unit / weight.max(1)).mul_f64((-uniform.ln()).clamp(0.0, MAX_DELAY_IN_MEANS))
+                (unit / weight.max(1), (-uniform.ln()).clamp(0.0, MAX_DELAY_IN_MEANS))
             }
-        }
+        };
+        Duration::try_from_secs_f64(base.as_secs_f64() * factor).unwrap_or(Duration::MAX)
     }
 }
 
@@ -75,6 +76,13 @@ mod tests {
         let jitter = CampaignJitter::Random(UNIT);
         assert!((0..1000).all(|_| jitter.delay() <= UNIT));
         assert_eq!(jitter.delay_at(1.0), UNIT);
+    }
+
+    /// Regression test: a delay that exceeded `Duration::MAX` made the campaign panic.
+    #[test]
+    fn huge_delay_saturates() {
+        assert_eq!(CampaignJitter::Random(Duration::MAX).delay_at(1.0), Duration::MAX);
+        assert_eq!(CampaignJitter::Weight { weight: 1, unit: Duration::MAX }.delay_at(0.1), Duration::MAX);
     }
 
     #[test]
