@@ -26,7 +26,7 @@ use crate::zab::ZabInput;
 /// freed. The unit is the default value of `minFreeDiskInKb` for the file system.
 const MARGIN_IN_RESERVES: u64 = 4;
 /// The disk thread checks free space after this many logged bytes, even if the last check is recent. On a small disk, a
-/// fast writer could otherwise use up the whole margin between two checks. Inline writes rely on the timer alone.
+/// fast writer could otherwise use up the whole margin between two checks.
 const CHECK_INTERVAL_BYTES: u64 = 256 << 10;
 /// How long an estimate of the snapshot size is used. Estimating takes the tree lock.
 const ESTIMATE_TTL: Duration = Duration::from_secs(1);
@@ -101,9 +101,13 @@ impl SpaceReclaimer {
         }
     }
 
-    /// Counts `bytes` of new log entries towards the next check.
-    pub(super) fn record_logged(&mut self, bytes: u64) {
+    /// Counts `bytes` of new log entries towards the next check, and returns whether to call
+    /// [`SpaceReclaimer::is_due`] now. Returns true only once per `CHECK_INTERVAL_BYTES`, even while a snapshot
+    /// postpones the check.
+    pub(super) fn record_logged(&mut self, bytes: u64) -> bool {
+        let intervals = self.logged_bytes / CHECK_INTERVAL_BYTES;
         self.logged_bytes += bytes;
+        self.logged_bytes / CHECK_INTERVAL_BYTES > intervals
     }
 
     /// Makes the next call of [`SpaceReclaimer::is_due`] check free space, even if the last check is recent.

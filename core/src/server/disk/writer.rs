@@ -305,7 +305,9 @@ impl DiskWorker {
         self.queue.fsync_time.record(took);
         self.is_concurrent = entries > 1 || self.is_ensemble_member();
         self.notify(LoopEvent::Persisted(through))?;
-        self.reclaimer.record_logged(bytes);
+        if self.reclaimer.record_logged(bytes) {
+            self.next_maintenance = Instant::now();
+        }
         self.due = self.trigger.record_sync(txns, bytes, self.store.file_bytes());
         Ok(())
     }
@@ -464,6 +466,74 @@ impl DiskWorker {
     pub(crate) fn start_snapshot(&self) {
         if self.space.admit_snapshot(self.snapshotter.min_bytes(), || self.snapshotter.purge()) {
             self.snapshotter.start();
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::path::Path;
+
+    use bytes::Bytes;
+
+    use super::*;
+    use crate::replica::SharedReplicaState;
+    use crate::server::config::ServerConfig;
+    use crate::server::disk::queue::DiskTaskSender;
+    use crate::server::disk::recover::recover;
+    use crate::server::mailbox;
+    use crate::storage::SnapshotPolicy;
+    use crate::wire::Zxid;
+
+    /// Returns the worker of a new standalone server in `home`. Purging is on.
+    fn new_worker(home: &Path, min_free_disk_kb: Option<u64>, events: LoopEventSender) -> DiskWorker {
+        let (data_dir, data_log_dir) = (home.to_owned(), home.to_owned());
+        let config = ServerConfig { data_dir, data_log_dir, min_free_disk_kb, ..ServerConfig::default() };
+        let recovered = recover(&config, None).unwrap();
+        let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::new(ServerMetrics::default()));
+        let snapshotter = Snapshotter::new(&config, recovered.purge, Arc::clone(&shared), Arc::clone(&metrics));
+        let space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
+        DiskWorker {
+            queue: Arc::default(),
+            events,
+            is_concurrent: false,
+            due: RollOrSnapshotDecision::No,
+            next_maintenance: Instant::now() + Duration::from_hours(1),
+            inline_exit: None,
+            store: recovered.store,
+            _locks: recovered.locks,
+            trigger: SnapshotTrigger::new(SnapshotPolicy::default(), 0),
+            reclaimer: SpaceReclaimer::new(&config, &space, &shared, &metrics),
+            space,
+            commits: recovered.commits,
+            missing: MissingFileCheck::new(&config, Arc::clone(&snapshotter.missing)),
+            snapshotter: Arc::new(snapshotter),
+            fsync_warn_threshold: Duration::MAX,
+            clock: UptimeClock::start(),
+            metrics,
+            restart_requested: None,
+        }
+    }
+
+    /// Queues `entries` for `worker` as one batch. Dropping the returned sender closes the queue.
+    fn queue_batch(worker: &DiskWorker, entries: Vec<(Zxid, Bytes)>) -> DiskTaskSender {
+        let sender = DiskTaskSender(Arc::clone(&worker.queue));
+        sender.send(&mut vec![DiskTask::Append(TxnLogBatch { entries, through: 1, sent_ms: 0 })]).unwrap();
+        sender
+    }
+
+    /// Regression test: only a timer made inline writes wake the disk thread to check for low space. A single fast
+    /// writer could fill a small disk between two checks, until the snapshot that a purge needs no longer fitted.
+    #[test]
+    fn inline_writes_trigger_a_space_check_before_the_timer_does() {
+        for (logged_kb, wakes_thread) in [(0, false), (255, true), (256, false), (511, true)] {
+            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+            let mut worker = new_worker(home.path(), Some(0), events);
+            worker.reclaimer.record_logged(logged_kb * 1024);
+            let _sender = queue_batch(&worker, vec![(Zxid(1), Bytes::from(vec![1_u8; 2048]))]);
+            assert_eq!(!worker.log_inline(), wakes_thread, "after {logged_kb} KiB");
+            assert_eq!(worker.snapshotter.durable(), Zxid(1));
         }
     }
 }
