@@ -128,8 +128,8 @@ impl Server {
     /// Completes when the server can no longer run, because its disk failed or one of its threads exited.
     ///
     /// Also completes after a stop, and when the server needs a restart: after a restore over HTTP, after
-    /// `menagerie accept-loss`, if a running member finds its files damaged, or if its disk fills up during a sync with
-    /// the leader. In these four cases, stop the server and start it again.
+    /// `menagerie accept-loss`, if a running member finds its files damaged, or if it cannot purge its full disk
+    /// without a restart. In these four cases, stop the server and start it again.
     pub async fn failed(&self) {
         self.failed.cancelled().await;
     }
@@ -215,7 +215,7 @@ impl std::fmt::Debug for Server {
 }
 
 /// Runs a server until `shutdown` completes or the server fails. Starts the server again after a restore over HTTP,
-/// after a running member has found damaged files or has filled its disk during a sync, and after the operator has
+/// after a running member has found damaged files or cannot purge its full disk, and after the operator has
 /// accepted a loss.
 ///
 /// Raises the soft limit on open files of the process.

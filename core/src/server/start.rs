@@ -419,6 +419,7 @@ fn open_replica(
         missing: MissingFileCheck::new(config, Arc::clone(&snapshotter.missing)),
         snapshotter,
         fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
+        sync_limit: Duration::from_millis(config.tick_time_ms.into()) * config.sync_limit_ticks.unwrap_or(0),
         clock,
         metrics: Arc::clone(metrics),
         restart_requested,

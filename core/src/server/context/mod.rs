@@ -73,7 +73,7 @@ pub(crate) struct ServerContext {
     pub(super) restored: AtomicBool,
     pub(super) damage: watch::Receiver<damage::DataLossStatus>,
     /// Whether the server stops in order to recover again: its files are damaged, the operator has accepted a loss, or
-    /// its disk is full of transactions that are not applied yet.
+    /// its disk is full and its tree is not at the end of its log.
     pub(super) restart_requested: Arc<AtomicBool>,
 }
 

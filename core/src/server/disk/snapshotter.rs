@@ -53,8 +53,8 @@ struct DurableLogProgress {
     /// Whether a thread is waiting for the snapshot to finish. That thread may be the disk thread, which stalls the
     /// log.
     is_awaited: bool,
-    /// Whether the snapshot is written and only waits for the log to catch up with it.
-    is_snapshot_waiting: bool,
+    /// The last zxid that the snapshot may contain, while it is written and only waits for the log to catch up.
+    snapshot_end: Option<Zxid>,
     /// The number of threads, other than the snapshot thread, that wait for a zxid to become durable.
     other_waiters: usize,
 }
@@ -67,8 +67,7 @@ impl Snapshotter {
         metrics: Arc<ServerMetrics>,
     ) -> Self {
         let last = shared.tree().last_zxid();
-        let log =
-            Mutex::new(DurableLogProgress { last, is_awaited: false, is_snapshot_waiting: false, other_waiters: 0 });
+        let log = Mutex::new(DurableLogProgress { last, is_awaited: false, snapshot_end: None, other_waiters: 0 });
         Snapshotter {
             missing: Arc::default(),
             shared,
@@ -135,7 +134,7 @@ impl Snapshotter {
     pub(crate) fn set_durable(&self, last: Zxid) {
         let mut log = lock(&self.log);
         log.last = last;
-        let has_waiters = log.is_snapshot_waiting || log.other_waiters > 0;
+        let has_waiters = log.snapshot_end.is_some() || log.other_waiters > 0;
         drop(log);
         // A notification is a system call even if no thread waits.
         if has_waiters {
@@ -153,9 +152,11 @@ impl Snapshotter {
         self.shared.committed().min(self.durable())
     }
 
-    /// Returns whether a snapshot cannot finish until more of the log is written.
-    pub(super) fn is_waiting_for_log(&self) -> bool {
-        lock(&self.log).is_snapshot_waiting
+    /// Returns the zxid up to which the log must be written before the running snapshot can finish, or `None` if no
+    /// snapshot waits for the log.
+    pub(super) fn awaited_zxid(&self) -> Option<Zxid> {
+        let log = lock(&self.log);
+        log.snapshot_end.filter(|end| *end > log.last)
     }
 
     /// Estimates the least size of the next snapshot in bytes, which is 0 with compression. Takes the tree lock.
@@ -185,9 +186,9 @@ impl Snapshotter {
     fn wait_until_durable(&self, zxid: Zxid) -> bool {
         let waits = |log: &mut DurableLogProgress| log.last < zxid && !log.is_awaited;
         let mut log = lock(&self.log);
-        log.is_snapshot_waiting = true;
+        log.snapshot_end = Some(zxid);
         log = self.log_changed.wait_while(log, waits).unwrap_or_else(PoisonError::into_inner);
-        log.is_snapshot_waiting = false;
+        log.snapshot_end = None;
         log.last >= zxid
     }
 

@@ -22,6 +22,7 @@ use crate::state::tree::{DataTree, SnapshotLineageCheckResult};
 use crate::storage::{
     DirLock, DiscardedHistoryRetention, Error, LogAndSnapshotStore, RollOrSnapshotDecision, SnapshotTrigger,
 };
+use crate::wire::Zxid;
 
 /// Maximum size of a group that the log task writes, in bytes. For a larger one the hand-off to the disk thread is
 /// cheap in comparison, and lets the next group be prepared meanwhile.
@@ -59,6 +60,8 @@ pub(crate) struct DiskWorker {
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// An fsync that takes longer than this logs a warning.
     pub(crate) fsync_warn_threshold: Duration,
+    /// `syncLimit` as a duration. A member whose log stalls for this long drops out of the ensemble.
+    pub(crate) sync_limit: Duration,
     pub(crate) clock: UptimeClock,
     pub(crate) metrics: Arc<ServerMetrics>,
     /// Set before the thread exits to have the server restarted. `None` for a standalone server, which never needs it.
@@ -207,7 +210,7 @@ impl DiskWorker {
     /// Waits until the disk has space for `tasks` and any tasks queued meanwhile. Zab treats the wait like a stalled
     /// disk: it bounds the queue and lets the other members continue without this one.
     fn wait_for_space(&mut self, mut tasks: Vec<DiskTask>) -> Result<Vec<DiskTask>, DiskThreadExit> {
-        let mut is_first_refusal = true;
+        let (started, mut is_first_refusal) = (Instant::now(), true);
         loop {
             // The snapshot thread may free space and finish between `admit` and the sleep.
             let was_busy = self.snapshotter.is_busy();
@@ -220,12 +223,17 @@ impl DiskWorker {
             self.restart_if_deadlocked()?;
             self.maintain()?;
             // Space can be freed only after the running snapshot finishes, and it waits for these log entries. So let
-            // them use the reserve.
-            if self.snapshotter.is_waiting_for_log()
-                && tasks.first().is_some_and(|task| self.space.fits_in_reserve(task.log_bytes()))
+            // them use the reserve, but only if they all fit. Otherwise the snapshot after a restart needs that space.
+            if let Some(zxid) = self.snapshotter.awaited_zxid()
+                && !tasks.is_empty()
             {
-                self.execute(vec![tasks.remove(0)])?;
-                continue;
+                if self.space.fits_in_reserve(log_bytes_through(&tasks, zxid)) {
+                    self.execute(vec![tasks.remove(0)])?;
+                    continue;
+                }
+                if started.elapsed() >= self.sync_limit {
+                    self.restart_to_reset_tree()?;
+                }
             }
             let is_reclaiming = was_busy || self.snapshotter.is_busy();
             std::thread::sleep(if is_reclaiming { RECLAIM_POLL_INTERVAL } else { FULL_DISK_POLL_INTERVAL });
@@ -244,6 +252,23 @@ impl DiskWorker {
                 tracing::warn!(
                     "the disk filled up while syncing with the leader; restarting to apply the transaction log, so \
                      that a snapshot can replace it (no data is lost)"
+                );
+                restarts.store(true, Ordering::Release);
+                Err(DiskThreadExit::RestartRequested)
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// Requests a restart, because the tree is so far ahead of the log that no snapshot can finish. Recovery resets the
+    /// tree to the end of the log, and the leader sends the later transactions again; this member has not acknowledged
+    /// them. Does nothing if purging is off, because a snapshot then frees no space.
+    fn restart_to_reset_tree(&self) -> Result<(), DiskThreadExit> {
+        match &self.restart_requested {
+            Some(restarts) if self.snapshotter.retained_snapshots().is_some() => {
+                tracing::warn!(
+                    "the disk filled up while a snapshot waited for the transaction log; restarting, so that a \
+                     snapshot can replace the log (no data is lost)"
                 );
                 restarts.store(true, Ordering::Release);
                 Err(DiskThreadExit::RestartRequested)
@@ -470,6 +495,16 @@ impl DiskWorker {
     }
 }
 
+/// Returns the number of log bytes of `tasks`, up to and including the first task that reaches `zxid`.
+fn log_bytes_through(tasks: &[DiskTask], zxid: Zxid) -> u64 {
+    let reaches_zxid = |task: &DiskTask| match task {
+        DiskTask::Append(batch) => batch.entries.last().is_some_and(|(last, _)| *last >= zxid),
+        DiskTask::Operation { .. } | DiskTask::Checkpoint(_) => false,
+    };
+    let count = tasks.iter().position(reaches_zxid).map_or(tasks.len(), |index| index + 1);
+    tasks[..count].iter().map(DiskTask::log_bytes).sum()
+}
+
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
@@ -484,7 +519,6 @@ mod tests {
     use crate::server::disk::recover::recover;
     use crate::server::mailbox;
     use crate::storage::SnapshotPolicy;
-    use crate::wire::Zxid;
 
     /// Returns the worker of a new standalone server in `home`. Purging is on.
     fn new_worker(home: &Path, min_free_disk_kb: Option<u64>, events: LoopEventSender) -> DiskWorker {
@@ -510,6 +544,7 @@ mod tests {
             missing: MissingFileCheck::new(&config, Arc::clone(&snapshotter.missing)),
             snapshotter: Arc::new(snapshotter),
             fsync_warn_threshold: Duration::MAX,
+            sync_limit: Duration::ZERO,
             clock: UptimeClock::start(),
             metrics,
             restart_requested: None,
@@ -535,5 +570,34 @@ mod tests {
             assert_eq!(!worker.log_inline(), wakes_thread, "after {logged_kb} KiB");
             assert_eq!(worker.snapshotter.durable(), Zxid(1));
         }
+    }
+
+    /// Regression test: a member's snapshot waited for log entries that did not fit on the disk, and the entries waited
+    /// for the purge that follows the snapshot. The member stayed stuck until an operator restarted it.
+    #[test]
+    fn member_restarts_if_its_snapshot_waits_for_entries_that_do_not_fit() {
+        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+        let mut worker = new_worker(home.path(), None, events);
+        let restart_requested = Arc::new(AtomicBool::new(false));
+        worker.restart_requested = Some(Arc::clone(&restart_requested));
+        // The empty tree is at zxid 0, so this puts the log behind the tree.
+        worker.snapshotter.set_durable(Zxid(-1));
+        worker.snapshotter.start();
+        // About 100 TiB of entries. They share one buffer, which is never read.
+        let payload = Bytes::from(vec![0_u8; 1 << 30]);
+        let sender = queue_batch(&worker, (0..100_000).map(|zxid| (Zxid(zxid), payload.clone())).collect());
+        let (done, finished) = std::sync::mpsc::channel::<()>();
+        let close_queue_if_stuck = move || {
+            let _ = finished.recv_timeout(Duration::from_mins(1));
+            drop(sender);
+        };
+        let watchdog = std::thread::Builder::new().spawn(close_queue_if_stuck).unwrap();
+
+        let exit = worker.run_queued();
+        drop(done);
+        watchdog.join().unwrap();
+        worker.snapshotter.shutdown();
+        assert!(matches!(exit, Err(DiskThreadExit::RestartRequested)));
+        assert!(restart_requested.load(Ordering::Acquire));
     }
 }
