@@ -657,6 +657,35 @@ mod tests {
         server.stop().await;
     }
 
+    /// Regression test: `/zookeeper/config` keeps its last list after an ensemble has gone back to static lists. The
+    /// member report, `conf`, the admin commands and the leader move used that list, even after `zoo.cfg` had changed.
+    #[tokio::test]
+    async fn static_member_reports_its_own_list_instead_of_a_leftover_one() {
+        let directory = tempfile::tempdir().unwrap();
+        // Another test in this process uses the ports of `ensemble`.
+        let own: EnsembleConfig = ensemble(5).to_string().replace(":21888:22888", ":21887:22887").parse().unwrap();
+        let config = ServerConfig {
+            data_dir: directory.path().to_owned(),
+            data_log_dir: directory.path().to_owned(),
+            client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
+            server_id: Some(1),
+            ensemble: Some(own.clone()),
+            init_limit_ticks: Some(10),
+            sync_limit_ticks: Some(5),
+            ..ServerConfig::default()
+        };
+        let server = Server::start(config).await.unwrap();
+        let (context, version, mut tree) = (&server.context, Zxid::new(1, 0), DataTree::new());
+        tree.set_config(EnsembleConfig { version: version.0, ..ensemble(3) }.to_string().as_bytes(), version, 0);
+        context.shared.replace(tree, BTreeMap::new());
+
+        assert_eq!(context.members(), own);
+        let ids = [crate::wire::Id::new("super", "")];
+        let report = crate::server::monitor::report::build(context, &context.shared.tree(), &ids, false);
+        assert_eq!(report.members.len(), 5);
+        server.stop().await;
+    }
+
     /// Returns an ensemble of members 1 to `count`, on loopback addresses that no other test in this process uses.
     fn ensemble(count: u8) -> EnsembleConfig {
         let network = format!("127.{}.0", 1 + std::process::id() % 250);

@@ -85,8 +85,17 @@ impl ServerContext {
 
     /// Returns the current membership from `/zookeeper/config`, falling back to the static configuration.
     pub(super) fn members(&self) -> EnsembleConfig {
-        let stored = stored_membership(&self.shared.tree());
-        stored.or_else(|| self.config.ensemble.clone()).unwrap_or_default()
+        self.members_in(&self.shared.tree())
+    }
+
+    /// Like [`ServerContext::members`], for a caller that already holds the tree's lock.
+    pub(super) fn members_in(&self, tree: &DataTree) -> EnsembleConfig {
+        let listed = self.config.ensemble.as_ref();
+        // The znode keeps its last list after an ensemble has gone back to static lists.
+        let is_in_use = |stored: &EnsembleConfig| {
+            self.config.reconfig_enabled || listed.is_none_or(|listed| listed.version == stored.version)
+        };
+        stored_membership(tree).filter(is_in_use).or_else(|| listed.cloned()).unwrap_or_default()
     }
 
     /// Returns whether a client port that needs no certificate is as reachable as the HTTP port.

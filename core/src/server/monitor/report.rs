@@ -6,7 +6,6 @@ use crate::inspect::activity::{
     ClientDetails, DiskStatus, LearnerLag, MemberClientAddresses, MemberReport, PathActivity, ReportRedactionPolicy,
     TrafficRankings,
 };
-use crate::server::context::stored_membership;
 use crate::server::{ServerContext, ZabRole};
 use crate::state::auth;
 use crate::state::session::password;
@@ -214,7 +213,7 @@ fn member_addresses(context: &ServerContext, tree: &DataTree, ids: &[Id]) -> Vec
     if is_hidden || !context.config.is_distributed() {
         return Vec::new();
     }
-    let ensemble = stored_membership(tree).or_else(|| context.config.ensemble.clone()).unwrap_or_default();
+    let ensemble = context.members_in(tree);
     let own_port = context.address.as_ref().map(|address| address.borrow().port());
     let own_secure_port = context.secure_address.map(|address| address.port());
     MemberClientAddresses::list(&ensemble, context.config.server_id, own_port, own_secure_port)
