@@ -5,6 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 use super::{ConfigDraft, members};
 use crate::server::config::ConfigError;
 use crate::wire::ensemble::{EnsembleConfig, MAX_SERVER_ID};
+use crate::wire::is_wildcard_host;
 
 impl ConfigDraft {
     pub(super) fn take_ensemble(&self, dynamic: Option<EnsembleConfig>) -> Result<Option<EnsembleConfig>, ConfigError> {
@@ -122,7 +123,7 @@ impl ConfigDraft {
         Ok(())
     }
 
-    /// Adds the warnings that ZooKeeper logs for server lists that are valid but inadvisable.
+    /// Adds warnings for server lists that are valid but inadvisable.
     pub(super) fn add_ensemble_warnings(&mut self) {
         let Some(ensemble) = &self.config.ensemble else { return };
         let participants = ensemble.participant_count();
@@ -141,6 +142,15 @@ impl ConfigDraft {
                 "server",
                 "an even number of participants tolerates no more failures than one fewer: an odd \
                 number is better",
+            ));
+        }
+        let has_wildcard =
+            ensemble.members.values().flat_map(|member| &member.addresses).any(|at| is_wildcard_host(&at.host));
+        if has_wildcard && self.config.reconfig_enabled && self.config.is_distributed() {
+            messages.push((
+                "server",
+                "a member's host is a wildcard address, but with reconfigEnabled=true all members adopt one list, so \
+                the others can lose that member's address: write its real host, and set quorumListenOnAllIPs=true",
             ));
         }
         if self.peer_type.is_some() && own.is_some() && own != self.peer_type {

@@ -485,6 +485,18 @@ fn misspelled_server_lines_do_not_start_a_standalone_server() {
     assert!(read_as(1, &format!("dataDir=/d\n{LIMITS}server.1=a:1:2\nserver.2=b:1:2\nold.3=c:1:2")).is_ok());
 }
 
+/// Regression test: with `reconfigEnabled`, the other members adopt the first leader's list. If that leader listed its
+/// own host as a wildcard address, they lost its address, and nothing warned of that.
+#[test]
+fn wildcard_host_causes_a_warning_only_with_reconfig() {
+    for (host, reconfig, warnings) in [("0.0.0.0", true, 1), ("[::]", true, 1), ("0.0.0.0", false, 0), ("a", true, 0)] {
+        let list = format!("server.1={host}:1:2\nserver.2=b:1:2\nserver.3=c:1:2");
+        let config = read_as(1, &format!("dataDir=/d\n{LIMITS}reconfigEnabled={reconfig}\n{list}")).unwrap();
+        let found = config.warnings.iter().filter(|warning| warning.message.contains("quorumListenOnAllIPs=true"));
+        assert_eq!(found.count(), warnings, "{host} {reconfig}");
+    }
+}
+
 /// ZooKeeper accepts these server lists, with the same warnings.
 #[test]
 fn inadvisable_server_lists_cause_warnings() {
