@@ -13,7 +13,7 @@ use futures_util::TryStreamExt;
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
-use menagerie_recipes::master_worker::{TaskStatus, WorkerEvent};
+use menagerie_recipes::master_worker::{MasterEvent, TaskStatus, WorkerEvent};
 
 const WAITING: TaskStatus = TaskStatus::Waiting { attempts: 0, last_error: None };
 
@@ -638,6 +638,26 @@ async fn master_skips_unreadable_znodes() -> TestResult {
     assert_eq!(tasks.list().await?, [(secret.name().to_owned(), WAITING)]);
     cluster.set_permissions(&format!("tasks/{}", secret.name()), "cdrwa").await?;
     assert_eq!(completed(&secret).await?.output, "1");
+    Ok(())
+}
+
+/// Regression test: the master read an unreadable worker znode only once. An ACL change triggers no watch, so that
+/// worker received no tasks even after the ACL was corrected.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn worker_receives_tasks_once_its_znode_is_readable() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let task = cluster.tasks().await?.submit_raw("echo", "").await?;
+    let operator = cluster.service.client().await?;
+    for path in ["workers/w0", "assign/w0"] {
+        operator.create(&cluster.path(path), "", CreateMode::Persistent).await?;
+    }
+    cluster.set_permissions("workers/w0", "cdwa").await?;
+    let mut master = cluster.master("m1").await?;
+    assert_eq!(master.joined(1).await?, ["w0"]);
+    cluster.set_permissions("workers/w0", "cdrwa").await?;
+    assert_eq!(cluster.wait_for_children("assign/w0", 1).await?, [task.name()]);
+    master.request_shutdown();
+    assert_eq!(master.wait_for("the next event", Some).await?, MasterEvent::Deposed, "the worker never left");
     Ok(())
 }
 

@@ -56,6 +56,8 @@ pub(super) struct MasterTaskScheduler<'a> {
     deferred: BTreeSet<SharedTaskName>,
     /// The deferred tasks that were retried last. Their errors have already been logged.
     retried: BTreeSet<SharedTaskName>,
+    /// The workers to read again at every tick, because the last read of their registration was denied.
+    unreadable_workers: BTreeSet<SharedWorkerName>,
     /// Whether the last multi failed because a repair was denied.
     was_repair_denied: bool,
     unhandled: TaskKindsWithoutWorker,
@@ -88,6 +90,7 @@ impl<'a> MasterTaskScheduler<'a> {
             tasks_czxid: None,
             deferred: BTreeSet::new(),
             retried: BTreeSet::new(),
+            unreadable_workers: BTreeSet::new(),
             was_repair_denied: false,
             unhandled: TaskKindsWithoutWorker::default(),
             next_tick: Instant::now() + TICK,
@@ -163,6 +166,7 @@ impl<'a> MasterTaskScheduler<'a> {
                     self.cluster.mark_stale(Arc::clone(task));
                 }
             }
+            self.cluster.stale_workers.extend(self.unreadable_workers.iter().cloned());
             for worker in self.cluster.workers.values_mut() {
                 worker.backoff_until.take_if(|until| *until <= now);
             }
@@ -171,7 +175,8 @@ impl<'a> MasterTaskScheduler<'a> {
 
     async fn wait(&self) {
         let is_backing_off = self.cluster.workers.values().any(|worker| worker.backoff_until.is_some());
-        let needs_tick = is_backing_off || !self.deferred.is_empty() || !self.cluster.ready.is_idle();
+        let has_retries = !self.deferred.is_empty() || !self.unreadable_workers.is_empty();
+        let needs_tick = is_backing_off || has_retries || !self.cluster.ready.is_idle();
         match needs_tick.then_some(self.next_tick).into_iter().chain(self.cluster.next_timer()).min() {
             Some(deadline) => timeout_at(deadline, self.feed.changed()).await.unwrap_or(()),
             None => self.feed.changed().await,
@@ -202,19 +207,29 @@ impl<'a> MasterTaskScheduler<'a> {
 
     async fn read_worker(&mut self, worker: &SharedWorkerName) -> Result<(), Error> {
         let MasterTerm { client, paths, .. } = self.term;
+        let was_unreadable = self.unreadable_workers.remove(worker);
         let registration = match optional(until_answered(|| client.get_data(&paths.worker(worker))).await) {
             Ok(read) => read.map(|(data, stat)| (WorkerRecord::decode(&data), stat)),
             Err(error) if is_session_over(&error) => return Err(error),
             // The worker is alive and keeps its tasks, but its capacity is unknown.
             Err(error) => {
-                warn!(%worker, %error, "cannot read worker znode; assigning no new tasks to it");
+                if !was_unreadable {
+                    warn!(%worker, %error, "cannot read worker znode; assigning no new tasks to it");
+                }
+                self.unreadable_workers.insert(Arc::clone(worker));
                 Some((WorkerRecord { slots: 0, prefetch: 0, kinds: None, is_draining: false }, Stat::default()))
             }
         };
         let registered = registration.as_ref().map(|(_, stat)| stat.czxid);
         let inbox = self.read_inbox(worker, registered).await?;
         let known = self.cluster.workers.get(worker).and_then(|entry| entry.registration.as_ref());
-        if known.map(|(_, stat)| stat.czxid) != registered {
+        // The czxid of an unreadable registration is unknown, so it cannot show that the worker was replaced.
+        let has_changed = if was_unreadable || self.unreadable_workers.contains(worker) {
+            known.is_some() != registered.is_some()
+        } else {
+            known.map(|(_, stat)| stat.czxid) != registered
+        };
+        if has_changed {
             if known.is_some() {
                 let orphans =
                     inbox.iter().flat_map(BTreeMap::values).filter(|held| **held != TaskAssignmentState::Live).count();
