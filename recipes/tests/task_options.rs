@@ -15,7 +15,7 @@ use futures_util::{StreamExt, TryStreamExt};
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::master_worker::{Master, TaskKind, TaskStatus, Worker, WorkerEvent};
+use menagerie_recipes::master_worker::{Master, TaskContext, TaskKind, TaskStatus, Worker, WorkerEvent};
 use menagerie_recipes::{Error, HandlerError};
 use serde::{Deserialize, Serialize};
 use tokio::sync::{Semaphore, mpsc};
@@ -381,6 +381,39 @@ async fn status_stream_reports_coalesced_progress() -> TestResult {
     // Another client can collect the result, and then it is gone.
     assert_eq!(cluster.tasks().await?.attach_raw(handle.name()).await?.result().await?, "9");
     assert!(matches!(soon("the wait fails", handle.result()).await?, Err(Error::TaskNotFound { .. })));
+    Ok(())
+}
+
+/// Regression test: a worker filled each multi in the order of the task names. If enough older tasks kept reporting
+/// progress, their reports filled every multi, and the outcome of a newer task was not stored.
+#[tokio::test]
+async fn outcome_is_stored_ahead_of_progress_reports() -> TestResult {
+    const TASKS_PER_MULTI: usize = 256;
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, _master) = (cluster.tasks().await?, cluster.master("m1").await?);
+    let older = tasks.submit_all_raw("hang", [""; TASKS_PER_MULTI]).await?;
+    let running: Arc<Mutex<Vec<TaskContext>>> = Arc::default();
+    let contexts = Arc::clone(&running);
+    let configure = move |worker: Worker| {
+        // The runtime has one thread, so the worker finds these reports and this outcome at the same time.
+        worker.name("w1").concurrency(TASKS_PER_MULTI + 1).handle_raw("report", async move |input, _| {
+            for context in &*lock_ignoring_poison(&contexts) {
+                context.progress(0.5);
+            }
+            Ok(input)
+        })
+    };
+    let mut worker = cluster.worker_with(configure).await?;
+    for _ in 0..TASKS_PER_MULTI {
+        let context = worker.started().await?;
+        lock_ignoring_poison(&running).push(context);
+    }
+    let newer = tasks.submit_raw("report", "").await?;
+    assert_eq!(worker.committed().await?, newer.name());
+    let (observer, oldest) = (cluster.service.client().await?, older.name(0).ok_or("the submit failed")?);
+    let (_, progress) = observer.get_data(&cluster.path(&format!("assign/w1/{oldest}"))).await?;
+    let (_, outcome) = observer.get_data(&cluster.path(&format!("tasks/{}/status", newer.name()))).await?;
+    assert_eq!(outcome.czxid, progress.mzxid, "the outcome was not in the first multi");
     Ok(())
 }
 

@@ -398,12 +398,15 @@ impl<'a> AssignmentInbox<'a> {
             prefix.push(MasterWorkerMultiOp::Set(paths.worker(&self.worker.name), record.encode(), Version::Any));
         }
         let writable = self.entries.iter().filter(|(task, _)| !self.deferred.contains(*task));
-        let pending: Vec<_> = writable.filter_map(|(task, entry)| Some((task, entry.pending_ops()?))).collect();
+        let mut pending: Vec<_> =
+            writable.filter_map(|(task, entry)| Some((task, entry, entry.pending_ops()?))).collect();
         if pending.is_empty() && prefix.is_empty() {
             return Ok(false);
         }
-        let batch = self.writer.fit(pending.iter().map(|(_, ops)| *ops));
-        let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, _)| (*task).clone()).collect();
+        // Progress goes last. It is reported again and again, so it could otherwise fill every multi.
+        pending.sort_by_key(|(_, entry, _)| matches!(entry.phase, TaskAssignmentPhase::Active(_)));
+        let batch = self.writer.fit(pending.iter().map(|(_, _, ops)| *ops));
+        let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, ..)| (*task).clone()).collect();
         match self.writer.commit(client, &prefix, &batch).await? {
             TaskBatchOutcome::Committed(_) => {
                 self.advertised = Some(wanted);
