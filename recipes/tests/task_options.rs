@@ -558,17 +558,23 @@ async fn two_workers_with_default_names_both_register() -> TestResult {
     cluster.wait_for_children("workers", 2).await.map(drop)
 }
 
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 async fn timed_out_blocking_handler_keeps_its_slot_until_it_returns() -> TestResult {
+    const TIMEOUT: Duration = Duration::from_secs(10);
     let cluster = MasterWorkerFixture::start().await?;
     let (release, released) = std::sync::mpsc::channel::<()>();
-    let released = Mutex::new(released);
-    let block = move |input, _| lock_ignoring_poison(&released).recv().map(|()| input).map_err(HandlerError::from);
+    let (released, (started, mut starting)) = (Mutex::new(released), mpsc::unbounded_channel());
+    let block = move |input, _| {
+        started.send(()).map_err(HandlerError::from)?;
+        lock_ignoring_poison(&released).recv().map(|()| input).map_err(HandlerError::from)
+    };
     let _master = cluster.master("m1").await?;
     let _worker = cluster.worker_with(|worker| worker.name("w1").handle_raw_blocking("block", block)).await?;
     let tasks = cluster.tasks().await?;
-    let blocked = tasks.submit_raw("block", "").timeout(SHORT).max_attempts(1).await?;
-    assert_eq!(failure(&blocked).await?.1, "the handler timed out after 1ms");
+    let blocked = tasks.submit_raw("block", "").timeout(TIMEOUT).max_attempts(1).await?;
+    soon("the handler starts", starting.recv()).await?.ok_or("the worker has stopped")?;
+    skip_time(TIMEOUT).await?;
+    assert_eq!(failure(&blocked).await?.1, "the handler timed out after 10s");
     let (record, _) = cluster.service.client().await?.get_data(&cluster.path("workers/w1")).await?;
     assert!(record.starts_with(b"slots=0 "), "{record:?}");
     let next = tasks.submit_raw("echo", "").await?;

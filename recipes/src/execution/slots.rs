@@ -58,7 +58,8 @@ impl TaskHandlerPermit {
     /// Runs `handler` on tokio's blocking pool, in the current span.
     ///
     /// # Cancel safety
-    /// A thread cannot be stopped. If the future is dropped, the slot counts as abandoned until `handler` returns.
+    /// A thread cannot be stopped. If the future is dropped, the slot counts as abandoned until `handler` returns. A
+    /// handler that is still waiting for a thread does not start.
     pub(crate) async fn run_blocking<T: Send + 'static>(
         self,
         handler: impl FnOnce() -> Result<T, HandlerError> + Send + 'static,
@@ -66,7 +67,10 @@ impl TaskHandlerPermit {
         let (slot, span) = (Arc::new(self), Span::current());
         let mut guard = AbandonHandlerSlotOnDrop(Some(Arc::clone(&slot)));
         let joined = tokio::task::spawn_blocking(move || {
-            let _slot = slot;
+            // This closure owns `slot`, so the slot stays occupied until `handler` returns.
+            if slot.is_abandoned.load(Ordering::Relaxed) {
+                return Err(HandlerError::from("the attempt ended before a thread was free"));
+            }
             span.in_scope(handler)
         })
         .await;
@@ -95,5 +99,33 @@ impl Drop for AbandonHandlerSlotOnDrop {
             slot.is_abandoned.store(true, Ordering::Relaxed);
             slot.abandoned.send_modify(|count| *count += 1);
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::sync::mpsc;
+
+    use super::*;
+
+    /// Regression test: a blocking handler that was waiting for a thread of the pool still started after its attempt
+    /// had been cancelled, handed back or timed out.
+    #[test]
+    fn blocking_handler_does_not_start_after_its_attempt_has_ended() {
+        let runtime = tokio::runtime::Builder::new_current_thread().max_blocking_threads(1).build().unwrap();
+        let limiter = TaskHandlerLimiter::new(2);
+        let ((release, released), (start, started)) = (mpsc::channel::<()>(), mpsc::channel::<()>());
+        runtime.block_on(async {
+            let occupy_thread = move || released.recv().map_err(HandlerError::from);
+            let mut first = Box::pin(limiter.acquire().await.run_blocking(occupy_thread));
+            assert!(first.as_mut().now_or_never().is_none());
+            let second = limiter.acquire().await.run_blocking(move || start.send(()).map_err(HandlerError::from));
+            // This queues the second handler, and then drops its future.
+            assert!(second.now_or_never().is_none());
+            release.send(()).unwrap();
+            first.await.unwrap();
+        });
+        assert!(started.recv().is_err(), "the second handler started");
     }
 }

@@ -159,6 +159,9 @@ impl Worker {
     /// A thread cannot be stopped. After a timeout or a cancellation the attempt ends at once, but the handler keeps
     /// its slot until it returns, and the worker accepts fewer tasks until then. The runtime's shutdown also waits for
     /// it. A handler that takes long should therefore check [`TaskContext::is_cancelled`].
+    ///
+    /// If the pool has no free thread, the wait counts towards the task's timeout. A handler does not start once its
+    /// attempt has ended.
     #[cfg(feature = "json")]
     pub fn handle_blocking<T, F>(self, handler: F) -> Self
     where
