@@ -136,6 +136,16 @@ async fn every_form_of_failed_cd_disables_relative_paths() {
     }
 }
 
+/// Regression test: in a script, `cd /jobs/$ID` with an unset variable changed to `/jobs`, which a following
+/// `deleteall .` deleted.
+#[tokio::test(flavor = "multi_thread")]
+async fn scripts_cannot_cd_to_a_path_with_a_trailing_slash() {
+    let server = Server::start().await.unwrap();
+    let output = run_with_input(cli(&server.connect_string()), b"create /jobs\ncd /jobs/\ndeleteall .\ncd /\nls\n");
+    assert_eq!(output.stdout, b"Created /jobs\n[jobs, zookeeper]\n", "{output:?}");
+    assert_eq!(output.status.code(), Some(2));
+}
+
 /// Regression test: after a failed `connect`, the rest of a script wrote to the previous ensemble.
 #[tokio::test(flavor = "multi_thread")]
 async fn failed_connect_closes_the_session_of_a_script() {

@@ -175,9 +175,9 @@ impl Shell {
             parsed = self.redo(number, out)?;
         }
         // At the prompt, a trailing slash comes from tab completion. In a script, it may come from an unset variable,
-        // as in `deleteall /jobs/$ID`.
+        // as in `deleteall /jobs/$ID`, or in `cd /jobs/$ID` before `deleteall .`.
         if let Some(path) = &parsed.trimmed_path
-            && parsed.command.may_write()
+            && (parsed.command.may_write() || matches!(parsed.command, ShellCommand::Cd { .. }))
             && self.mode != ShellOutputDestination::Interactive
         {
             return Err(ShellError::usage(format_args!(
