@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fs;
-use std::os::unix::fs::MetadataExt;
+use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
@@ -221,6 +221,24 @@ fn replay_without_logs_suggests_the_option() {
     let (_, snapshots) = separate_directories(home.path());
     let output = menagerie().args(["snapshot", "verify", "--replay"]).arg(&snapshots).output().unwrap();
     assert!(stderr(&output).contains("--logs"), "{output:?}");
+}
+
+/// Regression test: root switched to the owner of `--output` before it read the log, so `sudo` could not repair the
+/// server's log into a user's home directory.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
+fn fix_checksums_reads_a_log_that_the_owner_of_the_output_cannot_read() {
+    let (data, home) = (offline_files::prepare(), tempfile::tempdir().unwrap());
+    if !rustix::process::geteuid().is_root() || chown(home.path(), Some(65534), Some(65534)).is_err() {
+        eprintln!("skipped: only root can give a directory to another user");
+        return;
+    }
+    fs::set_permissions(data.path(), fs::Permissions::from_mode(0o700)).unwrap();
+    let mut command = menagerie();
+    command.args(["log", "fix-checksums", "--output"]).arg(home.path()).arg(data.path().join("torn/log.4d"));
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    assert_eq!(home.path().join("log.4d").metadata().unwrap().uid(), 65534);
 }
 
 /// Regression test: `fix-checksums` silently left out a last record that it could not read.

@@ -3,8 +3,12 @@
 use std::io::Write;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver};
+use std::thread::{self, JoinHandle};
 
-use menagerie_core::storage::{Disk, Error, LogFileEndState, LogReader, RealDisk, TxnLog, TxnLogOptions, log_files};
+use menagerie_core::storage::{
+    Disk, Error, LogFileEndState, LogFileTxn, LogReader, RealDisk, TxnLog, TxnLogOptions, log_files,
+};
 
 use super::options::FixChecksumsOptions;
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_text};
@@ -12,10 +16,21 @@ use crate::owner::{self, DirectoryOwner};
 
 /// The copy is flushed and fsynced after this many bytes.
 const BATCH_BYTES: u64 = 4 << 20;
+/// The maximum number of records that have been read but not yet copied.
+const MAX_QUEUED_RECORDS: usize = 16;
 
 /// Writes the copy and prints every transaction whose checksum was wrong.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptions) -> OfflineToolResult {
     let (disk, dir) = (Arc::new(RealDisk), &options.output);
+    let mut reader = LogReader::open(&tool.disk, &options.file, options.limits.max_buffer)?;
+    // The owner of `dir` may have no access to the log, and the reader opens it again at its end. So read on another
+    // thread, which keeps the current user.
+    let (sender, entries) = mpsc::sync_channel(MAX_QUEUED_RECORDS);
+    let reading = thread::Builder::new().name("log-reader".to_owned()).spawn(move || -> Result<LogReader, Error> {
+        while reader.next_unchecked()?.is_some_and(|entry| sender.send(entry).is_ok()) {}
+        Ok(reader)
+    });
+    let reading = reading.map_err(|source| Error::Io { action: "read", path: options.file.clone(), source })?;
     owner::switch_to(DirectoryOwner::of(dir))?;
     disk.create_dir_all(dir).map_err(|source| Error::Io { action: "create", path: dir.clone(), source })?;
     if let Some((_, path)) = log_files(disk.as_ref(), dir)?.pop() {
@@ -26,10 +41,9 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptio
         )));
     }
     tool.start_progress(&options.file);
-    let mut reader = LogReader::open(&tool.disk, &options.file, options.limits.max_buffer)?;
     let log = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: options.limits.max_buffer };
     let mut copy = TxnLog::open(disk.clone(), dir, log);
-    match write(tool, &mut reader, &mut copy) {
+    match write(tool, entries, reading, &mut copy) {
         Ok((txns, fixed)) => {
             tool.progress.finish_and_clear();
             report(tool.out, dir, txns, fixed)?;
@@ -45,14 +59,15 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptio
     }
 }
 
-/// Copies all records. Returns the number of transactions, and how many of them had a wrong checksum.
+/// Copies the `entries` that `reading` sends. Returns the number of transactions, and how many had a wrong checksum.
 fn write(
     tool: &mut OfflineToolContext<'_>,
-    reader: &mut LogReader,
+    entries: Receiver<(LogFileTxn, bool)>,
+    reading: JoinHandle<Result<LogReader, Error>>,
     copy: &mut TxnLog,
 ) -> Result<(u64, u64), OfflineToolError> {
     let (mut txns, mut fixed, mut synced) = (0, 0, 0);
-    while let Some((entry, is_checksum_valid)) = reader.next_unchecked()? {
+    for (entry, is_checksum_valid) in entries {
         let record = entry.decode()?;
         if !is_checksum_valid {
             writeln!(tool.out, "fixed at byte {}: {}", entry.offset, txn_text::line(&record, render::DATA_SHOWN))?;
@@ -65,6 +80,7 @@ fn write(
             synced = entry.offset;
         }
     }
+    let reader = reading.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
     copy.sync()?;
     if let Some(LogFileEndState::Torn { offset, reason }) = reader.end() {
         writeln!(tool.out, "not copied: the record at byte {offset}, which ends the log ({reason})")?;
