@@ -32,8 +32,10 @@ pub(crate) struct EnsemblePoller {
     uses_tls: bool,
     /// The named servers, followed by the discovered ones.
     endpoints: Vec<PolledServer>,
-    /// The latest list of members that a server gave.
+    /// The list of members from the most up-to-date server, in the latest poll in which any server gave one.
     membership: Vec<MemberClientAddresses>,
+    /// Whether the server that gave `membership` has a quorum, and its zxid. `None` until the current poll gets a list.
+    membership_rank: Option<(bool, Option<i64>)>,
     /// The time at which the members' load history is fetched next. `None` if no history is wanted.
     history_due: Option<Instant>,
     /// The disagreements between members that a second query, over new sessions, has confirmed.
@@ -73,6 +75,7 @@ impl EnsemblePoller {
             uses_tls,
             endpoints,
             membership: Vec::new(),
+            membership_rank: None,
             history_due: None,
             confirmed: Vec::new(),
         })
@@ -101,6 +104,7 @@ impl EnsemblePoller {
         if with_history {
             self.history_due = Some(Instant::now() + HISTORY_INTERVAL);
         }
+        self.membership_rank = None;
         self.query_from(0, limit, with_history).await;
         let known = self.apply_membership();
         self.query_from(known, limit, self.history_due.is_some()).await;
@@ -150,11 +154,19 @@ impl EnsemblePoller {
                 Some(report) => report.history.clone_from(&endpoint.history),
                 None => {}
             }
-            endpoint.status = Some(status);
-            if !members.is_empty() {
-                self.membership = members;
-                self.membership.truncate(MAX_MEMBERS);
-            }
+            self.update_membership(&status, members);
+            self.endpoints[index].status = Some(status);
+        }
+    }
+
+    /// Adopts the `members` that `source` lists, unless a more up-to-date server has given a list in this poll. A
+    /// member that lags may not have applied a reconfig yet.
+    fn update_membership(&mut self, source: &MemberStatus, members: Vec<MemberClientAddresses>) {
+        let zxid = source.zxid.as_deref().and_then(|zxid| i64::from_str_radix(zxid.strip_prefix("0x")?, 16).ok());
+        let rank = Some((source.has_quorum(), zxid));
+        if !members.is_empty() && rank >= self.membership_rank {
+            (self.membership, self.membership_rank) = (members, rank);
+            self.membership.truncate(MAX_MEMBERS);
         }
     }
 
@@ -339,6 +351,21 @@ fn summarized(summary: SrvrSummary) -> MemberStatus {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
+
+    /// Regression test: the last reply's member list was used, so a member that had not yet applied a reconfig hid the
+    /// new member.
+    #[tokio::test]
+    async fn member_list_comes_from_the_most_up_to_date_server() {
+        let mut poller = EnsemblePoller::new(Client::builder().hosts("127.0.0.1:1").seed(1)).unwrap();
+        for (role, zxid, listed, expected) in
+            [("follower", 0x9, 3, 3), ("leader", 0x10, 4, 4), ("follower", 0xf, 3, 4), ("read-only", 0x11, 3, 4)]
+        {
+            let report = MemberReport { role: role.to_owned(), zxid, ..MemberReport::default() };
+            let members = vec![MemberClientAddresses::default(); listed];
+            poller.update_membership(&MemberStatus::from_report(report), members);
+            assert_eq!(poller.membership.len(), expected, "{role} at {zxid:#x}");
+        }
+    }
 
     /// Regression test: a member may list its own host as `0.0.0.0`. Its list then replaced the address that another
     /// member had given for it, so the local host was queried in its place.
