@@ -324,6 +324,8 @@ impl RequestPipelineHost for ConnectionPipelineHost {
 
     fn on_expensive_read(&mut self, cost: usize) {
         self.context.shared.load().record_read(self.session, cost, self.now_ms);
+        // While the gate is free, a backlog of these reads is served without reading the socket, so pings go unseen.
+        self.context.registry.record_activity(&self.handle, self.now_ms);
     }
 
     fn may_dispatch_reads(&self) -> bool {

@@ -285,6 +285,21 @@ async fn expensive_read_waits_at_the_gate_while_pings_and_other_clients_are_serv
     second.abort();
 }
 
+/// Regression test: the socket is not read between pipelined expensive reads that find the gate free. A backlog of such
+/// reads with small replies therefore let the session expire while its client was being served.
+#[tokio::test]
+async fn serving_an_expensive_read_counts_as_a_heartbeat() {
+    let (mut connection, handle, _events) = default_connection();
+    let context = Arc::clone(&connection.host.context);
+    handle.session.store(1, Ordering::Relaxed);
+    connection.host.input.extend_from_slice(&expensive_read(1));
+    connection.iterate(None);
+    connection.host.scheduler.ready(&context).await;
+    connection.iterate(None);
+    assert_eq!(output_xids(&mut connection), [1]);
+    assert_eq!(context.registry.take_touched_sessions().len(), 1);
+}
+
 #[tokio::test]
 async fn client_that_stops_reading_leaves_the_gate() {
     let (context, _events) = context(&ThrottleConfig::default());
