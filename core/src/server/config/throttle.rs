@@ -56,7 +56,8 @@ pub struct NewSessionThrottleConfig {
     pub drop_decrease: f64,
     /// `decrease_ratio`: the fraction of used tokens at or below which the drop probability decreases.
     pub decrease_ratio: f64,
-    /// `weight_enabled`: a session costs its weight rather than one token.
+    /// `weight_enabled`: a session costs its weight rather than one token. `tokens` and `fill_count` are then
+    /// multiplied by `global_session_weight`.
     pub weight_enabled: bool,
     /// `global_session_weight`: the token cost of creating a session.
     pub global_session_weight: u32,

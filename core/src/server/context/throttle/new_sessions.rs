@@ -33,7 +33,12 @@ struct NewSessionTokenBucket {
 
 impl NewSessionThrottle {
     /// Creates a throttle with a full bucket.
-    pub(crate) fn new(config: NewSessionThrottleConfig) -> Self {
+    pub(crate) fn new(mut config: NewSessionThrottleConfig) -> Self {
+        if config.weight_enabled {
+            // As in ZooKeeper, the configured size and refill count global sessions.
+            config.tokens = config.tokens.map(|tokens| tokens.saturating_mul(config.global_session_weight));
+            config.fill_count = config.fill_count.saturating_mul(config.global_session_weight);
+        }
         let tokens = config.tokens.map_or(0, u64::from);
         let state = NewSessionTokenBucket { tokens, last_refill_ms: 0, drop_probability: 0.0, last_adjusted_ms: 0 };
         NewSessionThrottle { config, state: Mutex::new(state) }
@@ -135,11 +140,21 @@ mod tests {
 
     #[test]
     fn sessions_cost_their_configured_weight() {
-        let config = NewSessionThrottleConfig { tokens: Some(6), weight_enabled: true, ..Default::default() };
+        let config = NewSessionThrottleConfig { tokens: Some(2), weight_enabled: true, ..Default::default() };
         let bucket = NewSessionThrottle::new(config);
         assert!(bucket.admit(ConnectRequestKind::Open, 0, 0.5) && bucket.admit(ConnectRequestKind::Renew, 0, 0.5));
         assert!(!bucket.admit(ConnectRequestKind::Renew, 0, 0.5), "one token is left");
         assert!(bucket.admit(ConnectRequestKind::OpenLocal, 0, 0.5));
+    }
+
+    /// Regression test: with weights, the bucket's size and refill counted single tokens, whereas ZooKeeper counts
+    /// global sessions. The server admitted a third of the configured rate, and no session with fewer than 3 tokens.
+    #[test]
+    fn weighted_bucket_is_sized_in_global_sessions() {
+        let config = NewSessionThrottleConfig { tokens: Some(2), weight_enabled: true, ..Default::default() };
+        let bucket = NewSessionThrottle::new(config);
+        assert_eq!((admitted(&bucket, 9, 0), bucket.deficit()), (2, 6));
+        assert_eq!(admitted(&bucket, 9, 1), 1);
     }
 
     #[test]
