@@ -1,5 +1,6 @@
 //! Tests the console's access control with raw HTTP requests. These tests need no browser.
 
+use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, Perms, digest_id};
 
 use super::fixture::{CONTENDER_PREFIX, ConsoleTestServer, create_with_parents, owned_by_ann};
@@ -107,6 +108,32 @@ async fn write_requires_login_csrf_token_and_same_origin() {
     assert_response(&console.send("GET", "sessions", SAME_ORIGIN, ""), "200", "Sessions <small>1<");
     assert_response(&console.send("POST", "logout", &ann, &token), "303", "Max-Age=0");
     assert_response(&create(&ann, &token), "403", "Log in first");
+    console.server.stop().await;
+}
+
+/// Regression test: a form carried only the version, which starts at 0 again in a recreated znode. The console then
+/// changed or deleted a znode that the user had never seen.
+#[tokio::test(flavor = "multi_thread")]
+async fn form_is_refused_if_its_znode_was_recreated() {
+    let console = ConsoleTestServer::start("console.writable=true").await;
+    let client = console.client().await;
+    let (ann, _) = log_in(&console, ANN_LOGIN);
+    let hidden_fields = |html: &str| {
+        let fields = html.split("type=\"hidden\" name=\"").skip(1).map(|rest| rest.split_once("\">").unwrap().0);
+        fields.map(|field| field.replace("\" value=\"", "=").replace('+', "%2B") + "&").collect::<String>()
+    };
+    for page in ["edit", "acl", "delete"] {
+        let open = || console.send("GET", &format!("{page}?path=/{page}"), &ann, "");
+        let submit = |html: &str| console.send("POST", page, &ann, &(hidden_fields(html) + "acl=world:anyone:r"));
+        let path = create_with_parents(&client, &format!("/{page}"), "old", CreateMode::Persistent).await;
+        let stale = open();
+        client.delete(&path, Version::Any).await.unwrap();
+        create_with_parents(&client, &path, "new", CreateMode::Persistent).await;
+        let rejected = submit(&stale);
+        assert_response(&rejected, "409", "the znode was modified");
+        assert_response(&submit(&rejected), "409", "the znode was modified");
+        assert_response(&submit(&open()), "303", "");
+    }
     console.server.stop().await;
 }
 

@@ -68,6 +68,7 @@ pub(super) fn change(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
             (hidden("token", csrf_token(request)))
             (hidden("path", path))
             (hidden("version", submitted(request, "version").unwrap_or(&version.to_string())))
+            (hidden("czxid", submitted(request, "czxid").unwrap_or(&stat.czxid.0.to_string())))
             (fields)
             div.buttons {
                 button class=(if request.page == "delete" { "danger" } else { "primary" }) { (verb) }
