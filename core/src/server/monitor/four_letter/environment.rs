@@ -93,7 +93,28 @@ fn architecture() -> &'static str {
     }
 }
 
+/// Returns the total size in bytes of the files in `directory` and its subdirectories. Does not follow links in it.
 pub(crate) fn directory_size(directory: &Path) -> u64 {
     let Ok(entries) = fs::read_dir(directory) else { return 0 };
-    entries.filter_map(|entry| entry.ok()?.metadata().ok()).map(|metadata| metadata.len()).sum()
+    let size = |entry: fs::DirEntry| {
+        let metadata = entry.metadata().ok()?;
+        Some(if metadata.is_dir() { directory_size(&entry.path()) } else { metadata.len() })
+    };
+    entries.flatten().filter_map(size).sum()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: `dirs` and `conf` left out the files in subdirectories, such as the data from before a restore.
+    #[test]
+    fn directory_size_includes_subdirectories() {
+        let directory = tempfile::tempdir().unwrap();
+        let inner = directory.path().join("before-restore.1");
+        fs::create_dir(&inner).unwrap();
+        fs::write(inner.join("snapshot.1"), [0; 3]).unwrap();
+        fs::write(directory.path().join("snapshot.2"), [0; 4]).unwrap();
+        assert_eq!(directory_size(directory.path()), 7);
+    }
 }
