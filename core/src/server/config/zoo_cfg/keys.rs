@@ -371,9 +371,9 @@ const THROTTLE_KEYS: &[(&str, ConfigKeySetter)] = &[
     ("connection_throttle_renew_session_weight", |d, v| put(&mut d.config.throttle.new_sessions.renew_session_weight, v.int(1, MAX_INT))),
 ];
 
-/// Parses a size in bytes, where -1 disables the threshold.
+/// Parses a size in bytes, where zero or less disables the threshold.
 fn threshold(value: RawConfigValue<'_>) -> Result<Option<usize>, InvalidConfigValue> {
-    Ok(value.int_or_default(0)?.map(|bytes| bytes as usize))
+    Ok(optional_limit(value)?.map(|bytes| bytes as usize))
 }
 
 /// Parses a ratio or probability from 0 to 1.

@@ -378,6 +378,16 @@ fn value_matching_existing_behaviour_causes_no_warning() {
     }
 }
 
+/// Regression test: `largeRequestThreshold=0` made every request large, and -2 stopped the server. In ZooKeeper, both
+/// turn the limit off.
+#[test]
+fn large_request_threshold_of_zero_or_less_is_off() {
+    for (value, expected) in [(1, Some(1)), (0, None), (-1, None), (-2, None)] {
+        let config = read_text(&format!("dataDir=/d\nlargeRequestThreshold={value}")).unwrap();
+        assert_eq!(config.throttle.large_threshold, expected, "{value}");
+    }
+}
+
 const JAAS: &str =
     "Server { org.apache.zookeeper.server.auth.DigestLoginModule required\n user_super=\"s\"\n user_bob=\"b\"; };";
 const SASL: &str = "authProvider.1=org.apache.zookeeper.server.auth.SASLAuthenticationProvider";
