@@ -690,6 +690,8 @@ impl ZabPeer {
         if served {
             self.core.emit(ZabOutput::RoleChanged(ZabRole::Looking));
         }
+        // A leader retains log entries for its learners, and nothing else would end that retention.
+        self.core.log.keep_after(None);
         self.state = ZabRoleState::Looking;
         Some(served)
     }

@@ -112,3 +112,20 @@ fn transfer_to_a_silent_follower_does_not_stop_writes() {
         (Err(LeadershipTransferError::NoSuccessor), Err(LeadershipTransferError::NoSuccessor))
     );
 }
+
+/// Regression test: a former leader kept retaining log entries for its learners. Its window then ignored
+/// `commitLogCount` and grew to the byte limit.
+#[test]
+fn former_leader_trims_its_log_window() {
+    let (mut net, former) = established_ensemble(3, 1);
+    net.deliver(former, ZabInput::TransferLeadership { to: None });
+    net.settle();
+    let leader = net.leader().unwrap();
+    assert_ne!(leader, former);
+    for _ in 0..200 {
+        assert!(net.propose(leader, b"more"));
+        net.settle();
+    }
+    let base = |id: ServerId| net.members[&id].peer.log().base();
+    assert_eq!(base(former), base(leader));
+}
