@@ -30,6 +30,9 @@ use crate::wire::quorum::{ServerState, VoteNotification};
 const NO_CANDIDATE: i64 = i64::MIN;
 /// How long a server that votes only in the pending configuration stays a candidate, in multiples of `finalize_ms`.
 const CANDIDACY_TIMEOUT_FACTOR: u64 = 10;
+/// The longest interval between a non-voter's notifications, in milliseconds. Voters only reply to a non-voter, so it
+/// may not learn of a new leader before its next notification.
+const MAX_NON_VOTER_RESEND_MS: u64 = 1_000;
 /// The maximum number of peers whose last reply is remembered. Also bounds the set of unreachable non-voters.
 const MAX_TRACKED_PEERS: usize = 256;
 
@@ -352,6 +355,9 @@ impl FastLeaderElection {
         }
         if now_ms >= self.send_at_ms {
             self.resend_interval_ms = (self.resend_interval_ms * 2).min(self.max_resend_ms);
+            if !self.is_voter {
+                self.resend_interval_ms = self.resend_interval_ms.min(MAX_NON_VOTER_RESEND_MS).max(self.min_resend_ms);
+            }
             self.broadcast(now_ms, out);
         }
     }

@@ -220,6 +220,20 @@ fn vote_is_resent_with_exponential_backoff() {
     assert_eq!(times, [200, 600, 1400, 3000, 6200]);
 }
 
+/// Regression test: voters only reply to an observer, and its backoff grew to a minute. After a long outage, it stayed
+/// out of service for up to that long although the voters had a leader.
+#[test]
+fn observer_asks_for_the_leader_at_least_once_per_second() {
+    let mut four = looking(4);
+    for _ in 0..20 {
+        let now_ms = four.election.due_ms();
+        four.take_sent();
+        four.election.tick(now_ms, &mut four.out);
+        assert_eq!(four.take_sent().len(), 3);
+        assert!(four.election.due_ms() <= now_ms + 1_000, "at {now_ms} ms");
+    }
+}
+
 #[test]
 fn a_server_without_weight_is_never_elected() {
     let grouped = VOTERS.to_owned() + "group.1=1:2:3\nweight.3=0";
