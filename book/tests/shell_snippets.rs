@@ -9,7 +9,7 @@ use std::fs;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use menagerie::shell::{PasswordLoginOptions, Shell, ShellFlow, ShellOptions, ShellOutputDestination};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellControlFlow, ShellOptions, ShellOutputDestination};
 use menagerie_book::Result;
 use menagerie_core::client::SessionState;
 use menagerie_core::embedded::Server;
@@ -182,8 +182,8 @@ impl TestShell {
         let outcome = self.shell.run_line(command, &mut out).await;
         let mut text = String::from_utf8_lossy(&out).into_owned();
         match outcome {
-            Ok(ShellFlow::Continue) => {}
-            Ok(ShellFlow::Quit) => self.shell.close().await,
+            Ok(ShellControlFlow::Continue) => {}
+            Ok(ShellControlFlow::Quit) => self.shell.close().await,
             Err(failure) => text = format!("{text}error: {failure}"),
         }
         text.lines().filter(|line| !line.is_empty()).map(str::to_owned).collect()

@@ -3,7 +3,7 @@
 use std::path::Path;
 
 use menagerie_integration::tidy::cycles;
-use menagerie_integration::tidy::layers::{LayerRules, SourceFile};
+use menagerie_integration::tidy::layers::{ModuleImportRules, SourceFile};
 use menagerie_integration::{TestResult, workspace};
 
 /// For each crate: its name, its source directory, and the first header cell of its table in `ARCHITECTURE.md`.
@@ -27,7 +27,7 @@ fn sources(source_dir: &str) -> TestResult<Vec<SourceFile>> {
 fn imports_follow_the_layer_rules() -> TestResult {
     let document = workspace::read("ARCHITECTURE.md")?;
     for (name, source_dir, header) in CRATES {
-        let rules = LayerRules::parse(&document, header).map_err(|errors| errors.join("\n"))?;
+        let rules = ModuleImportRules::parse(&document, header).map_err(|errors| errors.join("\n"))?;
         let violations = rules.violations(name, &sources(source_dir)?);
         assert!(violations.is_empty(), "{}", violations.join("\n"));
     }

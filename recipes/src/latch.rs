@@ -35,7 +35,7 @@ use crate::reliable_write::exactly_once::RECEIPT_PREFIX;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeLimiter;
+use crate::session::timeout::RecipeWaitTimeout;
 
 /// A countdown latch that any process can decrement or wait for.
 ///
@@ -228,7 +228,7 @@ impl IntoFuture for LatchWaitBuilder {
     fn into_future(self) -> Self::IntoFuture {
         let LatchWaitBuilder { latch, timeout } = self;
         let span = debug_span!("latch.wait", path = latch.path);
-        let wait_timeout = WaitTimeLimiter::new("latch", latch.client.as_ref(), &latch.path, timeout);
+        let wait_timeout = RecipeWaitTimeout::new("latch", latch.client.as_ref(), &latch.path, timeout);
         Box::pin(async move { wait_timeout.apply(latch.wait_for_zero()).await }.instrument(span))
     }
 }

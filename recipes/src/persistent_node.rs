@@ -39,10 +39,10 @@ use crate::common::error::Error;
 use crate::common::retry::Backoff;
 use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
 use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeLimiter;
+use crate::session::timeout::RecipeWaitTimeout;
 
 /// The name of the child that is written periodically to keep a TTL znode alive.
 const TOUCH: &str = "touch";
@@ -241,7 +241,7 @@ impl IntoFuture for PersistentNodeBuilder {
     /// Dropping the future removes its watch and deletes the znode in the background. A non-ephemeral znode can remain
     /// if the reply to the create had not arrived and another client has overwritten the data.
     fn into_future(self) -> Self::IntoFuture {
-        let wait_timeout = WaitTimeLimiter::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = RecipeWaitTimeout::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(wait_timeout.apply(self.begin()))
     }
 }
@@ -256,8 +256,9 @@ async fn start_touching(
     ttl: Duration,
     keep_parent: NodeKeepAliveGuard,
 ) -> Result<oneshot::Sender<TouchCleanupDoneSender>, Error> {
-    let target = CleanupTarget::Unique(child.clone());
-    let cleanup = CleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
+    let target = ZnodeCleanupTarget::Unique(child.clone());
+    let cleanup =
+        ZnodeCleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
     touch(client, &child, ttl).await?;
     let (stop_tx, stop_rx) = oneshot::channel();
     client.spawn(keep_touching(client.clone(), child, ttl, cleanup, stop_rx, keep_parent));
@@ -268,7 +269,7 @@ async fn keep_touching(
     client: Client,
     child: String,
     ttl: Duration,
-    cleanup: CleanupGuard,
+    cleanup: ZnodeCleanupGuard,
     stop_rx: oneshot::Receiver<TouchCleanupDoneSender>,
     keep_parent: NodeKeepAliveGuard,
 ) {

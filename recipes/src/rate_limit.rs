@@ -65,7 +65,7 @@ use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, CombinerCallers};
+use crate::session::combiner::{self, CallCombinerReceiver};
 
 /// The minimum interval between permits, which is the resolution of the stored timestamp.
 const MIN_INTERVAL: Duration = Duration::from_micros(1);
@@ -168,7 +168,7 @@ impl RateLimit {
     async fn serve(
         self,
         client: Client,
-        callers: CombinerCallers<(), bool>,
+        callers: CallCombinerReceiver<(), bool>,
         interval: Duration,
         may_wait: bool,
     ) -> Infallible {
@@ -204,7 +204,7 @@ impl RateLimit {
     async fn take_available(
         &self,
         client: &Client,
-        callers: &CombinerCallers<(), bool>,
+        callers: &CallCombinerReceiver<(), bool>,
         interval: Duration,
         batch_end: &mut u64,
     ) -> Result<(usize, Duration), Error> {

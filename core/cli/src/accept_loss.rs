@@ -13,7 +13,7 @@ use crate::owner::{self, DirectoryOwner};
 /// The arguments of `menagerie accept-loss`.
 #[derive(Debug, clap::Args)]
 #[command(after_help = AFTER_HELP)]
-pub(crate) struct AcceptLossOptions {
+pub(crate) struct AcceptDataLossOptions {
     /// Configuration file of the server that has lost data
     #[arg(value_name = "zoo.cfg")]
     config: String,
@@ -34,7 +34,7 @@ version-2/damaged.<zxid>.
 Exit codes: 0 accepted, 1 refused or failed, 2 bad arguments or configuration.";
 
 /// Runs the command and returns its exit code. `jvm_flags` are the flags that the server is started with.
-pub(crate) fn run(options: &AcceptLossOptions, jvm_flags: &str) -> u8 {
+pub(crate) fn run(options: &AcceptDataLossOptions, jvm_flags: &str) -> u8 {
     let outcome = ServerConfig::from_args_and_flags(std::slice::from_ref(&options.config), jvm_flags)
         .map_err(|error| (2, error.to_string()))
         .and_then(|config| accept(&config, options.empty).map_err(|error| (1, error)));

@@ -63,10 +63,10 @@ enum CliCommand {
     /// Restore a backup into a running ensemble, or into an empty data directory
     Restore(backup::RestoreCommandOptions),
     /// Let a server that has lost data continue with the data that is left
-    AcceptLoss(accept_loss::AcceptLossOptions),
+    AcceptLoss(accept_loss::AcceptDataLossOptions),
     /// Inspect, verify and repair transaction logs, without a server
     #[command(subcommand)]
-    Log(offline::LogCommand),
+    Log(offline::TxnLogSubcommand),
     /// Inspect, verify and compare snapshots, without a server
     #[command(subcommand)]
     Snapshot(offline::SnapshotCommand),

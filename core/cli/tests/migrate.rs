@@ -22,10 +22,10 @@ use crate::program::{menagerie, read_until, send_signal, stderr_lines};
 
 /// Changes a stub member's response. The arguments are the member's id and the response of a healthy Menagerie member.
 /// Only the response to `hash` is empty.
-type ResponseEdit = fn(usize, String) -> String;
+type StubResponseEditFn = fn(usize, String) -> String;
 
 /// Answers one four-letter word as a healthy member would, with the changes of `edit`.
-fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str, edit: ResponseEdit) {
+fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str, edit: StubResponseEditFn) {
     let mut word = [0; 4];
     stream.read_exact(&mut word).unwrap();
     let version = "3.9.5-menagerie-0.1.0";
@@ -49,7 +49,7 @@ fn write_snapshot(directory: &Path, tree: &DataTree) {
 
 /// Starts three stub members, and creates the files of `server.1` in `home`. Returns the path of its `zoo.cfg`, which
 /// includes `settings`.
-fn stub_ensemble(home: &Path, settings: &str, edit: ResponseEdit) -> PathBuf {
+fn stub_ensemble(home: &Path, settings: &str, edit: StubResponseEditFn) -> PathBuf {
     let members: Vec<_> = (1..=3).map(|id| (id, TcpListener::bind("127.0.0.1:0").unwrap())).collect();
     let list = members.iter().fold(String::new(), |mut list, (id, listener)| {
         let client = listener.local_addr().unwrap();
@@ -223,7 +223,7 @@ fn configuration_and_data_are_opened_as_the_owner_of_the_data() {
 /// if the previous run had failed because that server was standalone, had diverged or could not be compared.
 #[test]
 fn repeated_apply_verifies_the_replaced_member() {
-    let table: [(&str, ResponseEdit); 3] = [
+    let table: [(&str, StubResponseEditFn); 3] = [
         ("its mode is standalone", |id, text| {
             if id == 1 { text.replace("follower", "standalone").replace("0x100000007", "0x0") } else { text }
         }),
@@ -328,7 +328,7 @@ fn rollback_reports_a_byte_order_mark() {
 }
 
 /// Makes a stub member answer as ZooKeeper.
-const AS_ZOOKEEPER: ResponseEdit = |_, text| text.replace("3.9.5-menagerie-0.1.0", "3.8.0-5a02a05");
+const AS_ZOOKEEPER: StubResponseEditFn = |_, text| text.replace("3.9.5-menagerie-0.1.0", "3.8.0-5a02a05");
 
 /// Regression test: settings that ZooKeeper had as JVM flags were lost without a warning, although the data showed that
 /// they were in use.

@@ -11,9 +11,9 @@ use super::error::ClientErrorCause;
 use super::net::connect_string;
 use super::net::connector::ServerConnector;
 use super::session::request::{
-    SessionCommand, SessionControlRequestKind, UnsentRequest, WatchId, WatchKind, WatchRequest,
+    SessionCommand, SessionControlRequestKind, UnsentRequest, WatchId, WatchKind, WatchRegistration,
 };
-use super::task::chain::ClientSessionChain;
+use super::task::chain::CrossSessionClientState;
 use super::task::chroot_state::ChrootStatus;
 use super::task::close_delay::ClientCloseDelayGuard;
 use super::task::completion::CallResultSender;
@@ -57,7 +57,7 @@ pub struct Client {
 /// State shared by all handles of a client. Dropping it closes the client.
 #[derive(Debug)]
 pub(super) struct ClientInner {
-    pub(super) chain: Arc<ClientSessionChain>,
+    pub(super) chain: Arc<CrossSessionClientState>,
     pub(super) defaults: RequestDefaults,
     pub(super) connector: ServerConnector,
     /// The path of the connect string's chroot and whether that znode exists. `None` if there is no chroot.
@@ -79,7 +79,7 @@ pub(super) struct RequestDefaults {
 
 impl Client {
     pub(super) fn new(
-        chain: Arc<ClientSessionChain>,
+        chain: Arc<CrossSessionClientState>,
         chroot: Chroot,
         defaults: RequestDefaults,
         executor: ClientTaskSpawner,
@@ -452,9 +452,10 @@ impl Client {
                 .with_withdrawn_flag(withdrawn.clone()),
         );
         let registration = watch.map(|kind| Box::new(self.register(session, kind, path)));
-        request.watch = registration
-            .as_ref()
-            .map(|registration| WatchRequest { id: registration.id.clone(), watcher: Arc::clone(&registration.queue) });
+        request.watch = registration.as_ref().map(|registration| WatchRegistration {
+            id: registration.id.clone(),
+            watcher: Arc::clone(&registration.queue),
+        });
         let meta = ReplyDecodeContext {
             op,
             path: path.into(),

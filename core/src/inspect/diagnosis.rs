@@ -330,14 +330,14 @@ fn disk_space(report: &MemberReport) -> Option<DiagnosticFinding> {
 
 /// The traffic of one path on all members.
 #[derive(Default)]
-struct PathTraffic<'a> {
+struct EnsemblePathTraffic<'a> {
     rates: TrafficRates,
     /// The part of the request rate that is for the znode itself, and not for its subtree.
     own_requests_per_s: f64,
     writer: Option<&'a ClientDetails>,
 }
 
-type PathTrafficMap<'a> = BTreeMap<&'a str, PathTraffic<'a>>;
+type PathTrafficMap<'a> = BTreeMap<&'a str, EnsemblePathTraffic<'a>>;
 
 fn traffic_by_path<'a>(reports: &[&'a MemberReport]) -> PathTrafficMap<'a> {
     let mut entries: Vec<_> = reports.iter().copied().flat_map(|report| &report.short.paths).collect();

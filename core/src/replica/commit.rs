@@ -391,7 +391,7 @@ impl Replica {
             },
             zab::ZabOutput::ProbeAnswered => self.on_probe_answered(),
             zab::ZabOutput::DigestRequested { zxid } => self.on_digest_requested(zxid),
-            zab::ZabOutput::DigestVerdict { zxid, verdict } => self.on_digest_verdict(zxid, verdict),
+            zab::ZabOutput::TreeDigestVerdict { zxid, verdict } => self.on_digest_verdict(zxid, verdict),
             zab::ZabOutput::Activated(_) => {
                 // If the state is being reloaded, the config znode is updated when the reload finishes.
                 if self.pending_reload.is_none() {

@@ -8,9 +8,9 @@ use super::{Replica, TreeIntegrityStatus};
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
 use crate::wire::jute::Decode;
-use crate::wire::quorum::DigestVerdict;
+use crate::wire::quorum::TreeDigestVerdict;
 use crate::wire::txn::{DIGEST_VERSION, TxnRecord};
-use crate::zab::{RecentLog, ZabInput, ZabRole};
+use crate::zab::{InMemoryTxnLogTail, ZabInput, ZabRole};
 
 /// Under a leader that does not compare trees, such as a ZooKeeper server, mismatches are reported only once they have
 /// lasted for this many transactions and ticks. A ZooKeeper leader carries a miscalculated digest forward only until it
@@ -45,7 +45,7 @@ struct DigestMismatchStreak {
 impl TreeDigestCheckState {
     /// Compares a recovered tree with the last digest in its log. They differ if the log ends before all changes in a
     /// fuzzy snapshot.
-    pub(super) fn after_recovery(tree: &DataTree, log: &RecentLog) -> Self {
+    pub(super) fn after_recovery(tree: &DataTree, log: &InMemoryTxnLogTail) -> Self {
         let mut entries = log.after(log.base()).rev();
         let logged = entries.find_map(|entry| digest_in(&TxnRecord::from_bytes(&entry.payload).ok()?));
         let differs = logged.is_some_and(|logged| logged != tree.digest());
@@ -148,20 +148,20 @@ impl Replica {
         self.peer.handle(self.now.monotonic_ms, ZabInput::Digest { zxid, digest });
     }
 
-    pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: DigestVerdict) {
-        self.digests.awaits_verdict = verdict == DigestVerdict::Outvoted;
+    pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: TreeDigestVerdict) {
+        self.digests.awaits_verdict = verdict == TreeDigestVerdict::Outvoted;
         match verdict {
-            DigestVerdict::NotCompared => {}
-            DigestVerdict::Confirmed | DigestVerdict::Unopposed => {
+            TreeDigestVerdict::NotCompared => {}
+            TreeDigestVerdict::Confirmed | TreeDigestVerdict::Unopposed => {
                 if std::mem::take(&mut self.digests.is_disputed) {
                     tracing::info!(%zxid, ?verdict, "this member's tree is no longer disputed");
                 }
                 if let Some(run) = &mut self.digests.mismatches {
-                    run.is_refuted |= verdict == DigestVerdict::Confirmed;
+                    run.is_refuted |= verdict == TreeDigestVerdict::Confirmed;
                 }
             }
-            DigestVerdict::Disputed if self.digests.is_disputed => {}
-            DigestVerdict::Disputed => {
+            TreeDigestVerdict::Disputed if self.digests.is_disputed => {}
+            TreeDigestVerdict::Disputed => {
                 self.digests.is_disputed = true;
                 self.shared.counters().count_mismatch();
                 tracing::error!(
@@ -170,7 +170,7 @@ impl Replica {
                      Start any member that is down; the leader's log lists the digests"
                 );
             }
-            DigestVerdict::Outvoted => {
+            TreeDigestVerdict::Outvoted => {
                 self.digests.is_disputed = true;
                 self.shared.counters().count_mismatch();
                 self.shared.counters().count_outvoted();

@@ -53,7 +53,7 @@ const READ_COST_PER_COST: usize = 2048;
 
 /// The time at which a write may be dispatched.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteWindowAdmission {
+pub enum WriteWindowDecision {
     /// Immediately.
     Now,
     /// Ask again after the next reply to a write of this connection.
@@ -96,23 +96,23 @@ impl InFlightWriteWindow {
         session: i64,
         cost: u64,
         now_ms: u64,
-    ) -> WriteWindowAdmission {
+    ) -> WriteWindowDecision {
         if self.in_flight + cost <= WINDOW_COST {
-            return WriteWindowAdmission::Now;
+            return WriteWindowDecision::Now;
         }
         let state = load.lock();
         if cost >= HUGE_COST {
             return match state.pause_end_ms(session, now_ms) {
                 // The pause for a write in flight is known only once that write is committed.
-                Some(_) if self.in_flight > 0 => WriteWindowAdmission::AfterReply,
-                Some(end_ms) if end_ms > now_ms => WriteWindowAdmission::At(end_ms),
-                _ => WriteWindowAdmission::Now,
+                Some(_) if self.in_flight > 0 => WriteWindowDecision::AfterReply,
+                Some(end_ms) if end_ms > now_ms => WriteWindowDecision::At(end_ms),
+                _ => WriteWindowDecision::Now,
             };
         }
         if self.in_flight == 0 || !state.has_light_writer(session, now_ms) || self.take_burst(cost) {
-            WriteWindowAdmission::Now
+            WriteWindowDecision::Now
         } else {
-            WriteWindowAdmission::AfterReply
+            WriteWindowDecision::AfterReply
         }
     }
 
@@ -259,7 +259,7 @@ impl SessionFairnessState {
 
 #[cfg(test)]
 mod tests {
-    use super::WriteWindowAdmission::{AfterReply, At, Now};
+    use super::WriteWindowDecision::{AfterReply, At, Now};
     use super::*;
 
     const POLITE: i64 = 1;

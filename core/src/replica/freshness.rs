@@ -13,7 +13,7 @@ use crate::zab::{ZabInput, ZabRole};
 
 /// How far a member lags. All times are in monotonic milliseconds.
 #[derive(Debug, Default)]
-pub(super) struct StalenessTracker {
+pub(super) struct ReplicaStalenessTracker {
     /// Zab's current role. On a learner, the replica adopts this role only once it has caught up. `None` without a
     /// leader, and when standalone.
     role: Option<ZabRole>,
@@ -33,7 +33,7 @@ pub(super) struct StalenessTracker {
     sessions_extended_to_ms: u64,
 }
 
-impl StalenessTracker {
+impl ReplicaStalenessTracker {
     pub(super) fn due_ms(&self) -> u64 {
         self.role.map_or(u64::MAX, |_| self.next_probe_ms.min(self.serves_until_ms.unwrap_or(u64::MAX)))
     }
@@ -45,17 +45,17 @@ impl Replica {
     pub(super) fn on_zab_role_changed(&mut self, role: ZabRole) {
         let (now_ms, has_fallen_behind) = (self.now.monotonic_ms, self.freshness.has_fallen_behind);
         if role == ZabRole::Looking {
-            self.freshness = StalenessTracker { has_fallen_behind, ..StalenessTracker::default() };
+            self.freshness = ReplicaStalenessTracker { has_fallen_behind, ..ReplicaStalenessTracker::default() };
             if self.role != role {
                 self.on_role_changed(role);
             }
             return;
         }
         let started_ms = self.peer.role_started_ms();
-        self.freshness = StalenessTracker {
+        self.freshness = ReplicaStalenessTracker {
             role: Some(role),
             min_round_trip_ms: now_ms.saturating_sub(started_ms),
-            ..StalenessTracker::default()
+            ..ReplicaStalenessTracker::default()
         };
         if !self.read_only.serving {
             self.shared.set_fresh_until(0);

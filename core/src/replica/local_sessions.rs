@@ -27,12 +27,12 @@ const MAX_CLOSED_SESSIONS: usize = 100_000;
 /// A learner forwards a session's writes until it has applied the close. Without this set, such a write would pass for
 /// that of a local session, and take effect after the session has lost its locks.
 #[derive(Debug, Default)]
-pub(super) struct ClosedSessions {
+pub(super) struct RecentlyClosedSessions {
     ids: BTreeSet<i64>,
     order: VecDeque<i64>,
 }
 
-impl ClosedSessions {
+impl RecentlyClosedSessions {
     pub(super) fn insert(&mut self, session: i64) {
         if self.ids.insert(session) {
             self.order.push_back(session);

@@ -59,10 +59,10 @@ use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq
 use backlog::ZabOutputBacklog;
 use digests::TreeDigestCheckState;
 use extension_writes::MultiOpResultKind;
-use freshness::StalenessTracker;
+use freshness::ReplicaStalenessTracker;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
-use role::{ReadOnlyState, ReplicaLeaderState, ReplicaLearnerState, ReplicaSessionTable};
+use role::{ReadOnlyModeState, ReplicaLeaderState, ReplicaLearnerState, ReplicaSessionTable};
 use work::ReplicaCpuCostCounter;
 
 pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
@@ -233,8 +233,8 @@ pub struct Replica {
     /// State that is used only as leader. It is reset between epochs.
     leading: ReplicaLeaderState,
     learning: ReplicaLearnerState,
-    read_only: ReadOnlyState,
-    freshness: StalenessTracker,
+    read_only: ReadOnlyModeState,
+    freshness: ReplicaStalenessTracker,
     /// The time of the most recent input.
     now: MonotonicAndWallTime,
     /// The zxid of the last transaction applied to the tree.
@@ -319,8 +319,8 @@ impl Replica {
             clients: ReplicaSessionTable::new(&config),
             leading: ReplicaLeaderState::new(now, &config, pending),
             learning: ReplicaLearnerState::new(now, &config),
-            read_only: ReadOnlyState::default(),
-            freshness: StalenessTracker::default(),
+            read_only: ReadOnlyModeState::default(),
+            freshness: ReplicaStalenessTracker::default(),
             config,
             shared,
             now,

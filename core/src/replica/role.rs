@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use super::leader::{ContainerAndTtlReaper, RevalidationReply};
 use super::learner::{PendingLearnerRequest, PendingRevalidations, SessionTouchTimer};
-use super::local_sessions::ClosedSessions;
+use super::local_sessions::RecentlyClosedSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
 use super::session_protection::SessionPasswordProtection;
 use super::sessions::SessionCloseQueue;
@@ -18,7 +18,7 @@ use super::{
     ConnId, MonotonicAndWallTime, PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, RequestRoute,
     SessionOwner, TxnOrigin, route,
 };
-use crate::state::session::{IdMap, SessionPasswords, SessionTracker, derive_password};
+use crate::state::session::{DeterministicIdMap, SessionPasswords, SessionTracker, derive_password};
 use crate::state::tree::PendingTree;
 use crate::wire::jute::BytesPacker;
 use crate::wire::proto::ConnectRequest;
@@ -115,15 +115,20 @@ pub(super) struct ReplicaSessionTable {
     pub(super) sessions: SessionTracker,
     /// The expiry deadlines of this member's local sessions (`localSessionsEnabled`).
     pub(super) local: SessionTracker,
-    pub(super) owners: IdMap<i64, SessionOwner>,
+    pub(super) owners: DeterministicIdMap<i64, SessionOwner>,
     /// The session id of each connection.
-    pub(super) connections: IdMap<ConnId, i64>,
+    pub(super) connections: DeterministicIdMap<ConnId, i64>,
 }
 
 impl ReplicaSessionTable {
     pub(super) fn new(config: &ReplicaConfig) -> Self {
         let (sessions, local) = (SessionTracker::new(config.tick_ms), SessionTracker::new(config.tick_ms));
-        ReplicaSessionTable { sessions, local, owners: IdMap::default(), connections: IdMap::default() }
+        ReplicaSessionTable {
+            sessions,
+            local,
+            owners: DeterministicIdMap::default(),
+            connections: DeterministicIdMap::default(),
+        }
     }
 }
 
@@ -155,7 +160,7 @@ pub(super) struct ReplicaLeaderState {
     pub(super) revalidation_replies: VecDeque<RevalidationReply>,
     /// Sessions queued for closing.
     pub(super) close_queue: SessionCloseQueue,
-    pub(super) closed_sessions: ClosedSessions,
+    pub(super) closed_sessions: RecentlyClosedSessions,
     pub(super) reaper: ContainerAndTtlReaper,
     pub(super) protection: SessionPasswordProtection,
 }
@@ -175,7 +180,7 @@ impl ReplicaLeaderState {
             next_data_limit_warning_ms: 0,
             revalidation_replies: VecDeque::new(),
             close_queue: SessionCloseQueue::default(),
-            closed_sessions: ClosedSessions::default(),
+            closed_sessions: RecentlyClosedSessions::default(),
             reaper: ContainerAndTtlReaper::new(now, config),
             protection: SessionPasswordProtection::Off { has_warned: false },
         }
@@ -228,7 +233,7 @@ const READ_ONLY_DELAY_MS: u64 = 2_000;
 
 /// The state of read-only mode.
 #[derive(Debug, Default)]
-pub(super) struct ReadOnlyState {
+pub(super) struct ReadOnlyModeState {
     /// When the current leader election began, in monotonic milliseconds.
     looking_since_ms: Option<u64>,
     pub(super) serving: bool,

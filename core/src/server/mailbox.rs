@@ -20,27 +20,27 @@ pub(super) struct EventLoopStoppedError;
 /// The sending half of the event channel. Client events are processed in the order of sending, and so are all other
 /// events, but the latter may overtake client events.
 #[derive(Clone)]
-pub(super) struct LoopEventSender {
-    queue: Sender<LoopEvent>,
+pub(super) struct EventLoopInputSender {
+    queue: Sender<EventLoopInput>,
     sent: Arc<Notify>,
 }
 
 /// The receiving half of the event channel.
-pub(super) struct LoopEventReceiver {
-    pub(super) queue: Receiver<LoopEvent>,
+pub(super) struct EventLoopInputReceiver {
+    pub(super) queue: Receiver<EventLoopInput>,
     /// Notified after each event that is added to `queue`.
     pub(super) sent: Arc<Notify>,
 }
 
 /// Creates an event channel.
-pub(super) fn open() -> (LoopEventSender, LoopEventReceiver) {
+pub(super) fn open() -> (EventLoopInputSender, EventLoopInputReceiver) {
     let ((sender, receiver), sent) = (mpsc::channel(), Arc::default());
-    (LoopEventSender { queue: sender, sent: Arc::clone(&sent) }, LoopEventReceiver { queue: receiver, sent })
+    (EventLoopInputSender { queue: sender, sent: Arc::clone(&sent) }, EventLoopInputReceiver { queue: receiver, sent })
 }
 
-impl LoopEventSender {
+impl EventLoopInputSender {
     /// Queues an event and schedules the event loop.
-    pub(super) fn send(&self, event: LoopEvent) -> Result<(), EventLoopStoppedError> {
+    pub(super) fn send(&self, event: EventLoopInput) -> Result<(), EventLoopStoppedError> {
         self.queue.send(event).map_err(|_| EventLoopStoppedError)?;
         self.sent.notify_one();
         Ok(())
@@ -58,7 +58,7 @@ pub(crate) struct LogRollRequest {
 
 /// An input to the event loop.
 #[derive(Debug)]
-pub(crate) enum LoopEvent {
+pub(crate) enum EventLoopInput {
     /// A client's connect request.
     Connect { conn: ConnId, request: ConnectRequest },
     /// Requests from one connection, in order. `sent_ms` is the monotonic time at which they were queued.

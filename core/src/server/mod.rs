@@ -1,7 +1,7 @@
 //! The server runtime around the `Replica` state machine: sockets, timers and the disk.
 //!
 //! ```text
-//!  sockets ─ connection tasks ──LoopEvent──▶ event loop (Replica) ──DiskTask──▶ log task or disk thread
+//!  sockets ─ connections ──EventLoopInput──▶ event loop (Replica) ──DiskTask──▶ log task or disk thread
 //!     ▲          │ reads: SharedReplicaState      │ ▲  ▲                             │
 //!     └──────────┴───◀──ConnectionOutboxMessage───┘ │  └────────── Persisted ────────┘
 //!                                                   └──PeerInputBatch── quorum ⇄ other members
@@ -39,9 +39,9 @@ use tokio_util::sync::CancellationToken;
 
 use crate::executor::ServerTaskExecutor;
 use context::ServerContext;
-use mailbox::LoopEvent;
+use mailbox::EventLoopInput;
 use quorum::QuorumTransport;
-use start::RestartState;
+use start::ServerSelfRestartState;
 
 #[doc(hidden)]
 pub use config::directories::version_dir;
@@ -94,7 +94,7 @@ impl Server {
     /// Panics if called outside a tokio runtime.
     pub async fn start(config: ServerConfig) -> Result<Self, ServerError> {
         // Box the large startup future so that it does not inflate the caller's future.
-        Box::pin(start::start(config, RestartState::default())).await
+        Box::pin(start::start(config, ServerSelfRestartState::default())).await
     }
 
     /// Returns the client address, which a reconfiguration may change. A TLS-only server returns
@@ -142,7 +142,7 @@ impl Server {
         if let Some(quorum) = &self.quorum {
             let (done, resigned) = oneshot::channel();
             let timeout = Duration::from_millis(self.context.config.tick_time_ms.into());
-            if self.context.events.send(LoopEvent::Resign(done)).is_ok() {
+            if self.context.events.send(EventLoopInput::Resign(done)).is_ok() {
                 // A timeout is harmless: the other members elect a new leader either way.
                 let _ = tokio::time::timeout(timeout, resigned).await;
                 quorum.flush(timeout).await;
@@ -183,7 +183,7 @@ impl Server {
     pub fn pause(&self) -> EventLoopPauseGuard {
         let (release_tx, release_rx) = mpsc::channel();
         // If the event loop has already exited, there is nothing to pause.
-        let _ = self.context.events.send(LoopEvent::Pause(release_rx));
+        let _ = self.context.events.send(EventLoopInput::Pause(release_rx));
         EventLoopPauseGuard { _release_tx: release_tx }
     }
 
@@ -191,7 +191,7 @@ impl Server {
         self.context.stop.cancel();
         self.context.registry.close();
         self.context.tasks.close();
-        let _ = self.context.events.send(LoopEvent::Stop);
+        let _ = self.context.events.send(EventLoopInput::Stop);
     }
 }
 
@@ -235,7 +235,7 @@ pub async fn run(
 ) -> Result<(), ServerError> {
     capacity::descriptors::raise_soft_limit();
     let mut shutdown = std::pin::pin!(shutdown);
-    let mut kept = RestartState::default();
+    let mut kept = ServerSelfRestartState::default();
     loop {
         let server = tokio::select! {
             started = Box::pin(start::start(config.clone(), kept.clone())) => started?,

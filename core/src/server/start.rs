@@ -24,7 +24,7 @@ use super::disk::dispatch::SharedDiskWorker;
 use super::disk::history::{LearnerLogReaders, TxnLogReadSettings};
 use super::disk::missing::MissingFileCheck;
 use super::disk::queue::DiskTaskSender;
-use super::disk::reclaim::SpaceReclaimer;
+use super::disk::reclaim::DiskSpaceReclaimer;
 use super::disk::recover::{RecoveredState, directories, recover, recover_options};
 use super::disk::scrubber::{DiskScrubber, ScrubberContext};
 use super::disk::snapshotter::Snapshotter;
@@ -34,10 +34,10 @@ use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::GroupCommitPolicy;
 use super::driver::held_proposals::GroupCommitProposalBuffer;
 use super::driver::loop_task;
-use super::driver::peers::{LocalReconfigResources, ReceivedSnapshots, ZabNetworkDriver};
+use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigResources, ZabNetworkDriver};
 use super::frontend::client_port::ClientPorts;
 use super::frontend::listener;
-use super::mailbox::{self, LoopEvent, LoopEventReceiver, LoopEventSender};
+use super::mailbox::{self, EventLoopInput, EventLoopInputReceiver, EventLoopInputSender};
 use super::quorum::{PeerDiagnosticsExchange, PeerInputSink, QuorumMemberSettings, QuorumTransport};
 use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
@@ -53,14 +53,14 @@ use crate::zab;
 
 /// State that a server keeps when it restarts itself, and that [`ServerConfig`] cannot express.
 #[derive(Clone, Debug, Default)]
-pub(super) struct RestartState {
+pub(super) struct ServerSelfRestartState {
     /// The client address from the latest reconfiguration. It differs from the bound address while a rebind fails.
     client_address: watch::Sender<Option<HostPort>>,
     /// This server's last entry in a member list. The active list omits a joining or removed server.
     pub(super) own_member: Option<ConfiguredMember>,
 }
 
-pub(super) async fn start(mut config: ServerConfig, kept: RestartState) -> Result<Server, ServerError> {
+pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState) -> Result<Server, ServerError> {
     config.validate()?;
     config.auth.x509 |= config.tls.accepts_client_tls();
     for warning in &config.warnings {
@@ -272,24 +272,25 @@ struct ServerStartupResources {
     tls: Option<ClientTlsAcceptor>,
     clock: UptimeClock,
     metrics: Arc<ServerMetrics>,
-    events: LoopEventSender,
-    event_receiver: LoopEventReceiver,
+    events: EventLoopInputSender,
+    event_receiver: EventLoopInputReceiver,
 }
 
 /// Binds the quorum and election ports and sets up communication with the other members.
 async fn open_quorum(
     config: &ServerConfig,
     member: &QuorumMemberSettings,
-    events: LoopEventSender,
+    events: EventLoopInputSender,
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
     executor: &TaskSpawner,
 ) -> Result<ZabNetworkDriver, ServerError> {
-    let snapshots = ReceivedSnapshots::new(version_dir(&config.data_dir), recover_options(config), events.clone());
+    let snapshots =
+        DiskReceivedSnapshotStore::new(version_dir(&config.data_dir), recover_options(config), events.clone());
     let snapshots = Arc::new(snapshots);
     // Send errors are ignored, because they only occur while the server is stopping.
     let mailbox = events.clone();
-    let inputs: PeerInputSink = Arc::new(move |batch| drop(mailbox.send(LoopEvent::Peer(batch))));
+    let inputs: PeerInputSink = Arc::new(move |batch| drop(mailbox.send(EventLoopInput::Peer(batch))));
     let store = Arc::clone(&snapshots);
     let quorum = QuorumTransport::start(member.transport.clone(), inputs, store, executor.clone()).await?;
     let files = config.config_file.clone().zip(config.server_id).filter(|_| config.reconfig_enabled);
@@ -394,7 +395,7 @@ fn open_replica(
     sink: ConnectionEventSink,
     clock: UptimeClock,
     metrics: &Arc<ServerMetrics>,
-    events: &LoopEventSender,
+    events: &EventLoopInputSender,
 ) -> Result<(Replica, Arc<SharedReplicaState>, DiskWorker), ServerError> {
     let RecoveredState { tree, sessions, needs_snapshot, history, locks, store, purge, commits, .. } = recovered;
     let restart_requested = member.is_some().then(Arc::default);
@@ -413,7 +414,7 @@ fn open_replica(
         store,
         _locks: locks,
         trigger: SnapshotTrigger::new(snapshot_policy(config), fastrand::u64(..)),
-        reclaimer: SpaceReclaimer::new(config, &space, &shared, metrics),
+        reclaimer: DiskSpaceReclaimer::new(config, &space, &shared, metrics),
         space,
         commits,
         missing: MissingFileCheck::new(config, Arc::clone(&snapshotter.missing)),
@@ -543,7 +544,7 @@ fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {
 /// the disk thread exits or panics, `failed` is cancelled, because writes can no longer be acknowledged.
 fn start_write_path(
     executor: &TaskSpawner,
-    (event_loop, event_receiver): (EventLoop, LoopEventReceiver),
+    (event_loop, event_receiver): (EventLoop, EventLoopInputReceiver),
     writer: DiskWorker,
     failed: &CancellationToken,
 ) -> Result<std::thread::JoinHandle<()>, ServerError> {
@@ -648,7 +649,7 @@ mod tests {
             config: EnsembleConfig { version: Zxid::new(1, 1).0, ..ensemble(5) }.to_string().into(),
         };
         let input = zab::ZabInput::Notification { from: 2, notification };
-        server.context.events.send(LoopEvent::Peer(input.into())).unwrap();
+        server.context.events.send(EventLoopInput::Peer(input.into())).unwrap();
         let deadline = Instant::now() + Duration::from_mins(1);
         while admits_more_than_a_fifth() {
             assert!(Instant::now() < deadline, "the share did not shrink");

@@ -23,7 +23,7 @@ const ACCEPT_LOSS_FILE: &str = "acceptLoss";
 const MAX_RECORD_BYTES: u64 = 4096;
 
 /// The contents of the `damaged` file.
-struct DamageRecord {
+struct StorageDamageMarker {
     /// The files count as intact again only if recovery reaches this zxid. Deleting or shortening a damaged file
     /// removes the evidence of the damage, but does not undo it.
     required: Zxid,
@@ -95,7 +95,7 @@ pub(super) fn reason(disk: &dyn Disk, snap_dir: &Path) -> Result<String, Error> 
     Ok(read(disk, snap_dir)?.map_or_else(unknown, |record| record.reason))
 }
 
-fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<DamageRecord>, Error> {
+fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<StorageDamageMarker>, Error> {
     let (path, mut bytes) = (snap_dir.join(DAMAGED_FILE), Vec::new());
     match disk.read_from(&path, 0).and_then(|file| file.take(MAX_RECORD_BYTES).read_to_end(&mut bytes)) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
@@ -104,7 +104,7 @@ fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<DamageRecord>, Error>
     let text = String::from_utf8_lossy(&bytes);
     let (required, reason) = text.split_once('\n').unwrap_or(("", "the file `damaged` is itself damaged"));
     let required = Zxid(i64::from_str_radix(required, 16).unwrap_or(i64::MAX));
-    Ok(Some(DamageRecord { required, reason: reason.to_owned() }))
+    Ok(Some(StorageDamageMarker { required, reason: reason.to_owned() }))
 }
 
 /// Returns whether there is any log, or any snapshot other than that of the empty tree.

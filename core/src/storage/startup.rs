@@ -64,7 +64,7 @@ pub enum LocalHistoryIntegrity {
 
 /// The result of [`start`].
 #[derive(Debug)]
-pub struct StartedStorage {
+pub struct StorageStartupOutput {
     /// The recovered state. It is empty if the history is lost, so that no client can read a damaged tree.
     pub data: RecoveredData,
     /// Whether the member may serve, lead and vote.
@@ -86,7 +86,7 @@ pub fn start(
     snap_dir: &Path,
     log_dir: &Path,
     options: &StorageStartOptions,
-) -> Result<StartedStorage, Error> {
+) -> Result<StorageStartupOutput, Error> {
     recovery::prepare(disk.as_ref(), snap_dir, log_dir)?;
     let startup = StorageStartupContext { disk, snap_dir, log_dir, options };
     let mut checked = startup.check();
@@ -229,7 +229,7 @@ impl StorageStartupContext<'_> {
         Ok(())
     }
 
-    fn open_intact(&self, data: RecoveredData, history: LocalHistoryIntegrity) -> Result<StartedStorage, Error> {
+    fn open_intact(&self, data: RecoveredData, history: LocalHistoryIntegrity) -> Result<StorageStartupOutput, Error> {
         let disk = self.disk.as_ref();
         damage::clear(disk, self.snap_dir)?;
         let mut marks = self.watermarks()?;
@@ -253,10 +253,10 @@ impl StorageStartupContext<'_> {
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::StorageFull => {}
             replaced => replaced?,
         }
-        Ok(StartedStorage { data, history, store: self.store().with_watermarks(writer, None) })
+        Ok(StorageStartupOutput { data, history, store: self.store().with_watermarks(writer, None) })
     }
 
-    fn open_lost(&self, reason: String) -> Result<StartedStorage, Error> {
+    fn open_lost(&self, reason: String) -> Result<StorageStartupOutput, Error> {
         let marks = self.watermarks()?;
         let (accepted, current) = self.known_epochs(&marks)?;
         let writer = WatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
@@ -267,7 +267,7 @@ impl StorageStartupContext<'_> {
             report: RecoveryReport::default(),
         };
         let store = self.store().with_watermarks(writer, Some(accepted));
-        Ok(StartedStorage { data, history: LocalHistoryIntegrity::Lost { accepted, current, reason }, store })
+        Ok(StorageStartupOutput { data, history: LocalHistoryIntegrity::Lost { accepted, current, reason }, store })
     }
 
     /// Returns the best available values for the accepted and the current epoch of a damaged member.

@@ -5,15 +5,15 @@ use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 
-use super::digests::TreeDigestEvidence;
+use super::digests::TreeDigestTrustState;
 use super::epoch::{Epochs, NO_HISTORY};
 use super::members::MembershipState;
 use super::pending_writes::PendingDiskWrites;
-use super::recent_log::{LogEntry, RecentLog};
+use super::recent_log::{InMemoryTxnLogTail, LogEntry};
 use super::{DiskWrite, LinkId, WriteSeq, ZabConfig, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{DigestVerdict, SessionTouch, ZabPacket};
+use crate::wire::quorum::{SessionTouch, TreeDigestVerdict, ZabPacket};
 
 /// The maximum number of session touches buffered between two PINGs.
 const MAX_TOUCHES: usize = 100_000;
@@ -26,21 +26,21 @@ pub(super) struct ZabPeerCore {
     /// The next epoch that this member leads must be above this one, which a voter has accepted. It is not persisted,
     /// because forgetting it only costs another election.
     pub(super) epoch_to_exceed: u32,
-    pub(super) log: RecentLog,
+    pub(super) log: InMemoryTxnLogTail,
     /// The zxid of the oldest snapshot on disk. The log cannot be truncated below it.
     pub(super) oldest_snapshot: Zxid,
     pub(super) outputs: VecDeque<ZabOutput>,
     pub(super) disk: PendingDiskWrites,
-    pub(super) tree: TreeDigestEvidence,
+    pub(super) tree: TreeDigestTrustState,
     /// The time of the last input, in milliseconds.
     pub(super) now_ms: u64,
     touches: BTreeMap<i64, i32>,
 }
 
 impl ZabPeerCore {
-    pub(super) fn new(config: ZabConfig, members: MembershipState, epochs: Epochs, log: RecentLog) -> Self {
+    pub(super) fn new(config: ZabConfig, members: MembershipState, epochs: Epochs, log: InMemoryTxnLogTail) -> Self {
         ZabPeerCore {
-            tree: TreeDigestEvidence { is_copy: config.is_unconfirmed_copy, ..TreeDigestEvidence::default() },
+            tree: TreeDigestTrustState { is_copy: config.is_unconfirmed_copy, ..TreeDigestTrustState::default() },
             config,
             members,
             epochs,
@@ -115,7 +115,7 @@ impl ZabPeerCore {
         self.log.reset(zxid);
         self.oldest_snapshot = zxid;
         self.replace_members(members);
-        self.tree = TreeDigestEvidence { is_copy: true, ..TreeDigestEvidence::default() };
+        self.tree = TreeDigestTrustState { is_copy: true, ..TreeDigestTrustState::default() };
         if self.config.compares_digests {
             self.emit(ZabOutput::UnconfirmedCopy(true));
         }
@@ -136,13 +136,13 @@ impl ZabPeerCore {
     }
 
     /// Records the result of a digest comparison for this member's tree, and emits it as an output.
-    pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: DigestVerdict) {
+    pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: TreeDigestVerdict) {
         let was_copy = self.tree.is_copy;
         self.tree.record(verdict);
         if was_copy && !self.tree.is_copy {
             self.emit(ZabOutput::UnconfirmedCopy(false));
         }
-        self.emit(ZabOutput::DigestVerdict { zxid, verdict });
+        self.emit(ZabOutput::TreeDigestVerdict { zxid, verdict });
     }
 
     /// Returns whether a voter's tree differs from this member's, and no quorum has decided between them.

@@ -13,11 +13,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::ServerId;
 use super::quorum::RequiredQuorums;
-use crate::wire::quorum::{DigestVerdict, DigestVote};
+use crate::wire::quorum::{MemberTreeDigest, TreeDigestVerdict};
 
 /// The results of digest checks so far, which indicate whether this member's tree is correct.
 #[derive(Debug, Default)]
-pub(super) struct TreeDigestEvidence {
+pub(super) struct TreeDigestTrustState {
     /// Whether the tree comes from a leader's snapshot and has not been confirmed since.
     pub(super) is_copy: bool,
     /// Whether the tree failed to match a transaction's digest and has not been compared since.
@@ -26,12 +26,12 @@ pub(super) struct TreeDigestEvidence {
     pub(super) disputes: BTreeSet<ServerId>,
 }
 
-impl TreeDigestEvidence {
+impl TreeDigestTrustState {
     /// Clears the doubts about this member's tree that `verdict`, the result of a digest comparison, resolves.
-    pub(super) fn record(&mut self, verdict: DigestVerdict) {
-        self.is_suspect &= verdict == DigestVerdict::NotCompared;
-        self.is_copy &= verdict != DigestVerdict::Confirmed;
-        if matches!(verdict, DigestVerdict::Confirmed | DigestVerdict::Outvoted) {
+    pub(super) fn record(&mut self, verdict: TreeDigestVerdict) {
+        self.is_suspect &= verdict == TreeDigestVerdict::NotCompared;
+        self.is_copy &= verdict != TreeDigestVerdict::Confirmed;
+        if matches!(verdict, TreeDigestVerdict::Confirmed | TreeDigestVerdict::Outvoted) {
             self.disputes.clear();
         }
     }
@@ -49,7 +49,7 @@ impl TreeDigestEvidence {
 /// Returns the digest that a quorum of voters has reported, if any. Unconfirmed copies of a leader's tree count only if
 /// every voter has reported and all reports agree. `is_complete` means that no more votes will arrive.
 pub(super) fn quorum_digest(
-    votes: &BTreeMap<ServerId, DigestVote>,
+    votes: &BTreeMap<ServerId, MemberTreeDigest>,
     quorums: &RequiredQuorums,
     is_complete: bool,
 ) -> Option<u64> {
@@ -72,7 +72,7 @@ mod tests {
     /// Tallies one character per member, starting with id 1: a letter is a digest, in upper case for a copy, and `-` is
     /// no report. The first `voters` members vote.
     fn winner(voters: i64, reports: &str) -> Option<char> {
-        let vote = |report: u8| DigestVote {
+        let vote = |report: u8| MemberTreeDigest {
             digest: Some(report.to_ascii_lowercase().into()),
             is_copy: report.is_ascii_uppercase(),
         };

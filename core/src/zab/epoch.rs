@@ -53,7 +53,7 @@ pub enum EpochError {
 
 /// A learner's response to the epoch proposed by a leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum EpochVerdict {
+pub(super) enum ProposedEpochDecision {
     /// The epoch is new: accept it.
     Accept,
     /// The epoch was accepted before, possibly from another leader: follow, but do not count towards the epoch's quorum
@@ -137,11 +137,11 @@ impl Epochs {
         peer_epoch < MAX_EPOCH && peer_epoch <= self.accepted.saturating_add(MAX_EPOCH_JUMP)
     }
 
-    pub(super) fn check_proposed(self, proposed: u32) -> EpochVerdict {
+    pub(super) fn check_proposed(self, proposed: u32) -> ProposedEpochDecision {
         match proposed.cmp(&self.accepted) {
-            std::cmp::Ordering::Greater => EpochVerdict::Accept,
-            std::cmp::Ordering::Equal => EpochVerdict::AlreadyAccepted,
-            std::cmp::Ordering::Less => EpochVerdict::Stale,
+            std::cmp::Ordering::Greater => ProposedEpochDecision::Accept,
+            std::cmp::Ordering::Equal => ProposedEpochDecision::AlreadyAccepted,
+            std::cmp::Ordering::Less => ProposedEpochDecision::Stale,
         }
     }
 
@@ -170,11 +170,11 @@ mod tests {
     #[test]
     fn epoch_is_accepted_once_and_lower_epochs_are_stale() {
         let mut epochs = Epochs::default();
-        assert_eq!(epochs.check_proposed(3), EpochVerdict::Accept);
+        assert_eq!(epochs.check_proposed(3), ProposedEpochDecision::Accept);
         epochs.accept(3);
         assert_eq!(
             (epochs.check_proposed(3), epochs.check_proposed(2), epochs.check_proposed(4)),
-            (EpochVerdict::AlreadyAccepted, EpochVerdict::Stale, EpochVerdict::Accept)
+            (ProposedEpochDecision::AlreadyAccepted, ProposedEpochDecision::Stale, ProposedEpochDecision::Accept)
         );
         epochs.set_current(3);
         assert_eq!((epochs.accepted(), epochs.current()), (3, 3));

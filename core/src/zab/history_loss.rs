@@ -2,13 +2,13 @@
 
 use super::election::epoch_in_vote;
 use super::peer::{ZabPeer, ZabRoleState, ZabShutdownState};
-use super::{MissingVotes, RoleExitReason, ServerId, ZabOutput};
+use super::{RoleExitReason, ServerId, UnavailableVoters, ZabOutput};
 use crate::wire::quorum::VoteNotification;
 
 impl ZabPeer {
     /// Returns the voters that cannot help to elect a leader, if this member is in an election, knows of a voter that
     /// may have lost data, and the intact voters that respond do not form a quorum.
-    pub fn missing_votes(&self) -> Option<MissingVotes> {
+    pub fn missing_votes(&self) -> Option<UnavailableVoters> {
         self.election.missing_votes().filter(|_| matches!(self.state, ZabRoleState::Looking))
     }
 

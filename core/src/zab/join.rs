@@ -9,7 +9,7 @@
 //! The copy is safe for the same reason as an election: a history that ranks higher by `currentEpoch` and last zxid
 //! contains every committed transaction of one that ranks lower.
 
-use super::election::FailedWinnerProgress;
+use super::election::FailedLeaderStartupProgress;
 use super::leader::Leader;
 use super::learner::Learner;
 use super::peer::{ZabPeer, ZabRoleState};
@@ -67,12 +67,14 @@ impl ZabPeer {
 
     /// Returns the progress that this member has made as an election winner that is not established yet. Returns `None`
     /// if it has neither copied a more recent history nor started to sync a quorum.
-    pub(super) fn join_progress(&self) -> Option<FailedWinnerProgress> {
+    pub(super) fn join_progress(&self) -> Option<FailedLeaderStartupProgress> {
         match &self.state {
             ZabRoleState::Learning(learner) if learner.has_copied_history(&self.core) => {
-                Some(FailedWinnerProgress::HistoryCopied)
+                Some(FailedLeaderStartupProgress::HistoryCopied)
             }
-            ZabRoleState::Leading(leader) if leader.is_synchronizing() => Some(FailedWinnerProgress::EpochAccepted),
+            ZabRoleState::Leading(leader) if leader.is_synchronizing() => {
+                Some(FailedLeaderStartupProgress::EpochAccepted)
+            }
             _ => None,
         }
     }

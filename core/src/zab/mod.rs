@@ -51,7 +51,7 @@ pub(crate) mod role_change;
 mod sync_plan;
 
 pub use config::ZabConfig;
-pub use election::MissingVotes;
+pub use election::UnavailableVoters;
 pub use epoch::{EpochError, Epochs};
 pub use error::ProposeError;
 pub use input::ZabInput;
@@ -59,7 +59,7 @@ pub use leader::{LeadershipTransferError, LearnerProgress, LearnerStats};
 pub use output::{DiskWrite, ZabOutput, ZabRole};
 pub use peer::{RecoveredZabState, ZabPeer};
 pub use quorum::{QuorumVerifier, RequiredQuorums};
-pub use recent_log::{LogEntry, RecentLog};
+pub use recent_log::{InMemoryTxnLogTail, LogEntry};
 
 use error::RoleExitReason;
 

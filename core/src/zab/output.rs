@@ -5,7 +5,7 @@ use bytes::Bytes;
 use super::{LinkId, ServerId, WriteSeq};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{DigestVerdict, ForwardedRequest, SessionTouch, VoteNotification, ZabPacket};
+use crate::wire::quorum::{ForwardedRequest, SessionTouch, TreeDigestVerdict, VoteNotification, ZabPacket};
 
 /// A member's role in the ensemble, reported once it may serve clients in that role.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -193,11 +193,11 @@ pub enum ZabOutput {
         zxid: Zxid,
     },
     /// The result of comparing this member's tree with the others.
-    DigestVerdict {
+    TreeDigestVerdict {
         /// The zxid at which the trees were compared.
         zxid: Zxid,
         /// The result for this member.
-        verdict: DigestVerdict,
+        verdict: TreeDigestVerdict,
     },
     /// Store this flag on disk, and pass it as [`super::ZabConfig::is_unconfirmed_copy`] at the next start. `true` must
     /// be durable before any later output is executed.

@@ -11,14 +11,14 @@ use super::epoch::{EpochError, Epochs, MAX_EPOCH};
 use super::leader::{Leader, ReadIndexRequest};
 use super::learner::Learner;
 use super::members::MembershipState;
-use super::recent_log::RecentLog;
+use super::recent_log::InMemoryTxnLogTail;
 use super::{
     LearnerProgress, LearnerStats, LinkId, ProposeError, RoleExitReason, ServerId, WriteSeq, ZabConfig, ZabInput,
     ZabOutput, ZabRole, invariants,
 };
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
-use crate::wire::quorum::{DigestVote, ServerState, TreeDigestMessage, VoteNotification, ZabPacket};
+use crate::wire::quorum::{MemberTreeDigest, ServerState, TreeDigestMessage, VoteNotification, ZabPacket};
 
 /// The initial backoff after a role ended before it served clients, in milliseconds. It doubles after each consecutive
 /// failure, up to `MAX_RETRY_DELAY_MS`.
@@ -33,7 +33,7 @@ pub struct RecoveredZabState {
     /// The contents of the epoch files.
     pub epochs: Epochs,
     /// The tail of the transaction log.
-    pub log: RecentLog,
+    pub log: InMemoryTxnLogTail,
     /// The zxid of the oldest snapshot on disk. The log cannot be truncated below it, because the state could not be
     /// rebuilt.
     pub oldest_snapshot: Zxid,
@@ -110,7 +110,7 @@ impl ZabPeer {
         let config = ZabConfig::new(server_id, EnsembleConfig::default());
         let members = MembershipState::standalone(server_id);
         // A standalone server has no learners to sync, so the window keeps no committed entries.
-        let log = RecentLog::new(last, Vec::new(), 0, 0);
+        let log = InMemoryTxnLogTail::new(last, Vec::new(), 0, 0);
         let mut peer = Self::looking(ZabPeerCore::new(config, members, Epochs::default(), log));
         peer.state = ZabRoleState::Leading(Box::new(Leader::standalone(&peer.core, now_ms)));
         peer
@@ -327,7 +327,7 @@ impl ZabPeer {
     }
 
     /// Returns the in-memory tail of the log.
-    pub fn log(&self) -> &RecentLog {
+    pub fn log(&self) -> &InMemoryTxnLogTail {
         &self.core.log
     }
 
@@ -507,7 +507,7 @@ impl ZabPeer {
     }
 
     fn on_own_digest(&mut self, zxid: Zxid, digest: Option<u64>) {
-        let vote = DigestVote { digest, is_copy: self.core.tree.is_copy };
+        let vote = MemberTreeDigest { digest, is_copy: self.core.tree.is_copy };
         match &mut self.state {
             ZabRoleState::Looking => {}
             ZabRoleState::Leading(leader) => leader.on_digest_vote(&mut self.core, None, zxid, vote),

@@ -39,7 +39,7 @@ impl LogEntry {
 
 /// The in-memory tail (window) of the transaction log. Only entries already delivered to the caller are evicted.
 #[derive(Debug)]
-pub struct RecentLog {
+pub struct InMemoryTxnLogTail {
     /// The zxid just before the first entry.
     base: Zxid,
     entries: VecDeque<LogEntry>,
@@ -58,14 +58,15 @@ pub struct RecentLog {
 /// Value of `retain_after` when no learner needs any entry.
 const RETAIN_NOTHING: Zxid = Zxid(i64::MAX);
 
-impl RecentLog {
+impl InMemoryTxnLogTail {
     /// Creates a window from transactions that have all been applied. `entries` must follow `base` without gaps.
     pub fn new(base: Zxid, entries: Vec<LogEntry>, max_entries: usize, max_bytes: usize) -> Self {
         let delivered = entries.last().map_or(base, |entry| entry.zxid);
         let bytes = entries.iter().map(LogEntry::allocated_bytes).sum();
         let entries = entries.into();
         let (committed, retain_after) = (Zxid::ZERO, RETAIN_NOTHING);
-        let mut log = RecentLog { base, entries, bytes, delivered, committed, retain_after, max_entries, max_bytes };
+        let mut log =
+            InMemoryTxnLogTail { base, entries, bytes, delivered, committed, retain_after, max_entries, max_bytes };
         log.trim();
         log
     }
@@ -211,8 +212,8 @@ mod tests {
         LogEntry { zxid: Zxid::new(epoch, counter), payload: Bytes::from_static(b"ten bytes!") }
     }
 
-    fn log(entries: Vec<LogEntry>) -> RecentLog {
-        RecentLog::new(Zxid::new(1, 1), entries, 3, 1000)
+    fn log(entries: Vec<LogEntry>) -> InMemoryTxnLogTail {
+        InMemoryTxnLogTail::new(Zxid::new(1, 1), entries, 3, 1000)
     }
 
     #[test]
@@ -244,7 +245,7 @@ mod tests {
 
     #[test]
     fn the_window_is_bounded_by_bytes_too() {
-        let mut log = RecentLog::new(Zxid::ZERO, Vec::new(), 100, 25);
+        let mut log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 100, 25);
         for counter in 1..5 {
             log.push(entry(1, counter));
             log.commit(Zxid::new(1, counter), drop);
@@ -256,7 +257,7 @@ mod tests {
     fn large_entries_count_with_their_allocated_size() {
         let payload = Bytes::from(vec![0; 650 << 10]);
         let entries = (1..5).map(|counter| LogEntry { zxid: Zxid::new(1, counter), payload: payload.clone() });
-        let log = RecentLog::new(Zxid::ZERO, entries.collect(), 100, 3 * (768 << 10) - 1);
+        let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries.collect(), 100, 3 * (768 << 10) - 1);
         assert_eq!(log.after(Zxid::ZERO).count(), 2);
     }
 
@@ -264,7 +265,7 @@ mod tests {
     /// read of the on-disk log.
     #[test]
     fn entries_needed_by_a_learner_are_retained_up_to_the_byte_limit() {
-        let mut log = RecentLog::new(Zxid::ZERO, Vec::new(), 1, 45);
+        let mut log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 1, 45);
         for counter in 1..4 {
             log.push(entry(1, counter));
         }

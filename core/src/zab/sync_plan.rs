@@ -5,7 +5,7 @@
 //! epoch can add to it, so a later leader's transactions before *e* are exactly that history. Hence a log with a
 //! transaction of epoch *e* agrees with the leader's log up to the last zxid that both contain.
 
-use super::recent_log::RecentLog;
+use super::recent_log::InMemoryTxnLogTail;
 use crate::wire::Zxid;
 
 /// The way in which the leader syncs a learner.
@@ -26,7 +26,7 @@ pub(super) enum SyncPlan {
 }
 
 /// Chooses how to sync a learner whose log ends at `last` with the leader's `log`.
-pub(super) fn plan(log: &RecentLog, last: Zxid) -> SyncPlan {
+pub(super) fn plan(log: &InMemoryTxnLogTail, last: Zxid) -> SyncPlan {
     if log.contains(last) {
         return SyncPlan::Diff { from: last };
     }
@@ -47,11 +47,11 @@ mod tests {
     use bytes::Bytes;
 
     /// Returns a window with base 2:5 and entries 2:6, 2:7, 4:1 and 4:2.
-    fn log() -> RecentLog {
+    fn log() -> InMemoryTxnLogTail {
         let entries = [(2, 6), (2, 7), (4, 1), (4, 2)];
         let entries =
             entries.map(|(epoch, counter)| LogEntry { zxid: Zxid::new(epoch, counter), payload: Bytes::new() });
-        RecentLog::new(Zxid::new(2, 5), entries.into(), 10, 1000)
+        InMemoryTxnLogTail::new(Zxid::new(2, 5), entries.into(), 10, 1000)
     }
 
     fn plan_for(epoch: u32, counter: u32) -> SyncPlan {

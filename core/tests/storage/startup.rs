@@ -9,8 +9,8 @@ use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
 use menagerie_core::storage::{
-    self, Disk, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk, StartedStorage,
-    StorageRecoveryOptions, StorageStartOptions, TxnLog, TxnLogOptions, snapshot,
+    self, Disk, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk,
+    StorageRecoveryOptions, StorageStartOptions, StorageStartupOutput, TxnLog, TxnLogOptions, snapshot,
 };
 use menagerie_core::wire::Zxid;
 
@@ -28,11 +28,11 @@ fn options() -> StorageStartOptions {
     StorageStartOptions { is_member: true, autocreate: true, is_declared_new: false, store }
 }
 
-fn start_with(mem: &MemDisk, options: &StorageStartOptions) -> Result<StartedStorage, Error> {
+fn start_with(mem: &MemDisk, options: &StorageStartOptions) -> Result<StorageStartupOutput, Error> {
     storage::start(&shared(mem), Path::new(SNAP), Path::new(LOG), options)
 }
 
-fn start(mem: &MemDisk) -> StartedStorage {
+fn start(mem: &MemDisk) -> StorageStartupOutput {
     start_with(mem, &options()).unwrap()
 }
 

@@ -4,7 +4,9 @@
 
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
-use menagerie_core::zab::{Epochs, RecentLog, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabPeer, ZabRole};
+use menagerie_core::zab::{
+    Epochs, InMemoryTxnLogTail, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabPeer, ZabRole,
+};
 
 use super::network::{TestMember, TestNetwork};
 
@@ -61,7 +63,7 @@ fn ensemble_joined_by(epochs: Epochs, last: Zxid, seed: u64) -> TestNetwork {
 
 fn start(id: ServerId, epochs: Epochs, last: Zxid, now_ms: u64) -> ZabPeer {
     let ensemble: EnsembleConfig = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap();
-    let log = RecentLog::new(last, Vec::new(), 99, usize::MAX);
+    let log = InMemoryTxnLogTail::new(last, Vec::new(), 99, usize::MAX);
     let recovered = RecoveredZabState { epochs, log, oldest_snapshot: Zxid::ZERO };
     ZabPeer::new(ZabConfig::new(id, ensemble), recovered, now_ms).unwrap()
 }

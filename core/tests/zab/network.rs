@@ -11,7 +11,7 @@ use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{
-    Epochs, LinkId, RecentLog, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
+    Epochs, InMemoryTxnLogTail, LinkId, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
 };
 
 /// An upper bound on the steps that any test needs to become idle.
@@ -57,7 +57,7 @@ impl TestNetwork {
         let lines: Vec<String> = (1..=voters).map(|id| format!("server.{id}=host{id}:1:2")).collect();
         let ensemble: EnsembleConfig = lines.join("\n").parse().unwrap();
         let start = |id| {
-            let log = RecentLog::new(Zxid::ZERO, Vec::new(), 99, usize::MAX);
+            let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 99, usize::MAX);
             let recovered = RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
             ZabPeer::new(ZabConfig::new(id, ensemble.clone()), recovered, 0).unwrap()
         };

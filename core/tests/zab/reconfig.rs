@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
-use menagerie_core::zab::{Epochs, LogEntry, RecentLog, RecoveredZabState, ServerId, ZabConfig, ZabPeer};
+use menagerie_core::zab::{Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ServerId, ZabConfig, ZabPeer};
 
 use super::network::TestNetwork;
 
@@ -56,7 +56,7 @@ fn config_text(ids: &BTreeSet<ServerId>) -> String {
 fn start_peer(id: ServerId, active: &BTreeSet<ServerId>, next: &BTreeSet<ServerId>, last: u32) -> ZabPeer {
     let payload = |counter| if counter == RECONFIG_COUNTER { Bytes::from(config_text(next)) } else { Bytes::new() };
     let entries = (1..=last).map(|counter| LogEntry { zxid: Zxid::new(1, counter), payload: payload(counter) });
-    let log = RecentLog::new(Zxid::ZERO, entries.collect(), 99, usize::MAX);
+    let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries.collect(), 99, usize::MAX);
     let read = |payload: &Bytes| {
         std::str::from_utf8(payload).ok()?.parse().ok().filter(|it: &EnsembleConfig| !it.members.is_empty())
     };

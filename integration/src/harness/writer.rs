@@ -40,14 +40,14 @@ pub struct WriteVerifyingClient {
     parent: String,
     payloads_used: u64,
     created: BTreeMap<String, ObservedWriteOutcome>,
-    counter: SetDataTally,
+    counter: SetDataOutcomeCounts,
     meter: Arc<WriteDowntimeMeter>,
 }
 
 /// The expected state of a znode that only this writer sets, without a version check. The znode's version counts the
 /// writes that were applied.
 #[derive(Debug, Default)]
-struct SetDataTally {
+struct SetDataOutcomeCounts {
     /// The znode's version at the last check, when no write was in flight.
     checked_version: i32,
     acknowledged: i32,
@@ -68,7 +68,7 @@ impl WriteVerifyingClient {
         client.create(&format!("{root}/alive"), "", CreateMode::Ephemeral).await?;
         client.create(&format!("{root}/counter"), "", CreateMode::Persistent).await?;
         let parent = root.clone();
-        let (created, counter, meter) = (BTreeMap::new(), SetDataTally::default(), Arc::default());
+        let (created, counter, meter) = (BTreeMap::new(), SetDataOutcomeCounts::default(), Arc::default());
         Ok(Self { session: client.session_id(), client, root, parent, payloads_used: 0, created, counter, meter })
     }
 
@@ -161,7 +161,7 @@ impl WriteVerifyingClient {
         let max = min + self.counter.unknown;
         let violation = (stat.version < min || stat.version > max)
             .then(|| format!("{}/counter has version {}, expected {min}..={max}", self.root, stat.version));
-        self.counter = SetDataTally { checked_version: stat.version, ..SetDataTally::default() };
+        self.counter = SetDataOutcomeCounts { checked_version: stat.version, ..SetDataOutcomeCounts::default() };
         Ok(violation)
     }
 

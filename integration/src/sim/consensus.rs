@@ -18,7 +18,7 @@ use super::options::SimOptions;
 use super::oracle::ConsensusOracle;
 use super::reconfig;
 use super::violation::{SimViolation, violated};
-use super::world::{SYNC_LIMIT, SimDriver, SimEvent, SimLinkMessage, SimMember, SimSpecificState, SimWorld, TICK_MS};
+use super::world::{SYNC_LIMIT, SimDriver, SimEvent, SimLinkMessage, SimMember, SimWorld, SimulationModel, TICK_MS};
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
 const RECENT_LOG_ENTRIES: usize = 8;
@@ -99,7 +99,7 @@ pub struct SimZabVolatileState {
     disk_stalled_ms: Option<u64>,
 }
 
-impl SimSpecificState for ConsensusSimState {
+impl SimulationModel for ConsensusSimState {
     type Bug = ConsensusBug;
     type Event = ConsensusSimEvent;
     type Process = SimZabVolatileState;

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{DiskWrite, Epochs, LogEntry, RecentLog, RecoveredZabState, WriteSeq};
+use menagerie_core::zab::{DiskWrite, Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, WriteSeq};
 
 use super::consensus_bugs::ConsensusBug;
 
@@ -244,7 +244,7 @@ impl SimDisk {
         let recent = log.len().saturating_sub(window);
         let before = log[..recent].last().or(snapshot.last()).map_or(Zxid::ZERO, |(zxid, _)| *zxid);
         let entries = log[recent..].iter().map(|(zxid, payload)| LogEntry { zxid: *zxid, payload: payload.clone() });
-        let mut log = RecentLog::new(before, entries.collect(), window, usize::MAX);
+        let mut log = InMemoryTxnLogTail::new(before, entries.collect(), window, usize::MAX);
         log.assume_committed(self.recorded_committed());
         let is_known = self.planted_bug != Some(ConsensusBug::TruncateBelowSnapshot);
         let oldest_snapshot = if is_known { self.durable.oldest_state() } else { Zxid::ZERO };

@@ -1,6 +1,6 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimSpecificState`] and its own behaviour through [`SimDriver`].
+//! A simulation adds its own state through [`SimulationModel`] and its own behaviour through [`SimDriver`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -23,7 +23,7 @@ pub const TICK_MS: u64 = 100;
 pub const SYNC_LIMIT: u64 = 5;
 
 /// The state that is specific to one kind of simulation.
-pub trait SimSpecificState: Sized {
+pub trait SimulationModel: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;
     /// The events that only this kind of simulation has.
@@ -52,7 +52,7 @@ pub trait SimSpecificState: Sized {
 }
 
 /// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
-pub trait SimDriver<M: SimSpecificState> {
+pub trait SimDriver<M: SimulationModel> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
@@ -148,7 +148,7 @@ pub enum SimEvent<E> {
 }
 
 /// One simulated server.
-pub struct SimMember<M: SimSpecificState> {
+pub struct SimMember<M: SimulationModel> {
     /// The server id.
     pub id: i64,
     /// The Zab configuration, with the membership that the member last activated.
@@ -171,7 +171,7 @@ pub struct SimMember<M: SimSpecificState> {
     paused: Option<VecDeque<SimEvent<M::Event>>>,
 }
 
-impl<M: SimSpecificState> SimMember<M> {
+impl<M: SimulationModel> SimMember<M> {
     fn new(id: i64, ensemble: EnsembleConfig, options: &SimOptions<M::Bug>) -> Self {
         let mut config = ZabConfig {
             tick_ms: TICK_MS,
@@ -205,7 +205,7 @@ impl<M: SimSpecificState> SimMember<M> {
 }
 
 /// The complete state of one simulation run.
-pub struct SimWorld<M: SimSpecificState> {
+pub struct SimWorld<M: SimulationModel> {
     /// The parameters of the run.
     pub options: SimOptions<M::Bug>,
     /// The seeded RNG that chooses the faults, the latencies and the workload.
@@ -233,7 +233,7 @@ pub struct SimWorld<M: SimSpecificState> {
     trace: VecDeque<String>,
 }
 
-impl<M: SimSpecificState> SimWorld<M>
+impl<M: SimulationModel> SimWorld<M>
 where
     Self: SimDriver<M>,
 {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 /// The modules that each top-level module may import.
 #[derive(Debug, Default, PartialEq, Eq)]
-pub struct LayerRules {
+pub struct ModuleImportRules {
     may_import: BTreeMap<String, BTreeSet<String>>,
 }
 
@@ -21,7 +21,7 @@ pub struct SourceFile {
     pub text: String,
 }
 
-impl LayerRules {
+impl ModuleImportRules {
     /// Parses the table whose first header cell is `header`. The error has one line per mistake in the table.
     pub fn parse(document: &str, header: &str) -> Result<Self, Vec<String>> {
         let mut rules = Self::default();
@@ -184,7 +184,7 @@ pub(crate) fn without_comments(text: &str) -> String {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
-    use super::{LayerRules, SourceFile};
+    use super::{ModuleImportRules, SourceFile};
 
     const TABLE: &str = "# A\n\n| module | what it is | may import | notes |\n| --- | --- | --- | --- |\n\
         | `jute` | primitives | – | znodes |\n| `wire` | records | `jute` | sockets |\n\
@@ -196,7 +196,7 @@ mod tests {
         let whole = whole.iter().chain(&[("client/mod.rs", ""), ("server/mod.rs", "")]).chain(files);
         let sources: Vec<SourceFile> =
             whole.map(|(path, text)| SourceFile { path: (*path).to_owned(), text: (*text).to_owned() }).collect();
-        LayerRules::parse(TABLE, "module").unwrap().violations("menagerie_core", &sources)
+        ModuleImportRules::parse(TABLE, "module").unwrap().violations("menagerie_core", &sources)
     }
 
     #[test]
@@ -215,7 +215,7 @@ mod tests {
     fn each_crate_has_its_own_table() {
         let table = TABLE.replace("| module |", "| layer |");
         let document = format!("{TABLE}\n{}", table.replace("`jute`", "`base`").replace("`wire`", "`session`"));
-        let rules = LayerRules::parse(&document, "layer").unwrap();
+        let rules = ModuleImportRules::parse(&document, "layer").unwrap();
         // A module with the same name in another crate is not subject to this table.
         let planted = "use menagerie_core::state::session::Config;\nuse crate::session::ambient;\n";
         let source = SourceFile { path: "base/error.rs".to_owned(), text: planted.to_owned() };
@@ -242,7 +242,7 @@ mod tests {
     #[test]
     fn modules_and_rows_must_match() {
         assert_eq!(violations(&[("extra.rs", "")]), ["extra.rs: module `extra` has no row"]);
-        let rules = LayerRules::parse(TABLE, "module").unwrap();
+        let rules = ModuleImportRules::parse(TABLE, "module").unwrap();
         assert_eq!(rules.violations("menagerie_core", &[]).len(), 6, "every row lacks its module");
     }
 
@@ -250,9 +250,9 @@ mod tests {
     fn row_that_names_a_later_module_is_rejected() {
         let upward = TABLE.replace("| `jute` | primitives | –", "| `jute` | primitives | `wire`");
         assert_eq!(
-            LayerRules::parse(&upward, "module").unwrap_err(),
+            ModuleImportRules::parse(&upward, "module").unwrap_err(),
             ["`jute` names `wire`, which is not in an earlier row"]
         );
-        assert!(LayerRules::parse("no table", "module").is_err());
+        assert!(ModuleImportRules::parse("no table", "module").is_err());
     }
 }

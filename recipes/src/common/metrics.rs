@@ -53,18 +53,18 @@ pub(crate) fn task_attempts(kind: &str, outcome: &'static str, attempts: u32) {
 
 /// Records the time from its creation until it is dropped in the `hold_seconds` histogram.
 #[derive(Debug)]
-pub(crate) struct HoldTimer {
+pub(crate) struct HoldDurationRecorder {
     recipe: &'static str,
     since: Instant,
 }
 
-impl HoldTimer {
+impl HoldDurationRecorder {
     pub(crate) fn start(recipe: &'static str) -> Self {
-        HoldTimer { recipe, since: Instant::now() }
+        HoldDurationRecorder { recipe, since: Instant::now() }
     }
 }
 
-impl Drop for HoldTimer {
+impl Drop for HoldDurationRecorder {
     fn drop(&mut self) {
         let held = self.since.elapsed().as_secs_f64();
         event!(target: TARGET, Level::DEBUG, { histogram.menagerie_recipes.hold_seconds = held, recipe = self.recipe });

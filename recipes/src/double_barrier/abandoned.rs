@@ -12,7 +12,7 @@ use menagerie_core::wire::path;
 
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
-use crate::reliable_write::cleanup::{BackgroundDeleteResult, CleanupGuard};
+use crate::reliable_write::cleanup::{BackgroundDeleteResult, ZnodeCleanupGuard};
 
 /// The abandoned member znodes of one session that may still exist, stored as a client extension. Each is a pair of
 /// the barrier's path (including any chroot) and the member's name.
@@ -20,18 +20,18 @@ use crate::reliable_write::cleanup::{BackgroundDeleteResult, CleanupGuard};
 struct AbandonedBarrierMembers(Mutex<BTreeSet<(String, String)>>);
 
 /// A drop guard that records a member's znode as abandoned, unless the member was admitted.
-pub(super) struct BarrierEntryAttempt {
+pub(super) struct DoubleBarrierEntryDropGuard {
     client: Client,
     key: (String, String),
     /// The result of the znode's cleanup, or `None` once the member has been admitted.
     removal: Option<BoxFuture<'static, BackgroundDeleteResult>>,
 }
 
-impl BarrierEntryAttempt {
+impl DoubleBarrierEntryDropGuard {
     /// Starts an attempt with the znode `name`, which `cleanup` deletes. `client` must be bound to a session.
-    pub(super) fn start(client: &Client, directory: &str, name: String, cleanup: &CleanupGuard) -> Self {
+    pub(super) fn start(client: &Client, directory: &str, name: String, cleanup: &ZnodeCleanupGuard) -> Self {
         let key = (client.complete_path(directory), name);
-        BarrierEntryAttempt { client: client.clone(), key, removal: Some(Box::pin(cleanup.outcome())) }
+        DoubleBarrierEntryDropGuard { client: client.clone(), key, removal: Some(Box::pin(cleanup.outcome())) }
     }
 
     pub(super) fn mark_admitted(mut self) {
@@ -39,7 +39,7 @@ impl BarrierEntryAttempt {
     }
 }
 
-impl Drop for BarrierEntryAttempt {
+impl Drop for DoubleBarrierEntryDropGuard {
     fn drop(&mut self) {
         let Some(removal) = self.removal.take() else { return };
         let (abandoned, key) = (self.client.extension(AbandonedBarrierMembers::default), std::mem::take(&mut self.key));

@@ -9,17 +9,17 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tracing::{Instrument, debug, debug_span};
 
 use super::DoubleBarrierGuard;
-use super::abandoned::{BarrierEntryAttempt, delete_abandoned};
+use super::abandoned::{DoubleBarrierEntryDropGuard, delete_abandoned};
 use super::state::{DoubleBarrierSnapshot, created_before, ready_path, stats_created_before};
 use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedZnode, watch_node};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeLimiter;
+use crate::session::timeout::RecipeWaitTimeout;
 
 /// The maximum number of members. The multi that opens the barrier checks every member's znode, and must fit within the
 /// default `jute.maxbuffer`.
@@ -156,9 +156,9 @@ impl DoubleBarrierBuilder {
         let name = random::guid().to_string();
         let member_path = path::join(&directory, &name);
         // `ready` is persistent, so the last member to leave must delete it too.
-        let target = CleanupTarget::WithLastSibling { path: member_path.clone(), sibling: ready_path(&directory) };
-        let cleanup = CleanupGuard::arm_for(&client, CreateMode::Persistent, target);
-        let attempt = BarrierEntryAttempt::start(&client, &directory, name, &cleanup);
+        let target = ZnodeCleanupTarget::WithLastSibling { path: member_path.clone(), sibling: ready_path(&directory) };
+        let cleanup = ZnodeCleanupGuard::arm_for(&client, CreateMode::Persistent, target);
+        let attempt = DoubleBarrierEntryDropGuard::start(&client, &directory, name, &cleanup);
         let node = join(&client, &directory, member_path, parents).await?;
         let node_loss = watch_node(&client, &node);
         let mut waiting = WaitingBarrierMember { client, directory, size, node, node_loss };
@@ -320,7 +320,7 @@ impl IntoFuture for DoubleBarrierBuilder {
     /// Dropping the future deletes this member's znode, so that it no longer counts towards `n`.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("double_barrier.enter", path = self.path, size = self.size);
-        let wait_timeout = WaitTimeLimiter::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
+        let wait_timeout = RecipeWaitTimeout::new("double barrier", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.enter()).await }.instrument(span))
     }
 }

@@ -17,14 +17,14 @@ use tokio::time::Instant;
 use tracing::{Span, debug, debug_span};
 
 use super::fence::{FencedMulti, FencingToken};
-use super::monitor::{LossMonitor, LossPolicy, LossSignal, NodeLossFuture, OwnedZnode, valid_until, watch_node};
+use super::monitor::{GuardLossMonitor, LossPolicy, LossSignal, NodeLossFuture, OwnedZnode, valid_until, watch_node};
 use super::reentry;
 use super::revocation::{self, AutoReleaseTaskHandle};
 use super::revocation_request::RevocationRequest;
 use crate::common::error::{Error, GuardedWorkError, LossReason};
-use crate::common::metrics::HoldTimer;
+use crate::common::metrics::HoldDurationRecorder;
 use crate::common::retry::until_answered;
-use crate::reliable_write::cleanup::{BackgroundDeleteResult, CleanupGuard, CleanupOutcome, CleanupTarget};
+use crate::reliable_write::cleanup::{BackgroundDeleteResult, CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::session::outage::OutageTimeout;
 
 /// Options that decide when a hold ends without being released.
@@ -93,14 +93,14 @@ pub struct HeldResource {
     others: Vec<String>,
     token: FencingToken,
     hold_options: HeldResourceOptions,
-    cleanup: CleanupGuard,
-    monitor: LossMonitor,
+    cleanup: ZnodeCleanupGuard,
+    monitor: GuardLossMonitor,
     auto_revoke: Option<AutoReleaseTaskHandle>,
     /// The start of the `revoke_after` grace period, once a revocation request has arrived.
     revocation_requested_at: Arc<OnceLock<Instant>>,
     /// The end of the lease, and the task that releases the hold at that time.
     lease: Option<(Instant, AutoReleaseTaskHandle)>,
-    _hold_timer: HoldTimer,
+    _hold_timer: HoldDurationRecorder,
     _registration: Option<reentry::LockReentryRegistration>,
 }
 
@@ -109,7 +109,7 @@ impl HeldResource {
         client: Client,
         node: OwnedZnode,
         node_loss: NodeLossFuture,
-        cleanup: CleanupGuard,
+        cleanup: ZnodeCleanupGuard,
         hold_options: HeldResourceOptions,
     ) -> Self {
         HeldResource::with_others(client, (node, Vec::new()), node_loss, cleanup, hold_options)
@@ -121,13 +121,13 @@ impl HeldResource {
         client: Client,
         (node, others): (OwnedZnode, Vec<String>),
         node_loss: NodeLossFuture,
-        cleanup: CleanupGuard,
+        cleanup: ZnodeCleanupGuard,
         hold_options: HeldResourceOptions,
     ) -> Self {
         debug_assert!(client.is_bound(), "a hold must stay in its session");
         let span = hold_span(&node);
         span.in_scope(|| debug!("acquired"));
-        let monitor = LossMonitor::start(
+        let monitor = GuardLossMonitor::start(
             &client,
             node_loss,
             hold_options.loss_policy,
@@ -150,7 +150,7 @@ impl HeldResource {
                 hold_options.revocation_requested_at.map(OnceLock::from).unwrap_or_default(),
             ),
             lease: None,
-            _hold_timer: HoldTimer::start(hold_options.recipe),
+            _hold_timer: HoldDurationRecorder::start(hold_options.recipe),
             _registration: registration,
         };
         held.start_auto_revoke();
@@ -176,8 +176,8 @@ impl HeldResource {
         self
     }
 
-    /// Ends the hold without deleting its znode. The caller takes over the `CleanupGuard` that would delete it.
-    pub(crate) fn into_parts(self) -> (Client, CleanupGuard) {
+    /// Ends the hold without deleting its znode. The caller takes over the `ZnodeCleanupGuard` that would delete it.
+    pub(crate) fn into_parts(self) -> (Client, ZnodeCleanupGuard) {
         (self.client, self.cleanup)
     }
 
@@ -314,7 +314,7 @@ impl HeldResource {
                 let span = hold_span(&node);
                 span.in_scope(|| debug!("regained"));
                 let (hold_options, removed) = (self.hold_options, self.cleanup.outcome());
-                self.monitor = LossMonitor::start(
+                self.monitor = GuardLossMonitor::start(
                     &self.client,
                     node_loss,
                     hold_options.loss_policy,
@@ -366,7 +366,7 @@ impl HeldResource {
         loss: LossReason,
     ) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         self.monitor.notifier().notify(loss);
-        CleanupGuard::arm(&self.client, CleanupTarget::Unique(self.path.clone())).finish_or_expire()
+        ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Unique(self.path.clone())).finish_or_expire()
     }
 
     /// Ends a hold whose znode the caller has already deleted in a multi, so that no cleanup is needed.

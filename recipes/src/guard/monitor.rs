@@ -190,14 +190,14 @@ pub(crate) async fn read_and_watch_node(client: &Client, path: String) -> Result
     Ok((node, node_loss))
 }
 
-/// A boxed [`node_loss`] future. A queue entry polls it while waiting, and then passes it to the `LossMonitor`.
+/// A boxed [`node_loss`] future. A queue entry polls it while waiting, and then passes it to the `GuardLossMonitor`.
 pub(crate) type NodeLossFuture = Pin<Box<dyn Future<Output = LossReason> + Send + Sync>>;
 
 /// The guard's handle to the task that detects the loss of its hold. Dropping it reports `LossReason::Released`.
 #[derive(Debug)]
-pub(crate) struct LossMonitor(LossNotifier);
+pub(crate) struct GuardLossMonitor(GuardLossNotifier);
 
-impl LossMonitor {
+impl GuardLossMonitor {
     /// Spawns the monitor task in `span`.
     ///
     /// The task ends when the hold is lost. After a release, it ends when `removed` resolves, which signals that the
@@ -210,11 +210,11 @@ impl LossMonitor {
         removed: impl Future<Output = T> + Send + 'static,
         span: Span,
     ) -> Self {
-        let notifier = LossNotifier { reason: Arc::new(watch::Sender::new(None)), recipe };
+        let notifier = GuardLossNotifier { reason: Arc::new(watch::Sender::new(None)), recipe };
         let on_drop = NotifyLossOnDrop(notifier.clone());
         let watching = monitor(client.downgrade(), client.states(), node_loss, policy, on_drop, removed);
         client.spawn_on_session_thread(watching.instrument(span));
-        LossMonitor(notifier)
+        GuardLossMonitor(notifier)
     }
 
     pub(crate) fn lost(&self) -> LossSignal {
@@ -226,24 +226,24 @@ impl LossMonitor {
     }
 
     /// Returns a notifier for another task that may end the hold.
-    pub(crate) fn notifier(&self) -> LossNotifier {
+    pub(crate) fn notifier(&self) -> GuardLossNotifier {
         self.0.clone()
     }
 }
 
-impl Drop for LossMonitor {
+impl Drop for GuardLossMonitor {
     fn drop(&mut self) {
         self.0.notify(LossReason::Released);
     }
 }
 
 #[derive(Debug, Clone)]
-pub(crate) struct LossNotifier {
+pub(crate) struct GuardLossNotifier {
     reason: Arc<watch::Sender<Option<LossReason>>>,
     recipe: &'static str,
 }
 
-impl LossNotifier {
+impl GuardLossNotifier {
     /// Reports the loss to the holder. Only the first reason is kept.
     pub(crate) fn notify(&self, loss: LossReason) {
         let is_first = self.reason.send_if_modified(|reason| {
@@ -263,7 +263,7 @@ impl LossNotifier {
 
 /// Reports `LossReason::SessionClosed` if the monitor task is dropped before any loss was reported, which happens when
 /// the client's runtime shuts down.
-struct NotifyLossOnDrop(LossNotifier);
+struct NotifyLossOnDrop(GuardLossNotifier);
 
 impl Drop for NotifyLossOnDrop {
     fn drop(&mut self) {

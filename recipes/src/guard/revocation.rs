@@ -10,12 +10,12 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-use super::monitor::{LossNotifier, LossSignal};
+use super::monitor::{GuardLossNotifier, LossSignal};
 use super::owner::DurableLockOwnerHeader;
 use super::revocation_request::{self, RevocationRequest};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::protected::call_weak;
 
 /// Waits until a revocation request is written to any of `paths`.
@@ -86,7 +86,7 @@ pub(crate) fn release_on_request(
     paths: Vec<String>,
     after: Duration,
     requested_at: Arc<OnceLock<Instant>>,
-    notifier: LossNotifier,
+    notifier: GuardLossNotifier,
 ) -> AutoReleaseTaskHandle {
     let (weak, watched_paths) = (client.downgrade(), paths.clone());
     release_when(client, paths, notifier, async move {
@@ -106,7 +106,7 @@ pub(crate) fn release_at(
     client: &Client,
     paths: Vec<String>,
     end: Instant,
-    notifier: LossNotifier,
+    notifier: GuardLossNotifier,
 ) -> AutoReleaseTaskHandle {
     release_when(client, paths, notifier, async move {
         tokio::time::sleep_until(end).await;
@@ -118,7 +118,7 @@ pub(crate) fn release_at(
 fn release_when(
     client: &Client,
     paths: Vec<String>,
-    notifier: LossNotifier,
+    notifier: GuardLossNotifier,
     due: impl Future<Output = Option<LossReason>> + Send + 'static,
 ) -> AutoReleaseTaskHandle {
     let weak = client.downgrade();
@@ -133,7 +133,7 @@ fn release_when(
         // The holder may close the client once it is notified, which would leave the znode of a durable lock.
         let close_delay = client.delay_close();
         notifier.notify(loss);
-        let delete = |path| CleanupGuard::arm(&client, CleanupTarget::Unique(path)).finish();
+        let delete = |path| ZnodeCleanupGuard::arm(&client, ZnodeCleanupTarget::Unique(path)).finish();
         let deletes = join_all(paths.into_iter().map(delete));
         drop(client);
         deletes.await;

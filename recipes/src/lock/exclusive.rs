@@ -11,7 +11,7 @@ use crate::common::error::Error;
 use crate::guard::held::{HeldResource, HeldResourceOptions, with};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
-use crate::session::timeout::WaitTimeLimiter;
+use crate::session::timeout::RecipeWaitTimeout;
 use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
 
 /// A naive lock that consists of one ephemeral znode. The process that creates it holds the lock, and all others watch
@@ -111,7 +111,7 @@ impl IntoFuture for ExclusiveLockBuilder {
     /// # Cancel safety
     /// Dropping the future leaves no znode or watch behind.
     fn into_future(self) -> Self::IntoFuture {
-        let wait_timeout = WaitTimeLimiter::new("lock", self.lock.client.as_ref(), &self.lock.path, self.timeout);
+        let wait_timeout = RecipeWaitTimeout::new("lock", self.lock.client.as_ref(), &self.lock.path, self.timeout);
         Box::pin(wait_timeout.apply(self.wait()))
     }
 }

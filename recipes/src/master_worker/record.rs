@@ -29,7 +29,7 @@ pub(super) struct TaskRecord {
     pub(super) kind: String,
     pub(super) payload: Bytes,
     pub(super) options: TaskOptions,
-    pub(super) history: TaskHistory,
+    pub(super) history: TaskAttemptHistory,
     /// The fields that could not be parsed. A worker fails such a task instead of ignoring an option.
     pub(super) invalid_fields: Vec<String>,
 }
@@ -50,7 +50,7 @@ pub(super) struct TaskOptions {
 
 /// The fields of a task that describe its earlier attempts.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub(super) struct TaskHistory {
+pub(super) struct TaskAttemptHistory {
     /// The attempts that count against `max_attempts`.
     pub(super) failures: u32,
     /// The worker deaths that another task may have caused. They do not count against `max_attempts`.
@@ -62,7 +62,7 @@ pub(super) struct TaskHistory {
     pub(super) error: Option<String>,
 }
 
-impl TaskHistory {
+impl TaskAttemptHistory {
     /// Returns the number of attempts that have ended.
     pub(super) fn attempts(&self) -> u32 {
         self.failures.saturating_add(self.deaths)
@@ -373,7 +373,8 @@ mod tests {
     #[test]
     fn long_message_is_truncated_at_a_char_boundary() {
         for before in ["", "x", "xx"] {
-            let (message, mut history) = (format!("{before}{}", "€".repeat(MAX_MESSAGE_BYTES)), TaskHistory::default());
+            let (message, mut history) =
+                (format!("{before}{}", "€".repeat(MAX_MESSAGE_BYTES)), TaskAttemptHistory::default());
             history.set_error("w1", &message);
             let short = history.error.unwrap();
             assert!(message.starts_with(short.strip_suffix('…').unwrap()));

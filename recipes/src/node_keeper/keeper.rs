@@ -74,7 +74,7 @@ impl NodeKeeper {
         let (displaced_tx, is_displaced) = watch::channel(false);
         let (path, outage_limit) = (spec.path.clone(), OutageTimeout::new(&spec.client));
         let reverted = RevertedZnodeDataSlot::default();
-        let desired = DesiredData {
+        let desired = NodeKeeperDataState {
             written: spec.data.clone(),
             updates: queue,
             waiting: Vec::new(),
@@ -220,7 +220,7 @@ fn push_update(updates: &mut Vec<NodeKeeperSetDataRequest>, update: NodeKeeperSe
 }
 
 /// The data that the znode should have, and the queue of updates to it.
-struct DesiredData {
+struct NodeKeeperDataState {
     /// The data that was written last, or the initial data.
     written: Bytes,
     updates: Arc<NodeKeeperUpdateQueue>,
@@ -232,7 +232,7 @@ struct DesiredData {
     reverted: RevertedZnodeDataSlot,
 }
 
-impl DesiredData {
+impl NodeKeeperDataState {
     /// Receives the queued updates, unless `is_reverting` is set, and returns the desired data.
     fn latest(&mut self) -> Bytes {
         if !self.is_reverting {
@@ -277,12 +277,12 @@ impl DesiredData {
 /// Keeps the znode in place until removal is requested, all handles are dropped, or a fatal error occurs.
 async fn run(
     spec: NodeKeeperConfig,
-    mut desired: DesiredData,
+    mut desired: NodeKeeperDataState,
     mut remove_rx: mpsc::UnboundedReceiver<NodeKeeperReplySender>,
     status: watch::Sender<PersistentNodeStatus>,
     is_displaced: watch::Sender<bool>,
 ) {
-    let _end_on_drop = EndStatusOnDrop { status: &status, path: spec.path.clone() };
+    let _end_on_drop = NodeKeeperStatusDropGuard { status: &status, path: spec.path.clone() };
     let client = spec.client.clone();
     let mut reconciler = NodeReconciler::new(NodeKeeperConfig { client: client.bind_session(), ..spec }, is_displaced);
     tokio::select! {
@@ -303,12 +303,12 @@ async fn run(
 }
 
 /// Ends a `Present` status if the task is dropped, which happens when the client's runtime shuts down.
-struct EndStatusOnDrop<'a> {
+struct NodeKeeperStatusDropGuard<'a> {
     status: &'a watch::Sender<PersistentNodeStatus>,
     path: String,
 }
 
-impl Drop for EndStatusOnDrop<'_> {
+impl Drop for NodeKeeperStatusDropGuard<'_> {
     fn drop(&mut self) {
         let is_present = matches!(*self.status.borrow(), PersistentNodeStatus::Present { .. });
         if is_present {
@@ -324,7 +324,7 @@ impl Drop for EndStatusOnDrop<'_> {
 async fn reconcile_forever(
     client: &Client,
     reconciler: &mut NodeReconciler,
-    desired: &mut DesiredData,
+    desired: &mut NodeKeeperDataState,
     status: &watch::Sender<PersistentNodeStatus>,
 ) -> Error {
     let set_status = |new: PersistentNodeStatus| {

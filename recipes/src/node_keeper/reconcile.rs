@@ -16,7 +16,7 @@ use tracing::debug;
 use super::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget, ZnodeIncarnation};
+use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::parents;
 use crate::session::outage::OutageTimeout;
 
@@ -38,7 +38,7 @@ pub(crate) struct NodeReconciler {
     /// The highest zxid that the client had seen before the first unconfirmed create. A znode with a czxid up to this
     /// one does not come from that create.
     seen_before_create: Zxid,
-    cleanup: Option<CleanupGuard>,
+    cleanup: Option<ZnodeCleanupGuard>,
     /// Held for an ephemeral znode while `in_doubt` is set.
     create_permit: Option<PendingCreatePermit>,
     /// The watch set by the last successful read.
@@ -202,20 +202,20 @@ impl NodeReconciler {
         self.arm_cleanup();
     }
 
-    /// Arms the cleanup that deletes the znode on drop. An existing `CleanupGuard` is retargeted instead of replaced,
-    /// because dropping it would run it.
+    /// Arms the cleanup that deletes the znode on drop. An existing `ZnodeCleanupGuard` is retargeted instead of
+    /// replaced, because dropping it would run it.
     fn arm_cleanup(&mut self) {
         let target = self.target();
         match &mut self.cleanup {
             Some(cleanup) => cleanup.retarget(target),
             None => {
                 self.cleanup =
-                    Some(CleanupGuard::arm_for(&self.spec.client, self.spec.mode, target).retry_after_expiry());
+                    Some(ZnodeCleanupGuard::arm_for(&self.spec.client, self.spec.mode, target).retry_after_expiry());
             }
         }
     }
 
-    fn target(&self) -> CleanupTarget {
+    fn target(&self) -> ZnodeCleanupTarget {
         let path = self.spec.path.clone();
         let identity = match self.czxid {
             Some(czxid) => ZnodeIncarnation::Known(czxid),
@@ -224,16 +224,16 @@ impl NodeReconciler {
             None => ZnodeIncarnation::Unanswered(self.spec.data.clone()),
         };
         if self.is_ephemeral() {
-            CleanupTarget::Ephemeral { path, identity }
+            ZnodeCleanupTarget::Ephemeral { path, identity }
         } else {
-            CleanupTarget::NonEphemeral { path, identity }
+            ZnodeCleanupTarget::NonEphemeral { path, identity }
         }
     }
 
     /// Disarms the cleanup and releases the create permit, unless an unconfirmed create may have been applied.
     fn disarm_cleanup(&mut self) {
         if !self.in_doubt {
-            self.cleanup.take().into_iter().for_each(CleanupGuard::disarm);
+            self.cleanup.take().into_iter().for_each(ZnodeCleanupGuard::disarm);
             self.create_permit = None;
         }
     }

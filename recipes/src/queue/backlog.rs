@@ -137,7 +137,7 @@ impl Drop for LocalItemReservation {
 }
 
 /// The input that must be fetched from the server before an item can be picked.
-enum QueuePickPrerequisite {
+enum QueueStateToFetch {
     Lists(Box<TrackedQueueContents>),
     Time,
 }
@@ -168,8 +168,8 @@ impl QueueBacklogCache {
             // An error drops the view and its watches, so wake the takes that depend on them.
             match self.try_pick(config, tried, now_ms).inspect_err(|_| self.notifier.0.notify_waiters())? {
                 Ok(pick) => return Ok(pick),
-                Err(QueuePickPrerequisite::Time) => now_ms = Some(config.now_ms(client).await?),
-                Err(QueuePickPrerequisite::Lists(view)) => {
+                Err(QueueStateToFetch::Time) => now_ms = Some(config.now_ms(client).await?),
+                Err(QueueStateToFetch::Lists(view)) => {
                     let mut guard = QueueViewRefreshGuard { backlog: self, view: Some(view) };
                     if let Some(view) = &mut guard.view {
                         view.refresh(config, client, is_waiting).await?;
@@ -184,23 +184,23 @@ impl QueueBacklogCache {
         config: &QueueConfig,
         tried: &BTreeSet<String>,
         now_ms: Option<u64>,
-    ) -> Result<Result<FreeQueueItemSearchResult, QueuePickPrerequisite>, Error> {
+    ) -> Result<Result<FreeQueueItemSearchResult, QueueStateToFetch>, Error> {
         let mut state = self.state();
         let mut view = state.view.take().unwrap_or_else(|| Box::new(TrackedQueueContents::new(config)));
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
-            return Ok(Err(QueuePickPrerequisite::Lists(view)));
+            return Ok(Err(QueueStateToFetch::Lists(view)));
         }
         if view.index.has_delayed() && now_ms.is_none() {
             state.view = Some(view);
-            return Ok(Err(QueuePickPrerequisite::Time));
+            return Ok(Err(QueueStateToFetch::Time));
         }
         let due_in = now_ms.and_then(|now_ms| view.index.promote_due(now_ms)).map(Duration::from_millis);
         let mut recheck_in = None;
         if view.index.has_due() {
             if !view.apply_lock_events(&mut context, &mut state.missed) {
-                return Ok(Err(QueuePickPrerequisite::Lists(view)));
+                return Ok(Err(QueueStateToFetch::Lists(view)));
             }
             recheck_in = view.hidden.recheck_in();
         }

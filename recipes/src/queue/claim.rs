@@ -10,7 +10,7 @@ use crate::common::error::Error;
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{OwnedZnode, watch_node};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, ZnodeIncarnation};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
 use crate::reliable_write::protected::is_owner;
 
@@ -63,15 +63,17 @@ impl ItemClaimAttempt<'_> {
         let (lock, item) = (path::join(&self.config.locks(), self.name), path::join(&self.config.items(), self.name));
         let mark = mark::new();
         let owner = mark::append(self.config.consumer.as_bytes(), &mark);
-        let mut cleanup = CleanupGuard::arm(self.client, CleanupTarget::Marked { path: lock.clone(), mark });
+        let mut cleanup = ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Marked { path: lock.clone(), mark });
         let Some(czxid) = self.try_until_known(&lock, &item, &owner).await? else {
             cleanup.disarm();
             return Ok(None);
         };
         let node = OwnedZnode { path: lock, czxid };
         // Identify the lock by czxid from now on: a revocation request may overwrite the GUID in its data.
-        cleanup
-            .retarget(CleanupTarget::Ephemeral { path: node.path.clone(), identity: ZnodeIncarnation::Known(czxid) });
+        cleanup.retarget(ZnodeCleanupTarget::Ephemeral {
+            path: node.path.clone(),
+            identity: ZnodeIncarnation::Known(czxid),
+        });
         let node_loss = watch_node(self.client, &node);
         let hold_options =
             HeldResourceOptions { loss_policy: self.config.loss_policy, ..HeldResourceOptions::new("queue") };

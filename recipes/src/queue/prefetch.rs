@@ -17,13 +17,13 @@ use crate::session::binding::next_session;
 use crate::session::timeout::wait_label;
 
 /// The pending result of a claim that runs in the background.
-type PendingClaim<T> = oneshot::Receiver<Result<TakeOutcome<T>, Error>>;
+type PendingQueueItemClaim<T> = oneshot::Receiver<Result<TakeOutcome<T>, Error>>;
 
 /// The prefetch state of one delivery stream.
 pub(super) struct QueueItemPrefetcher<T> {
     consumer: QueueConsumer<T>,
     /// The pending claims, in queue order.
-    claims: VecDeque<PendingClaim<T>>,
+    claims: VecDeque<PendingQueueItemClaim<T>>,
 }
 
 impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
@@ -104,7 +104,7 @@ fn spawn_claim<T: Send + Sync + 'static>(
     client: &Client,
     reserved: LocalItemReservation,
     is_prefetch: bool,
-) -> PendingClaim<T> {
+) -> PendingQueueItemClaim<T> {
     let (mut sender, receiver) = oneshot::channel();
     let session = client.clone();
     client.spawn(async move {

@@ -18,8 +18,8 @@ use crate::common::retry::until_answered;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::sequential::SequenceOverflowAppendState;
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, CombinerCallers};
-use crate::session::timeout::WaitTimeLimiter;
+use crate::session::combiner::{self, CallCombinerReceiver};
+use crate::session::timeout::RecipeWaitTimeout;
 use crate::watch::child_tracker::ChildTracker;
 
 /// How long a put waits for space before it checks again. Servers send no event for an item that this client may not
@@ -103,14 +103,14 @@ impl QueuePutBuilder {
             attributes.due_ms = now.saturating_add(delay.as_millis() as u64);
         }
         let stem = config.layout.prefix(&attributes)?;
-        let put = &PreparedPut { config, stem, items };
+        let put = &PreparedQueuePut { config, stem, items };
         across_sessions(&client, |session| async move { put.submit(&session).await }).await
     }
 }
 
 /// Commits the bounded puts of one session one at a time. If they ran concurrently, all but one would fail the check of
 /// the directory's version.
-async fn put_in_order(client: Client, callers: CombinerCallers<PreparedPut, ()>) -> Infallible {
+async fn put_in_order(client: Client, callers: CallCombinerReceiver<PreparedQueuePut, ()>) -> Infallible {
     loop {
         let (id, put) = callers.oldest().await;
         tokio::select! {
@@ -122,14 +122,14 @@ async fn put_in_order(client: Client, callers: CombinerCallers<PreparedPut, ()>)
 }
 
 #[derive(Clone)]
-struct PreparedPut {
+struct PreparedQueuePut {
     config: Arc<QueueConfig>,
     /// The name of the new items, without the sequence number.
     stem: String,
     items: Vec<Bytes>,
 }
 
-impl PreparedPut {
+impl PreparedQueuePut {
     async fn submit(&self, session: &Client) -> Result<(), Error> {
         let QueueConfig { root, limit, fail_when_full, .. } = &*self.config;
         let Some(limit) = *limit else { return self.commit(session).await };
@@ -141,7 +141,7 @@ impl PreparedPut {
     }
 
     async fn commit(&self, client: &Client) -> Result<(), Error> {
-        let PreparedPut { config, stem, items } = self;
+        let PreparedQueuePut { config, stem, items } = self;
         let directory = config.items();
         let name = path::join(&directory, stem);
         let description = format!("putting {} item(s) into {}", items.len(), config.root);
@@ -220,7 +220,8 @@ impl IntoFuture for QueuePutBuilder {
     /// Adds the items. If the future is dropped, either all of them or none are added.
     fn into_future(self) -> Self::IntoFuture {
         let span = debug_span!("queue.put", path = self.config.root);
-        let wait_timeout = WaitTimeLimiter::new("queue", self.config.client.as_ref(), &self.config.root, self.timeout);
+        let wait_timeout =
+            RecipeWaitTimeout::new("queue", self.config.client.as_ref(), &self.config.root, self.timeout);
         Box::pin(async move { wait_timeout.apply(self.put()).await }.instrument(span))
     }
 }

@@ -31,7 +31,7 @@ const MAX_DENIED_BACKOFF: Duration = Duration::from_secs(10);
 
 /// The znode to delete. The variants differ in how the znode is identified.
 #[derive(Debug, Clone)]
-pub(crate) enum CleanupTarget {
+pub(crate) enum ZnodeCleanupTarget {
     /// A path that no other znode will ever have, because its name contains a GUID.
     Unique(String),
     /// The child of `directory` whose name starts with `prefix`, for a sequential create whose reply was not seen. The
@@ -95,7 +95,7 @@ pub(crate) enum CleanupOutcome {
 
 /// A drop guard that deletes a znode in the background.
 #[derive(Debug)]
-pub(crate) struct CleanupGuard {
+pub(crate) struct ZnodeCleanupGuard {
     worker: Arc<CleanupWorkerHandle>,
     /// The delete request to submit on drop, or `None` once it has been submitted or disarmed.
     request: Option<ZnodeCleanupRequest>,
@@ -106,9 +106,9 @@ pub(crate) struct CleanupGuard {
 /// The outcome of a background delete, or the error that the server refused it with.
 pub(crate) type BackgroundDeleteResult = Result<CleanupOutcome, client::Error>;
 
-impl CleanupGuard {
+impl ZnodeCleanupGuard {
     /// Arms a cleanup for `target`. Call this before sending the create, so that cancellation cannot leak the znode.
-    pub(crate) fn arm(client: &Client, target: CleanupTarget) -> Self {
+    pub(crate) fn arm(client: &Client, target: ZnodeCleanupTarget) -> Self {
         let worker = client.extension(|| CleanupWorkerHandle::start(client));
         let (done, outcome) = watch::channel(None);
         let request = ZnodeCleanupRequest {
@@ -121,15 +121,15 @@ impl CleanupGuard {
             close_delay: None,
             done,
         };
-        CleanupGuard { worker, request: Some(request), outcome, outage_limit: OutageTimeout::new(client) }
+        ZnodeCleanupGuard { worker, request: Some(request), outcome, outage_limit: OutageTimeout::new(client) }
     }
 
-    /// Like [`CleanupGuard::arm`], but for any create mode.
+    /// Like [`ZnodeCleanupGuard::arm`], but for any create mode.
     ///
     /// For a non-ephemeral znode, the cleanup keeps the session open until the delete is done, even if all other
     /// clients are dropped.
-    pub(crate) fn arm_for(client: &Client, mode: CreateMode, target: CleanupTarget) -> Self {
-        let mut cleanup = CleanupGuard::arm(client, target);
+    pub(crate) fn arm_for(client: &Client, mode: CreateMode, target: ZnodeCleanupTarget) -> Self {
+        let mut cleanup = ZnodeCleanupGuard::arm(client, target);
         if let Some(request) = cleanup.request.as_mut().filter(|_| !mode.is_ephemeral()) {
             request.session = Some(client.clone());
         }
@@ -153,7 +153,7 @@ impl CleanupGuard {
     }
 
     /// Replaces the target, once the znode can be identified more precisely.
-    pub(crate) fn retarget(&mut self, target: CleanupTarget) {
+    pub(crate) fn retarget(&mut self, target: ZnodeCleanupTarget) {
         if let Some(request) = &mut self.request {
             request.target = target;
         }
@@ -170,8 +170,8 @@ impl CleanupGuard {
         self.outcome()
     }
 
-    /// Like [`CleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] once no server has responded for a
-    /// session timeout. See [`OutageTimeout`].
+    /// Like [`ZnodeCleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] once no server has responded for
+    /// a session timeout. See [`OutageTimeout`].
     pub(crate) fn finish_or_expire(self) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         let outage_limit = self.outage_limit.clone();
         let removed = self.finish();
@@ -203,7 +203,7 @@ impl CleanupGuard {
     }
 }
 
-impl Drop for CleanupGuard {
+impl Drop for ZnodeCleanupGuard {
     fn drop(&mut self) {
         self.submit();
     }
@@ -224,7 +224,7 @@ struct ZnodeCleanupRequest {
     session: Option<Client>,
     /// Whether to continue in a new session if this one expires.
     retry_after_expiry: bool,
-    target: CleanupTarget,
+    target: ZnodeCleanupTarget,
     /// The pending create of the znode, if its reply has not arrived.
     create: Option<Call<CreatedNode>>,
     /// The first delete attempt, if it was sent when the request was submitted.
@@ -281,7 +281,7 @@ impl ZnodeCleanupRequest {
     /// cleanup task. A session without a dedicated thread then still sends it, even if its runtime shuts down before
     /// the cleanup task runs again.
     fn send_eagerly(&mut self) {
-        if let (Some(session), CleanupTarget::Unique(path), None) = (&self.session, &self.target, &self.create) {
+        if let (Some(session), ZnodeCleanupTarget::Unique(path), None) = (&self.session, &self.target, &self.create) {
             self.first_attempt = Some(session.delete(path, Version::Any));
         }
     }
@@ -293,7 +293,7 @@ impl ZnodeCleanupRequest {
         create.withdraw();
         match create.await {
             Ok(created) => {
-                self.target = CleanupTarget::Unique(created.path);
+                self.target = ZnodeCleanupTarget::Unique(created.path);
                 true
             }
             Err(error) => error.may_have_applied(),
@@ -326,7 +326,7 @@ async fn run_cleanup(
     denied_permits: Arc<Semaphore>,
 ) {
     // A prefixed target means that the creator never saw the reply to its create.
-    let is_orphan = matches!(request.target, CleanupTarget::Prefixed { .. });
+    let is_orphan = matches!(request.target, ZnodeCleanupTarget::Prefixed { .. });
     if !request.resolve_create().await {
         request.done.send_replace(Some(Ok(CleanupOutcome::Missing)));
         return;
@@ -412,25 +412,25 @@ fn is_denied(error: &client::Error) -> bool {
 async fn remove(
     client: &WeakClient,
     listings: &SharedChildListings,
-    target: &mut CleanupTarget,
+    target: &mut ZnodeCleanupTarget,
 ) -> BackgroundDeleteResult {
     match target {
-        CleanupTarget::Unique(path) => delete(client, path, Version::Any).await,
-        CleanupTarget::Prefixed { directory, prefix } => match listings.find(client, directory, prefix).await? {
+        ZnodeCleanupTarget::Unique(path) => delete(client, path, Version::Any).await,
+        ZnodeCleanupTarget::Prefixed { directory, prefix } => match listings.find(client, directory, prefix).await? {
             Some(name) => delete(client, &path::join(directory, &name), Version::Any).await,
             None => Ok(CleanupOutcome::Missing),
         },
-        CleanupTarget::Marked { path, mark } => {
+        ZnodeCleanupTarget::Marked { path, mark } => {
             delete_if(client, path, |data, stat| mark::has_mark(data, mark) && is_owner(client, stat)).await
         }
-        CleanupTarget::Ephemeral { path, identity } => {
+        ZnodeCleanupTarget::Ephemeral { path, identity } => {
             delete_if(client, path, |data, stat| is_owner(client, stat) && identity.matches(data, stat)).await
         }
-        CleanupTarget::NonEphemeral { path, identity } => {
+        ZnodeCleanupTarget::NonEphemeral { path, identity } => {
             delete_if(client, path, |data, stat| stat.ephemeral_owner == 0 && identity.matches(data, stat)).await
         }
-        CleanupTarget::UnmodifiedTree { path, children } => delete_unmodified(client, path, children).await,
-        CleanupTarget::WithLastSibling { path, sibling } => {
+        ZnodeCleanupTarget::UnmodifiedTree { path, children } => delete_unmodified(client, path, children).await,
+        ZnodeCleanupTarget::WithLastSibling { path, sibling } => {
             let removal = delete(client, path, Version::Any).await?;
             // If several members leave concurrently, the one whose delete commits last sees only the sibling.
             delete_last(client, sibling).await.map(|()| removal)
@@ -516,8 +516,8 @@ mod tests {
         let (path, sent) = ("/names/me".to_owned(), || ZnodeIncarnation::Unanswered("left".into()));
         let set_perms = async |perms| client.set_acl("/names", vec![Acl::new(perms, "world", "anyone")], -1).await;
         let targets = [
-            (CreateMode::Ephemeral, CleanupTarget::Ephemeral { path: path.clone(), identity: sent() }),
-            (CreateMode::Persistent, CleanupTarget::NonEphemeral { path: path.clone(), identity: sent() }),
+            (CreateMode::Ephemeral, ZnodeCleanupTarget::Ephemeral { path: path.clone(), identity: sent() }),
+            (CreateMode::Persistent, ZnodeCleanupTarget::NonEphemeral { path: path.clone(), identity: sent() }),
         ];
         for (mode, mut target) in targets {
             client.create(&path, "left", mode).await?;
@@ -543,7 +543,7 @@ mod tests {
         let client = Client::connect(server.connect_string()).await?;
         client.create("/settings", "theirs", CreateMode::Persistent).await?;
         let identity = ZnodeIncarnation::Unanswered("ours".into());
-        let mut target = CleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity };
+        let mut target = ZnodeCleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity };
         assert_eq!(
             remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
             CleanupOutcome::Missing

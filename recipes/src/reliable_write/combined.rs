@@ -11,7 +11,7 @@ use super::parents::ParentPolicy;
 use super::register::ZnodeCasRegister;
 use crate::common::error::Error;
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, CombinerCallerId, CombinerCallers};
+use crate::session::combiner::{self, CallCombinerReceiver, CombinerCallerId};
 
 /// A register whose concurrent updates are combined.
 #[derive(Clone)]
@@ -25,7 +25,7 @@ pub(crate) struct BatchingCasRegister {
 #[derive(Clone)]
 struct CombinableCasRegisterUpdate {
     initial: Bytes,
-    apply: UpdateFn,
+    apply: CasUpdateFn,
 }
 
 impl CombinableCasRegisterUpdate {
@@ -35,7 +35,7 @@ impl CombinableCasRegisterUpdate {
     }
 }
 
-type UpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
+type CasUpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 
 /// The result of applying a batch of updates to one value, in order.
 struct CasBatchPlan {
@@ -71,7 +71,7 @@ impl BatchingCasRegister {
         }
     }
 
-    async fn serve(self, callers: CombinerCallers<CombinableCasRegisterUpdate, Bytes>) -> Infallible {
+    async fn serve(self, callers: CallCombinerReceiver<CombinableCasRegisterUpdate, Bytes>) -> Infallible {
         loop {
             let (oldest, _) = callers.oldest().await;
             // A receipt covers one applied write, so each batch needs its own register.
@@ -90,7 +90,7 @@ impl BatchingCasRegister {
 /// the callers that must receive the error.
 async fn commit_batch(
     register: &mut ZnodeCasRegister<'_>,
-    callers: &CombinerCallers<CombinableCasRegisterUpdate, Bytes>,
+    callers: &CallCombinerReceiver<CombinableCasRegisterUpdate, Bytes>,
     batch: &mut Vec<CombinerCallerId>,
 ) -> Result<(), Error> {
     let mut current = register.read().await?;

@@ -9,7 +9,7 @@ use menagerie_core::client::{self, Client, MultiBuilder, MultiOpOutcome};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use uuid::Uuid;
 
-use super::cleanup::{CleanupGuard, CleanupTarget};
+use super::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::{Backoff, until_answered};
@@ -28,7 +28,7 @@ pub(crate) struct ExactlyOnceWrite<'a> {
     client: &'a Client,
     receipt: String,
     /// The guard that deletes the receipt. `None` until the first attempt, because no receipt can exist before then.
-    cleanup: Option<CleanupGuard>,
+    cleanup: Option<ZnodeCleanupGuard>,
 }
 
 impl<'a> ExactlyOnceWrite<'a> {
@@ -111,7 +111,9 @@ impl<'a> ExactlyOnceWrite<'a> {
     }
 
     fn arm_cleanup(&mut self) {
-        self.cleanup.get_or_insert_with(|| CleanupGuard::arm(self.client, CleanupTarget::Unique(self.receipt.clone())));
+        self.cleanup.get_or_insert_with(|| {
+            ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Unique(self.receipt.clone()))
+        });
     }
 }
 

@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, Error, SessionState, WeakClient};
 use super::protected::call_weak;
 
 /// A sorted list of child names.
-type SortedNames = Arc<Vec<String>>;
+type SortedChildNames = Arc<Vec<String>>;
 
 /// The child listings in progress, keyed by the parent's full path, including the chroot.
 #[derive(Debug, Default)]
@@ -21,7 +21,7 @@ struct SharedChildListing {
     callers: AtomicU64,
     /// The latest listing, paired with the sequence number of the last caller that may reuse it. Later callers must
     /// list again.
-    last: tokio::sync::Mutex<(u64, SortedNames)>,
+    last: tokio::sync::Mutex<(u64, SortedChildNames)>,
 }
 
 impl SharedChildListings {
@@ -54,7 +54,7 @@ impl SharedChildListings {
 }
 
 impl SharedChildListing {
-    async fn names(&self, client: &WeakClient, directory: &str) -> Result<SortedNames, Error> {
+    async fn names(&self, client: &WeakClient, directory: &str) -> Result<SortedChildNames, Error> {
         let caller_number = self.callers.fetch_add(1, Ordering::Relaxed) + 1;
         let mut last = self.last.lock().await;
         if last.0 >= caller_number {
@@ -63,14 +63,14 @@ impl SharedChildListing {
         // Wait for the connection first. All callers that lost a reply in the same disconnect arrive before then, and
         // share one listing.
         let Some(mut states) = client.upgrade().map(|client| client.states()) else {
-            return Ok(SortedNames::default());
+            return Ok(SortedChildNames::default());
         };
         states.wait_for(SessionState::is_connected).await;
         // A lagging server is only known to be current as of the `sync`. Callers that arrive after it is sent may need
         // a newer name, so they must list again.
         let callers = self.callers.load(Ordering::Relaxed);
         let Some(synced) = call_weak(client, |client| client.sync(directory)).await else {
-            return Ok(SortedNames::default());
+            return Ok(SortedChildNames::default());
         };
         synced?;
         let mut names = match call_weak(client, |client: &Client| client.get_children(directory)).await {

@@ -9,7 +9,7 @@ use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
 use super::guard::RwLockConversionOptions;
-use super::naming::RwNamingScheme;
+use super::naming::RwLockContenderNamingScheme;
 use super::{RwLockContender, RwLockGuard, RwLockModeMarker, RwLockNaming};
 use crate::common::error::Error;
 use crate::guard::held::{HeldResource, with};
@@ -94,8 +94,8 @@ impl<A: RwLockModeMarker> RwLockBuilder<A> {
         Ok(with_mode.collect())
     }
 
-    fn naming_scheme(&self) -> RwNamingScheme {
-        RwNamingScheme { naming: self.naming, mode: A::MODE }
+    fn naming_scheme(&self) -> RwLockContenderNamingScheme {
+        RwLockContenderNamingScheme { naming: self.naming, mode: A::MODE }
     }
 
     fn guard_factory(&self) -> impl FnOnce(HeldResource) -> RwLockGuard<A> + Send + Sync + use<A> {

@@ -8,7 +8,7 @@ use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::naming::RwNamingScheme;
+use super::naming::RwLockContenderNamingScheme;
 use super::{ReadGuard, RwLockGuard, RwLockMode, WriteGuard};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::children_or_empty;
@@ -110,7 +110,7 @@ impl ReadGuard {
         if !names.iter().any(|name| name == path::name(self.path())) {
             return Err(Error::lost(self.path(), LossReason::NodeDeleted));
         }
-        let scheme = RwNamingScheme { naming: self.params.naming, mode: RwLockMode::Read };
+        let scheme = RwLockContenderNamingScheme { naming: self.params.naming, mode: RwLockMode::Read };
         let queue = contenders(&scheme, directory, names)?;
         Ok(queue.iter().all(|(_, name)| own.iter().any(|own| path::name(own) == name)))
     }

@@ -163,12 +163,12 @@ impl RwLockNaming {
 
 /// The `ContenderNamingScheme` of one reader or writer.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct RwNamingScheme {
+pub(super) struct RwLockContenderNamingScheme {
     pub(super) naming: RwLockNaming,
     pub(super) mode: RwLockMode,
 }
 
-impl ContenderNamingScheme for RwNamingScheme {
+impl ContenderNamingScheme for RwLockContenderNamingScheme {
     fn prefix(&self, guid: Uuid) -> String {
         self.naming.prefix(self.mode, guid)
     }
@@ -243,7 +243,7 @@ mod tests {
                             WaitQueueChildKind::Foreign
                         };
                         assert_eq!(
-                            RwNamingScheme { naming: reader, mode }.classify(&name),
+                            RwLockContenderNamingScheme { naming: reader, mode }.classify(&name),
                             expected,
                             "{reader:?} reads {name}"
                         );
@@ -253,7 +253,7 @@ mod tests {
         }
         let lock = "_c_01234567-89ab-cdef-0123-456789abcdef-lock-0000000001";
         assert_eq!(
-            RwNamingScheme { naming: RwLockNaming::Curator, mode: RwLockMode::Read }.classify(lock),
+            RwLockContenderNamingScheme { naming: RwLockNaming::Curator, mode: RwLockMode::Read }.classify(lock),
             WaitQueueChildKind::Foreign
         );
     }
@@ -268,7 +268,11 @@ mod tests {
             (RwLockMode::Write, RwLockMode::Read, true),
             (RwLockMode::Write, RwLockMode::Write, true),
         ] {
-            assert_eq!(RwNamingScheme { naming, mode }.waits_for(&name(ahead)), waits, "{mode:?} behind {ahead:?}");
+            assert_eq!(
+                RwLockContenderNamingScheme { naming, mode }.waits_for(&name(ahead)),
+                waits,
+                "{mode:?} behind {ahead:?}"
+            );
         }
     }
 }

@@ -8,7 +8,7 @@ use menagerie_core::wire::path;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use super::grant::{LOCKS, PermitGrantAttempt, PermitRequest};
+use super::grant::{LOCKS, PermitGrantAttempt, SemaphorePermitRequest};
 use super::{SemaphoreLimit, SemaphorePermit, permits};
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_path;
@@ -136,8 +136,8 @@ impl SemaphoreAcquireBuilder {
         }
     }
 
-    fn request(&self) -> PermitRequest {
-        PermitRequest {
+    fn request(&self) -> SemaphorePermitRequest {
+        SemaphorePermitRequest {
             leases: path::join(&self.options.path, LEASES),
             permits: self.permits.clone(),
             count: self.count as usize,

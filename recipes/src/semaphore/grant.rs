@@ -16,13 +16,13 @@ use crate::common::random;
 use crate::common::retry::{self, children_or_empty, until_answered};
 use crate::guard::held::HeldResourceOptions;
 use crate::guard::monitor::read_and_watch_node;
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::{ContenderNamingScheme, WaitQueueChildKind, kind_of};
 use crate::wait_queue::queue::{WaitQueueEntry, contenders, lease_number};
 
 /// The parameters of one request for permits.
-pub(super) struct PermitRequest {
+pub(super) struct SemaphorePermitRequest {
     pub(super) leases: String,
     pub(super) permits: SemaphoreLimit,
     pub(super) count: usize,
@@ -31,7 +31,7 @@ pub(super) struct PermitRequest {
     pub(super) hold_options: HeldResourceOptions,
 }
 
-impl PermitRequest {
+impl SemaphorePermitRequest {
     /// Waits until `entry` is at the head of the queue and enough permits are free, then takes them.
     pub(super) async fn wait(self, mut entry: WaitQueueEntry) -> Result<SemaphorePermit, Error> {
         entry.wait_turn().await?;
@@ -81,7 +81,7 @@ impl PermitRequest {
     }
 
     fn fits(&self, names: Vec<String>, limit: usize) -> Result<bool, Error> {
-        let held = contenders(&LeaseNaming, &self.leases, names)?.len();
+        let held = contenders(&SemaphoreLeaseNamingScheme, &self.leases, names)?.len();
         Ok(held + self.count <= limit)
     }
 
@@ -106,18 +106,18 @@ impl PermitRequest {
 pub(super) struct PermitGrantAttempt {
     client: Client,
     entry: WaitQueueEntry,
-    request: PermitRequest,
+    request: SemaphorePermitRequest,
     /// The name prefix of each lease znode, and its cleanup, which is armed before the znode is created.
-    leases: Vec<(String, CleanupGuard)>,
+    leases: Vec<(String, ZnodeCleanupGuard)>,
 }
 
 impl PermitGrantAttempt {
-    pub(super) fn new(entry: WaitQueueEntry, request: PermitRequest) -> Self {
+    pub(super) fn new(entry: WaitQueueEntry, request: SemaphorePermitRequest) -> Self {
         let client = entry.client().clone();
         let lease = |_| {
-            let prefix = LeaseNaming.prefix(random::guid());
-            let target = CleanupTarget::Prefixed { directory: request.leases.clone(), prefix: prefix.clone() };
-            (prefix, CleanupGuard::arm(&client, target))
+            let prefix = SemaphoreLeaseNamingScheme.prefix(random::guid());
+            let target = ZnodeCleanupTarget::Prefixed { directory: request.leases.clone(), prefix: prefix.clone() };
+            (prefix, ZnodeCleanupGuard::arm(&client, target))
         };
         let leases = (0..request.count).map(lease).collect();
         PermitGrantAttempt { client, entry, request, leases }
@@ -133,11 +133,11 @@ impl PermitGrantAttempt {
         // Fail with `Error::ForeignNames` if a lock or an election has contenders at the semaphore's own path. They and
         // the holders of permits would not exclude each other.
         let directory = path::parent(&request.leases);
-        contenders(&LeaseNaming, directory, children_or_empty(&client, directory).await?)?;
+        contenders(&SemaphoreLeaseNamingScheme, directory, children_or_empty(&client, directory).await?)?;
         let mut nodes = Vec::with_capacity(paths.len());
         let mut node_losses = Vec::with_capacity(paths.len());
         for (path, cleanup) in paths.into_iter().zip(&mut cleanups) {
-            cleanup.retarget(CleanupTarget::Unique(path.clone()));
+            cleanup.retarget(ZnodeCleanupTarget::Unique(path.clone()));
             let (node, node_loss) = read_and_watch_node(&client, path).await?;
             nodes.push(node);
             node_losses.push(node_loss);
@@ -204,9 +204,9 @@ pub(super) const LOCKS: &str = "locks";
 
 /// The `ContenderNamingScheme` of lease znodes. Leases do not form a queue, so `waits_for` is always `false`.
 #[derive(Debug, Clone, Copy)]
-pub(super) struct LeaseNaming;
+pub(super) struct SemaphoreLeaseNamingScheme;
 
-impl ContenderNamingScheme for LeaseNaming {
+impl ContenderNamingScheme for SemaphoreLeaseNamingScheme {
     fn prefix(&self, guid: Uuid) -> String {
         format!("_c_{guid}-lease-")
     }

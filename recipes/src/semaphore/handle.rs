@@ -3,7 +3,7 @@
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
 
-use super::grant::{LOCKS, LeaseNaming};
+use super::grant::{LOCKS, SemaphoreLeaseNamingScheme};
 use super::permits::{self, SemaphoreLimit};
 use super::{SemaphoreAcquireBuilder, SemaphorePermit};
 use crate::common::error::Error;
@@ -66,7 +66,7 @@ impl Semaphore {
 
     /// Lists the current holders, with one entry per permit, oldest first.
     pub async fn holders(&self) -> Result<Vec<ContenderInfo>, Error> {
-        list(&self.client().await?, &path::join(&self.path, LEASES), &LeaseNaming).await
+        list(&self.client().await?, &path::join(&self.path, LEASES), &SemaphoreLeaseNamingScheme).await
     }
 
     /// Asks one of the [holders](Semaphore::holders) to release its permit, and any others that it acquired in the same
@@ -99,7 +99,7 @@ impl Semaphore {
 
     /// Returns a stream that yields the list from [`Semaphore::holders`] now and after each change.
     pub async fn watch_holders(&self) -> Result<ContenderStream, Error> {
-        Ok(watch_contenders(self.client().await?, path::join(&self.path, LEASES), LeaseNaming))
+        Ok(watch_contenders(self.client().await?, path::join(&self.path, LEASES), SemaphoreLeaseNamingScheme))
     }
 
     /// Returns a stream that yields the list from [`Semaphore::waiters`] now and after each change.

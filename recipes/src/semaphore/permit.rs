@@ -9,7 +9,7 @@ use crate::common::error::{Error, LossReason};
 use crate::guard::fence::FencedMulti;
 use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedZnode};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome};
+use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard};
 
 /// A guard that holds one or more permits of a [`Semaphore`](super::Semaphore).
 ///
@@ -33,7 +33,7 @@ pub struct SemaphorePermit {
     /// The hold, identified by the first lease znode. It is lost when any of the leases is.
     held: HeldResource,
     /// The cleanups for all lease znodes except the first.
-    cleanups: Vec<CleanupGuard>,
+    cleanups: Vec<ZnodeCleanupGuard>,
 }
 
 impl SemaphorePermit {
@@ -42,7 +42,7 @@ impl SemaphorePermit {
         client: Client,
         nodes: Vec<OwnedZnode>,
         node_losses: Vec<NodeLossFuture>,
-        cleanups: Vec<CleanupGuard>,
+        cleanups: Vec<ZnodeCleanupGuard>,
         hold_options: HeldResourceOptions,
     ) -> Option<Self> {
         let (mut nodes, mut cleanups) = (nodes.into_iter(), cleanups.into_iter());
@@ -71,7 +71,7 @@ impl SemaphorePermit {
         let SemaphorePermit { held, cleanups, .. } = self;
         let path = held.path().to_owned();
         let first = held.release();
-        let others: Vec<_> = cleanups.into_iter().map(CleanupGuard::finish_or_expire).collect();
+        let others: Vec<_> = cleanups.into_iter().map(ZnodeCleanupGuard::finish_or_expire).collect();
         async move {
             let mut outcome = first.await;
             for other in others {

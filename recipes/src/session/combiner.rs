@@ -19,7 +19,7 @@ pub(crate) type CombinerCallerId = u64;
 
 /// The worker's view of the callers that wait for a reply. `Q` is the type of their requests and `R` that of the
 /// replies.
-pub(crate) struct CombinerCallers<Q, R>(Arc<CallCombinerQueue<Q, R>>);
+pub(crate) struct CallCombinerReceiver<Q, R>(Arc<CallCombinerQueue<Q, R>>);
 
 struct CallCombinerQueue<Q, R> {
     state: Mutex<CallCombinerQueueState<Q, R>>,
@@ -67,7 +67,7 @@ pub(crate) async fn call<Q, R, W>(
     path: &str,
     options: String,
     request: Q,
-    start: impl FnOnce(CombinerCallers<Q, R>) -> W,
+    start: impl FnOnce(CallCombinerReceiver<Q, R>) -> W,
 ) -> Result<R, Error>
 where
     Q: Send + 'static,
@@ -83,7 +83,7 @@ pub(crate) async fn call_and_keep_worker<Q, R, W>(
     path: &str,
     options: String,
     request: Q,
-    start: impl FnOnce(CombinerCallers<Q, R>) -> W,
+    start: impl FnOnce(CallCombinerReceiver<Q, R>) -> W,
 ) -> Result<(R, QueuedCallGuard<Q, R>), Error>
 where
     Q: Send + 'static,
@@ -110,7 +110,7 @@ where
     let (id, reply) = queue.push(request);
     let guard = QueuedCallGuard { registry, key, queue: Arc::clone(&queue), id };
     if let Some(stopped) = stopped {
-        let worker = start(CombinerCallers(queue));
+        let worker = start(CallCombinerReceiver(queue));
         client.spawn(async move {
             tokio::select! {
                 biased;
@@ -128,7 +128,7 @@ where
     }
 }
 
-impl<Q, R> CombinerCallers<Q, R> {
+impl<Q, R> CallCombinerReceiver<Q, R> {
     /// Waits until a caller is waiting, and returns the oldest one's id and request.
     pub(crate) async fn oldest(&self) -> (CombinerCallerId, Q)
     where
@@ -179,7 +179,7 @@ impl<Q, R> CombinerCallers<Q, R> {
     }
 }
 
-impl<Q, R> Drop for CombinerCallers<Q, R> {
+impl<Q, R> Drop for CallCombinerReceiver<Q, R> {
     fn drop(&mut self) {
         let mut state = lock(&self.0.state);
         state.is_stopped = true;

@@ -8,7 +8,7 @@ use crate::common::error::Error;
 use crate::session::ambient;
 
 /// An optional timeout for a whole acquisition, and the recipe and path to name in diagnostics.
-pub(crate) struct WaitTimeLimiter {
+pub(crate) struct RecipeWaitTimeout {
     /// The client that the wait uses, for diagnostics. `None` if that is the ambient client and it does not exist yet.
     client: Option<Client>,
     recipe: &'static str,
@@ -16,11 +16,11 @@ pub(crate) struct WaitTimeLimiter {
     timeout: Option<Duration>,
 }
 
-impl WaitTimeLimiter {
+impl RecipeWaitTimeout {
     /// Creates the timeout. Pass `None` as `client` to use the ambient client.
     pub(crate) fn new(recipe: &'static str, client: Option<&Client>, path: &str, timeout: Option<Duration>) -> Self {
         let client = client.cloned().or_else(ambient::existing);
-        WaitTimeLimiter { client, recipe, path: path.to_owned(), timeout }
+        RecipeWaitTimeout { client, recipe, path: path.to_owned(), timeout }
     }
 
     /// Runs `work`, and cancels it when the timeout elapses. `work` must be cancel safe at every await point.

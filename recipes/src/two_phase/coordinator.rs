@@ -14,7 +14,7 @@ use super::txn_node::{TwoPhaseAckOnBehalfOf, TwoPhaseTxnZnode};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::random;
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient::{self, on_client};
@@ -125,8 +125,8 @@ impl TwoPhaseCoordinatorBuilder {
         let path = path::join(&self.path, &random::guid().to_string());
         let node = TwoPhaseTxnZnode { client: handle.clone(), path: path.clone() };
         let children: Vec<String> = record.participants.iter().map(|name| node.participant_path(name)).collect();
-        let target = CleanupTarget::UnmodifiedTree { path: path.clone(), children: children.clone() };
-        let cleanup = CleanupGuard::arm_for(&client, CreateMode::Persistent, target);
+        let target = ZnodeCleanupTarget::UnmodifiedTree { path: path.clone(), children: children.clone() };
+        let cleanup = ZnodeCleanupGuard::arm_for(&client, CreateMode::Persistent, target);
         let data = record.encode();
         let create = |multi: MultiBuilder| {
             let multi = multi.create(&path, data.clone(), CreateMode::Persistent);

@@ -84,7 +84,7 @@ use crate::common::error::Error;
 use crate::common::random;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
-use crate::session::combiner::{self, CombinerCallers};
+use crate::session::combiner::{self, CallCombinerReceiver};
 use commit::{OptimisticCommitOutcome, OptimisticTxnCommitter};
 
 pub use transaction::OptimisticTxnContext;
@@ -207,7 +207,7 @@ async fn back_off(attempt: usize) {
 
 /// Lets the transactions that conflicted on one znode retry one at a time. Each caller receives a sender, and the next
 /// caller is admitted when that sender is dropped or after `MAX_TURN`.
-async fn grant_turns(callers: CombinerCallers<(), oneshot::Sender<Infallible>>) -> Infallible {
+async fn grant_turns(callers: CallCombinerReceiver<(), oneshot::Sender<Infallible>>) -> Infallible {
     loop {
         let ((id, ()), (turn, ended)) = (callers.oldest().await, oneshot::channel());
         callers.reply(id, Ok(turn));

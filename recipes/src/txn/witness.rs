@@ -12,7 +12,7 @@ use menagerie_core::wire::{CreateMode, path};
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::until_answered;
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
 
 /// A witness znode, used by one commit at a time.
@@ -29,7 +29,7 @@ pub(super) struct CommitWitness {
 struct CommitWitnessNode {
     path: String,
     version: i32,
-    cleanup: CleanupGuard,
+    cleanup: ZnodeCleanupGuard,
 }
 
 /// The client's chroot and the witness directory. Handles with different chroots share a session, and so share its
@@ -95,7 +95,7 @@ impl CommitWitness {
 
 async fn create(client: &Client, directory: &str) -> Result<CommitWitnessNode, Error> {
     let path = path::join(directory, &random::guid().to_string());
-    let cleanup = CleanupGuard::arm(client, CleanupTarget::Unique(path.clone()));
+    let cleanup = ZnodeCleanupGuard::arm(client, ZnodeCleanupTarget::Unique(path.clone()));
     loop {
         match client.create(&path, "", CreateMode::Ephemeral).await {
             Ok(_) => break,

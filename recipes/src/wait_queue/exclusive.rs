@@ -12,7 +12,7 @@ use crate::common::metrics;
 use crate::common::retry::until_answered;
 use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{OwnedZnode, watch_node};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget, ZnodeIncarnation};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::is_owner;
@@ -55,12 +55,15 @@ impl EphemeralNodeClaimParams {
         // All contenders use the same path, so the GUID that identifies this claim goes in the data.
         let mark = mark::new();
         let data = mark::append(&self.payload, &mark);
-        let mut cleanup = CleanupGuard::arm(&self.client, CleanupTarget::Marked { path: self.path.clone(), mark });
+        let mut cleanup =
+            ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Marked { path: self.path.clone(), mark });
         let czxid = self.create(&data).await?;
         // Identify the znode by its czxid from now on, because other clients may overwrite the data, as a revocation
         // request does.
-        cleanup
-            .retarget(CleanupTarget::Ephemeral { path: self.path.clone(), identity: ZnodeIncarnation::Known(czxid) });
+        cleanup.retarget(ZnodeCleanupTarget::Ephemeral {
+            path: self.path.clone(),
+            identity: ZnodeIncarnation::Known(czxid),
+        });
         let node = OwnedZnode { path: self.path.clone(), czxid };
         let node_loss = watch_node(&self.client, &node);
         metrics::record_wait(hold_options.recipe, since.elapsed());

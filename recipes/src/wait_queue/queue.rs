@@ -15,7 +15,7 @@ use crate::common::{metrics, random};
 use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{NodeLossFuture, OwnedZnode, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupOutcome, CleanupTarget};
+use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::{self, ContenderNamingScheme, LockNaming, WaitQueueChildKind, find, is_owner};
 use crate::session::outage::OutageTimeout;
@@ -47,7 +47,7 @@ pub(crate) struct WaitQueueEntry {
     node_loss: NodeLossFuture,
     /// The guard that deletes the znode on drop. `None` for a reclaimed durable entry, which must stay in the queue if
     /// it is dropped before it acquires the lock.
-    cleanup: Option<CleanupGuard>,
+    cleanup: Option<ZnodeCleanupGuard>,
     recipe: &'static str,
     /// Names this wait in the client's warnings while no server is reachable.
     wait_label: WaitLabelGuard,
@@ -56,7 +56,7 @@ pub(crate) struct WaitQueueEntry {
 }
 
 /// The contenders that block a queue entry.
-struct Predecessors {
+struct WaitQueuePredecessors {
     /// The number of contenders up to and including the nearest blocking one.
     count: usize,
     /// The name of the nearest blocking contender. Only this one is watched, which avoids the herd effect.
@@ -80,10 +80,10 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         let prefix = self.naming.prefix(guid);
         // Records into the calling recipe's span, if that span declares the field.
         Span::current().record("guid", tracing::field::display(guid));
-        let target = CleanupTarget::Prefixed { directory: self.directory.clone(), prefix: prefix.clone() };
-        let mut cleanup = CleanupGuard::arm_for(&self.client, mode, target);
+        let target = ZnodeCleanupTarget::Prefixed { directory: self.directory.clone(), prefix: prefix.clone() };
+        let mut cleanup = ZnodeCleanupGuard::arm_for(&self.client, mode, target);
         let node = self.create(&prefix, mode, &mut cleanup).await?;
-        cleanup.retarget(CleanupTarget::Unique(node.path.clone()));
+        cleanup.retarget(ZnodeCleanupTarget::Unique(node.path.clone()));
         if let WaitQueueChildKind::Contender(sequence) = self.naming.classify(path::name(&node.path)) {
             Span::current().record("seq", tracing::field::display(sequence));
         }
@@ -105,7 +105,7 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
                     if revocation_request::split(&data).0 == self.payload
                         && is_owner(&self.client.downgrade(), &stat) =>
                 {
-                    let cleanup = CleanupGuard::arm(&self.client, CleanupTarget::Unique(path.clone()));
+                    let cleanup = ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Unique(path.clone()));
                     debug!(path, czxid = stat.czxid.0, "resumed");
                     return Ok(Some(self.new_entry(OwnedZnode { path, czxid: stat.czxid }, cleanup)));
                 }
@@ -116,12 +116,17 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         Ok(None)
     }
 
-    fn new_entry(&self, node: OwnedZnode, cleanup: CleanupGuard) -> WaitQueueEntry {
+    fn new_entry(&self, node: OwnedZnode, cleanup: ZnodeCleanupGuard) -> WaitQueueEntry {
         let node_loss = watch_node_lazily(&self.client, &node);
         WaitQueueEntry::new(self.client.clone(), self.naming.clone(), (node, node_loss, Some(cleanup)), self.recipe)
     }
 
-    async fn create(&self, prefix: &str, mode: CreateMode, cleanup: &mut CleanupGuard) -> Result<OwnedZnode, Error> {
+    async fn create(
+        &self,
+        prefix: &str,
+        mode: CreateMode,
+        cleanup: &mut ZnodeCleanupGuard,
+    ) -> Result<OwnedZnode, Error> {
         let path_prefix = path::join(&self.directory, prefix);
         let mut may_exist = false;
         loop {
@@ -153,7 +158,7 @@ impl WaitQueueEntry {
     pub(crate) fn new(
         client: Client,
         naming: impl ContenderNamingScheme,
-        (node, node_loss, cleanup): (OwnedZnode, NodeLossFuture, Option<CleanupGuard>),
+        (node, node_loss, cleanup): (OwnedZnode, NodeLossFuture, Option<ZnodeCleanupGuard>),
         recipe: &'static str,
     ) -> Self {
         let directory = path::parent(&node.path).to_owned();
@@ -274,7 +279,7 @@ impl WaitQueueEntry {
         }
     }
 
-    async fn ahead(&self) -> Result<Predecessors, Error> {
+    async fn ahead(&self) -> Result<WaitQueuePredecessors, Error> {
         let deleted_error = || Error::lost(&self.node.path, LossReason::NodeDeleted);
         let names = match until_answered(|| self.client.get_children(&self.directory)).await {
             Ok(names) => names,
@@ -292,8 +297,8 @@ impl WaitQueueEntry {
         let before = queue.into_iter().take(index).enumerate();
         let nearest = before.filter(|(_, name)| self.naming.waits_for(name)).last();
         Ok(match nearest {
-            Some((last, name)) => Predecessors { count: last + 1, nearest: Some(name) },
-            None => Predecessors { count: 0, nearest: None },
+            Some((last, name)) => WaitQueuePredecessors { count: last + 1, nearest: Some(name) },
+            None => WaitQueuePredecessors { count: 0, nearest: None },
         })
     }
 }
@@ -314,8 +319,8 @@ async fn reject_semaphore(client: &Client, directory: &str) -> Result<(), Error>
 }
 
 /// Arms the cleanup for a durable znode, once it is held or is leaving the queue.
-fn durable_cleanup(client: &Client, node: &OwnedZnode) -> CleanupGuard {
-    CleanupGuard::arm_for(client, CreateMode::Persistent, CleanupTarget::Unique(node.path.clone()))
+fn durable_cleanup(client: &Client, node: &OwnedZnode) -> ZnodeCleanupGuard {
+    ZnodeCleanupGuard::arm_for(client, CreateMode::Persistent, ZnodeCleanupTarget::Unique(node.path.clone()))
 }
 
 /// Returns the contenders among `names`, in queue order.

@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
 use crate::guard::monitor::{NodeLossFuture, OwnedZnode, read_and_watch_node};
-use crate::reliable_write::cleanup::{CleanupGuard, CleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 
 /// A znode that is about to replace another one in a wait queue.
 pub(crate) struct WaitQueueReplacementNode {
@@ -30,8 +30,8 @@ impl WaitQueueReplacementNode {
     ///
     /// The path is known in advance and requests are ordered, so the delete follows the create even if its reply is
     /// lost.
-    pub(crate) fn arm(&self) -> CleanupGuard {
-        CleanupGuard::arm_for(&self.client, self.mode, CleanupTarget::Unique(self.path.clone()))
+    pub(crate) fn arm(&self) -> ZnodeCleanupGuard {
+        ZnodeCleanupGuard::arm_for(&self.client, self.mode, ZnodeCleanupTarget::Unique(self.path.clone()))
     }
 
     /// Adds the create of the replacement znode to `multi`.

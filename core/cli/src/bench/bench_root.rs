@@ -14,7 +14,7 @@ use menagerie_core::wire::CreateMode;
 const PIPELINE_DEPTH: usize = 512;
 
 /// The root znode of one benchmark run, with a record of the znodes created under it.
-pub(super) struct BenchRoot {
+pub(super) struct BenchRootZnode {
     root: String,
     keys: AtomicU64,
     /// The number of children that cleanup tries to delete, by the path of their parent. Some may not exist.
@@ -24,7 +24,7 @@ pub(super) struct BenchRoot {
     is_rejected: AtomicBool,
 }
 
-impl BenchRoot {
+impl BenchRootZnode {
     /// Chooses a root path without creating it. The path contains the session id, so it is unique within the ensemble.
     pub(super) fn new(client: &Client) -> Self {
         let root = format!("/menagerie-bench-{:016x}", client.session_id());
@@ -161,7 +161,7 @@ mod tests {
     async fn deleting_keys_counts_as_cleanup_progress() {
         let server = Server::start().await.unwrap();
         let client = Client::connect(server.connect_string()).await.unwrap();
-        let root = BenchRoot::new(&client);
+        let root = BenchRootZnode::new(&client);
         root.create(&client).await.unwrap();
         root.create_keys(&client, 3, &bytes::Bytes::new()).await.unwrap();
         root.remove(&client).await.unwrap();

@@ -8,12 +8,12 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, Error};
 use tokio::task::JoinSet;
 
-use super::bench_root::{BenchCallPipeline, BenchRoot};
+use super::bench_root::{BenchCallPipeline, BenchRootZnode};
 use super::interrupt::InterruptCounter;
 use super::load::histogram;
 use super::options::BenchOptions;
 use super::process::MonitoredProcesses;
-use super::report::{BenchReport, MemoryBaseline, ServerResourceUsage};
+use super::report::{BenchReport, BenchRssBaseline, ServerResourceUsage};
 use super::{BenchError, MEMORY_SETTLE_TIME, connect, server_error, sessions};
 
 /// Number of znodes created under each parent.
@@ -25,7 +25,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(500);
 /// Creates the znodes and returns the report.
 pub(super) async fn run(
     options: &BenchOptions,
-    bench_root: &Arc<BenchRoot>,
+    bench_root: &Arc<BenchRootZnode>,
     znodes: u64,
     server: Option<&MonitoredProcesses>,
     interrupt: &mut InterruptCounter,
@@ -46,7 +46,7 @@ pub(super) async fn run(
     let cost = before.zip(after).map(|(before, after)| ServerResourceUsage::between(&before, after));
     let mut report = BenchReport::new(options, "fill", histogram()?, elapsed, cost);
     report.operations = znodes;
-    report.memory_baseline = Some(MemoryBaseline::Znodes { rss_before_kib });
+    report.memory_baseline = Some(BenchRssBaseline::Znodes { rss_before_kib });
     Ok(report)
 }
 
@@ -56,7 +56,7 @@ pub(super) async fn run(
 /// Ctrl-C skips that wait, and a worker whose request failed does not wait for its other requests.
 async fn create_znodes(
     options: &BenchOptions,
-    bench_root: &Arc<BenchRoot>,
+    bench_root: &Arc<BenchRootZnode>,
     znodes: u64,
     clients: &[Client],
     interrupt: &mut InterruptCounter,
@@ -100,7 +100,7 @@ async fn create_znodes(
 
 /// State shared by the tasks that create znodes. Each task claims one parent's worth of znodes at a time.
 struct ZnodeFillJob {
-    bench_root: Arc<BenchRoot>,
+    bench_root: Arc<BenchRootZnode>,
     data: Bytes,
     depth: usize,
     znodes: u64,

@@ -12,7 +12,7 @@ use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::ErrorCode;
 use tokio::task::JoinSet;
 
-use super::bench_root::BenchRoot;
+use super::bench_root::BenchRootZnode;
 use super::interrupt::InterruptCounter;
 use super::options::{BenchOptions, BenchWorkload};
 use super::pace::{RequestPacer, RequestPacing};
@@ -37,7 +37,7 @@ const DRAIN_TIMEOUT: Duration = Duration::from_secs(10);
 pub(super) async fn run(
     options: &BenchOptions,
     client: &Client,
-    bench_root: &BenchRoot,
+    bench_root: &BenchRootZnode,
     server: Option<&MonitoredProcesses>,
     interrupt: &mut InterruptCounter,
 ) -> Result<BenchReport, BenchError> {
@@ -51,8 +51,10 @@ pub(super) async fn run(
         let pace = scheduler.as_ref().map_or(RequestPacing::ClosedLoop, |scheduler| scheduler.pace(number));
         let (stats, window, ops) = (BenchConnectionStats::new()?, window.clone(), ops.clone());
         match worker {
-            LoadConnection::Client(worker) => tasks.spawn(worker.run(pace, stats, window, ops)),
-            LoadConnection::Raw(session, requests) => tasks.spawn(run_raw(session, requests, stats, window, ops)),
+            LoadGeneratorConnection::Client(worker) => tasks.spawn(worker.run(pace, stats, window, ops)),
+            LoadGeneratorConnection::Raw(session, requests) => {
+                tasks.spawn(run_raw(session, requests, stats, window, ops))
+            }
         };
     }
     let measured = controller.measure(&window, options, &ops, server, interrupt).await;
@@ -86,9 +88,9 @@ pub(super) async fn run(
 async fn prepare(
     options: &BenchOptions,
     client: &Client,
-    bench_root: &BenchRoot,
+    bench_root: &BenchRootZnode,
     workload: BenchWorkload,
-) -> Result<Vec<LoadConnection>, BenchError> {
+) -> Result<Vec<LoadGeneratorConnection>, BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
     if workload.has_keys() {
         let result = bench_root.create_keys(client, options.keys, &data).await;
@@ -111,9 +113,9 @@ async fn prepare(
             BenchRequestGenerator::new(options, workload, Arc::clone(&keys), &data, directory, u64::from(number));
         let depth = options.depth() as usize;
         workers.push(if options.raw {
-            LoadConnection::Raw(RawBenchSession::open(&options.connect, number, depth).await?, requests)
+            LoadGeneratorConnection::Raw(RawBenchSession::open(&options.connect, number, depth).await?, requests)
         } else {
-            LoadConnection::Client(ClientLoadWorker { client: connect(options).await?, requests, depth })
+            LoadGeneratorConnection::Client(ClientLoadWorker { client: connect(options).await?, requests, depth })
         });
     }
     Ok(workers)
@@ -125,7 +127,7 @@ pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
 }
 
 /// A connection that generates load, either through `Client` or over a raw socket.
-enum LoadConnection {
+enum LoadGeneratorConnection {
     Client(ClientLoadWorker),
     Raw(RawBenchSession, BenchRequestGenerator),
 }

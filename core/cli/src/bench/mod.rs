@@ -22,7 +22,7 @@ use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bench_root::BenchRoot;
+use bench_root::BenchRootZnode;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::ErrorCode;
 
@@ -142,7 +142,7 @@ pub async fn measure(options: &BenchOptions, interrupt: &mut InterruptCounter) -
     let server = server.as_ref();
     options.check_open_files(server)?;
     let client = interrupt.run_until_interrupted(connect(options)).await?;
-    let bench_root = Arc::new(BenchRoot::new(&client));
+    let bench_root = Arc::new(BenchRootZnode::new(&client));
     let outcome = run_benchmark(options, &client, &bench_root, server, interrupt).await;
     if !options.skip_cleanup {
         clean_up(&client, &bench_root, interrupt).await;
@@ -153,7 +153,7 @@ pub async fn measure(options: &BenchOptions, interrupt: &mut InterruptCounter) -
 async fn run_benchmark(
     options: &BenchOptions,
     client: &Client,
-    bench_root: &Arc<BenchRoot>,
+    bench_root: &Arc<BenchRootZnode>,
     server: Option<&MonitoredProcesses>,
     interrupt: &mut InterruptCounter,
 ) -> Result<BenchReport, BenchError> {
@@ -175,7 +175,7 @@ async fn run_benchmark(
 }
 
 /// Deletes the benchmark's znodes and closes its session. Gives up if the cleanup stalls or on a second interrupt.
-async fn clean_up(client: &Client, bench_root: &BenchRoot, interrupt: &mut InterruptCounter) {
+async fn clean_up(client: &Client, bench_root: &BenchRootZnode, interrupt: &mut InterruptCounter) {
     let progress = crate::progress::line();
     progress.set_message("cleaning up…");
     let given_up = async {
@@ -204,7 +204,7 @@ async fn clean_up(client: &Client, bench_root: &BenchRoot, interrupt: &mut Inter
 }
 
 /// Completes once no delete was issued between two checks, which are `CLEANUP_STALL_TIMEOUT` apart.
-async fn stalled(bench_root: &BenchRoot) {
+async fn stalled(bench_root: &BenchRootZnode) {
     let mut before = None;
     while before != Some(bench_root.removed()) {
         before = Some(bench_root.removed());
@@ -237,7 +237,7 @@ mod tests {
     async fn cleanup_times_out_without_a_server() {
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
         let began = Instant::now();
-        clean_up(&client, &BenchRoot::new(&client), &mut InterruptCounter::listen()).await;
+        clean_up(&client, &BenchRootZnode::new(&client), &mut InterruptCounter::listen()).await;
         assert_eq!(began.elapsed().as_secs(), CLEANUP_STALL_TIMEOUT.as_secs());
     }
 }

@@ -30,7 +30,7 @@ pub struct BenchReport {
     pub(super) open_loop: Option<OpenLoopStats>,
     /// The server's memory use before the run. Set only for `--znodes` and `--sessions`, which measure memory instead
     /// of running a workload.
-    pub(super) memory_baseline: Option<MemoryBaseline>,
+    pub(super) memory_baseline: Option<BenchRssBaseline>,
     /// Longest interval in which no operation succeeded. `None` for `watch`, `--znodes` and `--sessions`.
     pub longest_pause: Option<Duration>,
 }
@@ -54,12 +54,12 @@ pub(super) struct ServerResourceUsage {
 
 /// The kind of object whose memory cost is measured, with the server's RSS before any were created, in KiB.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum MemoryBaseline {
+pub(super) enum BenchRssBaseline {
     Znodes { rss_before_kib: Option<u64> },
     Sessions { rss_before_kib: Option<u64> },
 }
 
-impl MemoryBaseline {
+impl BenchRssBaseline {
     fn rss_before_kib(self) -> Option<u64> {
         let (Self::Znodes { rss_before_kib } | Self::Sessions { rss_before_kib }) = self;
         rss_before_kib
@@ -164,7 +164,7 @@ impl BenchReport {
             (name, nanos.map(|nanos| nanos as f64 / 1e6))
         };
         let bytes_per_item = match self.memory_baseline {
-            Some(MemoryBaseline::Sessions { .. }) => "server_bytes_per_session",
+            Some(BenchRssBaseline::Sessions { .. }) => "server_bytes_per_session",
             _ => "server_bytes_per_znode",
         };
         let metrics = [
@@ -219,10 +219,10 @@ impl BenchReport {
     fn headline(&self) -> String {
         let Self { workload, connections, depth, size, operations, .. } = self;
         match &self.memory_baseline {
-            Some(MemoryBaseline::Znodes { .. }) => {
+            Some(BenchRssBaseline::Znodes { .. }) => {
                 format!("fill: {operations} znodes of {size} bytes, {connections} connections")
             }
-            Some(MemoryBaseline::Sessions { .. }) => format!("sessions: {connections} idle"),
+            Some(BenchRssBaseline::Sessions { .. }) => format!("sessions: {connections} idle"),
             None => match depth {
                 Some(depth) => format!("{workload}: {connections} connections × depth {depth}, {size} bytes"),
                 None if *workload == BenchWorkload::Lock.name() => {
@@ -246,7 +246,7 @@ impl BenchReport {
                 "ops_per_cpu_second": self.ops_per_cpu_second(),
                 "rss_kib": server.rss_kib,
                 "peak_rss_kib": server.peak_rss_kib,
-                "rss_before_kib": self.memory_baseline.and_then(MemoryBaseline::rss_before_kib),
+                "rss_before_kib": self.memory_baseline.and_then(BenchRssBaseline::rss_before_kib),
                 "bytes_per_znode": bytes_per_item("znode"),
                 "bytes_per_session": bytes_per_item("session"),
             })

@@ -12,7 +12,7 @@ use menagerie_core::client::{AddWatchMode, Client, PersistentWatch, WatchedEvent
 use tokio::sync::Notify;
 use tokio::task::JoinSet;
 
-use super::bench_root::BenchRoot;
+use super::bench_root::BenchRootZnode;
 use super::interrupt::InterruptCounter;
 use super::load::{count_error, histogram};
 use super::options::BenchOptions;
@@ -33,7 +33,7 @@ type BenchErrorCounts = BTreeMap<String, u64>;
 pub(super) async fn run(
     options: &BenchOptions,
     client: &Client,
-    bench_root: &BenchRoot,
+    bench_root: &BenchRootZnode,
     server: Option<&MonitoredProcesses>,
     interrupt: &mut InterruptCounter,
 ) -> Result<BenchReport, BenchError> {
@@ -66,7 +66,7 @@ pub(super) async fn run(
 async fn prepare(
     options: &BenchOptions,
     client: &Client,
-    bench_root: &BenchRoot,
+    bench_root: &BenchRootZnode,
     data: &Bytes,
 ) -> Result<Vec<BenchWatcherClient>, BenchError> {
     let result = bench_root.create_keys(client, 1, data).await;

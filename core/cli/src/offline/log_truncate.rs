@@ -24,7 +24,7 @@ const ZEROS: [u8; 4096] = [0; 4096];
 const SAME_SERVER_HINT: &str = "DIR and --snapshots must be the dataLogDir and the dataDir of the same server";
 
 /// The file changes that a truncation requires.
-struct TruncatePlan {
+struct TxnLogTruncatePlan {
     /// The files `watermarks` and `committedZxid`, if they exist. They are removed only if there is another change.
     watermarks: Vec<PathBuf>,
     /// Snapshots to remove because they reflect later transactions, newest first.
@@ -154,7 +154,7 @@ fn plan(
     options: &LogTruncateOptions,
     log_dir: &Path,
     snap_dir: &Path,
-) -> Result<TruncatePlan, OfflineToolError> {
+) -> Result<TxnLogTruncatePlan, OfflineToolError> {
     let (to, max_buffer) = (options.to, options.limits.max_buffer);
     if snapshot_files(tool.disk.as_ref(), snap_dir)?.is_empty() {
         return Err(OfflineToolError::Refused(format!(
@@ -181,7 +181,7 @@ fn plan(
         )));
     }
     let watermarks = [WATERMARKS_FILE, commit_marker::FILE_NAME].map(|name| snap_dir.join(name));
-    Ok(TruncatePlan {
+    Ok(TxnLogTruncatePlan {
         watermarks: watermarks.into_iter().filter(|path| tool.disk.len(path).is_ok()).collect(),
         snapshots,
         logs,
@@ -259,7 +259,7 @@ fn default_backup(log_dir: &Path, to: Zxid) -> Result<PathBuf, OfflineToolError>
 
 fn print_plan(
     out: &mut dyn Write,
-    plan: &TruncatePlan,
+    plan: &TxnLogTruncatePlan,
     backup: Option<&Path>,
     is_dry_run: bool,
 ) -> std::io::Result<()> {
@@ -280,7 +280,7 @@ fn print_plan(
 
 /// Executes the plan. Removes snapshots first, because a server can rebuild the same tree from the logs. Then removes
 /// logs newest first, so that there is never a gap.
-fn execute(plan: &TruncatePlan, snap_dir: &Path, backup: Option<&Path>) -> Result<(), Error> {
+fn execute(plan: &TxnLogTruncatePlan, snap_dir: &Path, backup: Option<&Path>) -> Result<(), Error> {
     if let Some(backup) = backup {
         RealDisk.create_dir_all(backup).map_err(io("create", backup))?;
         for path in &plan.watermarks {

@@ -13,7 +13,7 @@ use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, sou
 
 /// The verification results for one log file.
 #[derive(Debug, Default)]
-struct LogFileReport {
+struct TxnLogFileVerifyReport {
     txns: u64,
     first: Option<Zxid>,
     last: Option<Zxid>,
@@ -21,14 +21,14 @@ struct LogFileReport {
     used: u64,
     torn: Option<(u64, &'static str)>,
     is_empty: bool,
-    problems: Vec<LogProblem>,
+    problems: Vec<TxnLogDefect>,
     /// Gaps that a snapshot covers, so that they do not affect recovery.
-    notes: Vec<LogProblem>,
+    notes: Vec<TxnLogDefect>,
 }
 
 /// State carried from record to record across the log files of one directory.
 #[derive(Debug, Default)]
-struct LogScanState {
+struct TxnLogVerifyState {
     /// The previous transaction. `None` at the start, and after a damaged record.
     last: Option<Zxid>,
     /// The zxid of the newest complete snapshot. Recovery replays the log from here.
@@ -42,7 +42,7 @@ struct LogScanState {
     is_at_start: bool,
 }
 
-impl LogScanState {
+impl TxnLogVerifyState {
     /// Creates the initial state from the snapshot directory: `--snapshots` if given, and otherwise the directory of
     /// `log`.
     fn read(disk: &dyn Disk, options: &LogVerifyOptions, log: &Path) -> Result<Self, OfflineToolError> {
@@ -54,7 +54,13 @@ impl LogScanState {
         // they cannot be ahead of an intact log that is read later.
         let durable = storage::durable_zxids(disk, &directory)?;
         let snapshot = newest_snapshot(disk, &directory, options.limits.max_buffer)?;
-        Ok(LogScanState { last: None, snapshot, reached: snapshot.unwrap_or_default(), durable, is_at_start: false })
+        Ok(TxnLogVerifyState {
+            last: None,
+            snapshot,
+            reached: snapshot.unwrap_or_default(),
+            durable,
+            is_at_start: false,
+        })
     }
 
     /// Returns whether transactions are missing between `before` and the later `next`. A jump to the start of a new
@@ -72,7 +78,7 @@ impl LogScanState {
 
 /// A damaged record or a gap in a log.
 #[derive(Debug)]
-struct LogProblem {
+struct TxnLogDefect {
     /// Byte offset in the file.
     offset: u64,
     description: String,
@@ -104,7 +110,7 @@ fn verify_directory(
     files: &[PathBuf],
     is_whole: bool,
 ) -> OfflineToolResult {
-    let mut history = LogScanState::read(tool.disk.as_ref(), options, &files[0])?;
+    let mut history = TxnLogVerifyState::read(tool.disk.as_ref(), options, &files[0])?;
     history.is_at_start = is_whole;
     let mut files = files.to_vec();
     if is_whole {
@@ -178,9 +184,9 @@ fn verify_file(
     tool: &OfflineToolContext<'_>,
     path: &Path,
     max_entry: usize,
-    history: &mut LogScanState,
-) -> Result<LogFileReport, OfflineToolError> {
-    let mut findings = LogFileReport::default();
+    history: &mut TxnLogVerifyState,
+) -> Result<TxnLogFileVerifyReport, OfflineToolError> {
+    let mut findings = TxnLogFileVerifyReport::default();
     let mut reader = match LogReader::open(&tool.disk, path, max_entry) {
         Ok(reader) => reader,
         Err(Error::Corrupt { offset, reason: description, .. }) => {
@@ -214,12 +220,12 @@ fn verify_file(
     Ok(findings)
 }
 
-impl LogFileReport {
+impl TxnLogFileVerifyReport {
     fn add_problem(&mut self, offset: u64, description: impl Into<String>, after: Option<Zxid>) {
-        self.problems.push(LogProblem { offset, description: description.into(), after });
+        self.problems.push(TxnLogDefect { offset, description: description.into(), after });
     }
 
-    fn check_entry(&mut self, entry: &LogFileTxn, history: &mut LogScanState) {
+    fn check_entry(&mut self, entry: &LogFileTxn, history: &mut TxnLogVerifyState) {
         let last = history.last.replace(entry.zxid);
         if let Err(Error::Corrupt { reason: description, .. }) = entry.decode() {
             self.add_problem(entry.offset, description, last);
@@ -232,7 +238,7 @@ impl LogFileReport {
             }
             Some(before) if history.has_gap(before, entry.zxid) => {
                 let list = if history.is_needed_before(entry.zxid) { &mut self.problems } else { &mut self.notes };
-                list.push(LogProblem { offset: entry.offset, description: missing(), after: last });
+                list.push(TxnLogDefect { offset: entry.offset, description: missing(), after: last });
             }
             None if is_at_start && history.snapshot.is_some() && history.is_needed_before(entry.zxid) => {
                 self.add_problem(entry.offset, missing(), history.snapshot);
@@ -246,11 +252,17 @@ impl LogFileReport {
     }
 }
 
-fn print(out: &mut dyn Write, name: &str, length: u64, findings: &LogFileReport, json: bool) -> std::io::Result<()> {
-    let LogFileReport { txns, first, last, used, torn, problems, notes, .. } = findings;
+fn print(
+    out: &mut dyn Write,
+    name: &str,
+    length: u64,
+    findings: &TxnLogFileVerifyReport,
+    json: bool,
+) -> std::io::Result<()> {
+    let TxnLogFileVerifyReport { txns, first, last, used, torn, problems, notes, .. } = findings;
     if json {
-        let problem = |LogProblem { offset, description, after }: &LogProblem| json!({ "offset": offset, "description": description, "after": after.map(|zxid| zxid.to_string()) });
-        let list = |problems: &[LogProblem]| problems.iter().map(problem).collect::<Vec<_>>();
+        let problem = |TxnLogDefect { offset, description, after }: &TxnLogDefect| json!({ "offset": offset, "description": description, "after": after.map(|zxid| zxid.to_string()) });
+        let list = |problems: &[TxnLogDefect]| problems.iter().map(problem).collect::<Vec<_>>();
         let object = json!({
             "file": name,
             "ok": problems.is_empty(),
@@ -271,11 +283,11 @@ fn print(out: &mut dyn Write, name: &str, length: u64, findings: &LogFileReport,
         write!(out, " from {first} to {last}")?;
     }
     writeln!(out, ", {used} of {length} bytes used")?;
-    for LogProblem { offset, description, after } in problems {
+    for TxnLogDefect { offset, description, after } in problems {
         let after = after.map_or_else(String::new, |after| format!(", after {after}"));
         writeln!(out, "  at byte {offset}{after}: {description}")?;
     }
-    for LogProblem { description, .. } in notes {
+    for TxnLogDefect { description, .. } in notes {
         writeln!(out, "  {description}, but a snapshot covers them, so recovery is not affected")?;
     }
     if let Some((offset, description)) = torn {

@@ -43,7 +43,7 @@ use read_only_disk::ReadOnlyDisk;
 
 use crate::pipe::IgnoreBrokenPipe;
 
-pub use options::{LogCommand, SnapshotCommand};
+pub use options::{SnapshotCommand, TxnLogSubcommand};
 
 /// The exit codes of the offline tools.
 pub mod exit_code {
@@ -72,12 +72,12 @@ type OfflineToolResult = Result<bool, OfflineToolError>;
 
 /// Runs `menagerie log …` and returns the process exit code (see [`exit_code`]). Results go to standard output; notes,
 /// errors and progress go to standard error. Blocks the calling thread.
-pub fn run_log(command: &LogCommand) -> u8 {
-    run(matches!(command, LogCommand::Dump(_)), |tool| match command {
-        LogCommand::Dump(options) => log_dump::run(tool, options),
-        LogCommand::Verify(options) => log_verify::run(tool, options),
-        LogCommand::Truncate(options) => log_truncate::run(tool, options),
-        LogCommand::FixChecksums(options) => log_fix::run(tool, options),
+pub fn run_log(command: &TxnLogSubcommand) -> u8 {
+    run(matches!(command, TxnLogSubcommand::Dump(_)), |tool| match command {
+        TxnLogSubcommand::Dump(options) => log_dump::run(tool, options),
+        TxnLogSubcommand::Verify(options) => log_verify::run(tool, options),
+        TxnLogSubcommand::Truncate(options) => log_truncate::run(tool, options),
+        TxnLogSubcommand::FixChecksums(options) => log_fix::run(tool, options),
     })
 }
 

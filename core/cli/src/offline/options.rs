@@ -10,7 +10,7 @@ use crate::text::positive;
 
 /// The subcommands of `menagerie log`.
 #[derive(Debug, Clone, clap::Subcommand)]
-pub enum LogCommand {
+pub enum TxnLogSubcommand {
     /// Print the transactions in log files
     #[command(after_long_help = DUMP_HELP)]
     Dump(LogDumpOptions),

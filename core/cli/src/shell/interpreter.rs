@@ -19,7 +19,7 @@ pub(super) const MAX_HISTORY_LEN: usize = 1000;
 
 /// Whether the shell continues after a command.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ShellFlow {
+pub enum ShellControlFlow {
     /// Read the next command.
     Continue,
     /// Exit, because the command was `quit`.
@@ -100,7 +100,7 @@ impl Shell {
     /// # Errors
     /// Fails if the line cannot be parsed or the command fails. The shell remains usable, but outside interactive mode
     /// a failed `connect` closes the session.
-    pub async fn run_line(&mut self, line: &str, out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
+    pub async fn run_line(&mut self, line: &str, out: OutputWriter<'_>) -> Result<ShellControlFlow, ShellError> {
         let words = match words::split(line) {
             Ok(words) => words,
             Err(error) => {
@@ -109,7 +109,7 @@ impl Shell {
             }
         };
         if words.is_empty() {
-            return Ok(ShellFlow::Continue);
+            return Ok(ShellControlFlow::Continue);
         }
         if self.history.len() == MAX_HISTORY_LEN {
             self.history.pop_front();
@@ -123,7 +123,7 @@ impl Shell {
     ///
     /// # Errors
     /// Fails if the command is invalid or does not succeed.
-    pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
+    pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellControlFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
         // Print the events that this command has triggered before the next one runs, which may be `printwatches off`.
         self.watches.flush().await;
@@ -169,7 +169,7 @@ impl Shell {
         }
     }
 
-    async fn parse_and_run(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellFlow, ShellError> {
+    async fn parse_and_run(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellControlFlow, ShellError> {
         let mut parsed = parse_command(words, &self.directory)?;
         if let ShellCommand::Redo { number } = parsed.command {
             parsed = self.redo(number, out)?;
@@ -188,11 +188,11 @@ impl Shell {
             note!("{note}");
         }
         if parsed.command == ShellCommand::Quit {
-            return Ok(ShellFlow::Quit);
+            return Ok(ShellControlFlow::Quit);
         }
         let format = self.output_format(parsed.json);
         self.run(&parsed.command, format, out).await?;
-        Ok(ShellFlow::Continue)
+        Ok(ShellControlFlow::Continue)
     }
 
     /// Closes the session if a server is reachable, and prints any watch events that are still pending.

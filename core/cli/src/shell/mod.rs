@@ -46,7 +46,7 @@ use parser::parse_command;
 use style::TerminalStyle;
 
 pub use error::{ShellError, exit_code};
-pub use interpreter::{Shell, ShellFlow, ShellOutputDestination};
+pub use interpreter::{Shell, ShellControlFlow, ShellOutputDestination};
 pub use login::PasswordLoginOptions;
 pub use options::{ShellOptions, accept_single_dashes};
 pub use output::OutputWriter;
@@ -154,7 +154,7 @@ async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalSty
         let run_next = async {
             match lines.next().await {
                 Some(line) => run_line(shell, line, &mut out).await,
-                None => Ok(ShellFlow::Quit),
+                None => Ok(ShellControlFlow::Quit),
             }
         };
         let done = tokio::select! {
@@ -165,8 +165,8 @@ async fn run_lines(shell: &mut Shell, options: &ShellOptions, style: TerminalSty
             }
         };
         match done {
-            Ok(ShellFlow::Continue) => {}
-            Ok(ShellFlow::Quit) => break,
+            Ok(ShellControlFlow::Continue) => {}
+            Ok(ShellControlFlow::Quit) => break,
             Err(failure) if failure.is_broken_pipe() => {
                 // A caller that keeps the input open may still send commands, so a timeout counts as skipping.
                 if tokio::time::timeout(LOOKAHEAD_TIMEOUT, has_more_commands(&mut lines)).await.unwrap_or(true) {
@@ -200,7 +200,7 @@ async fn run_line(
     shell: &mut Shell,
     line: Result<String, ReadLineError>,
     out: OutputWriter<'_>,
-) -> Result<ShellFlow, ShellError> {
+) -> Result<ShellControlFlow, ShellError> {
     let line = match line {
         Ok(line) => line,
         Err(ReadLineError { text, error }) => {

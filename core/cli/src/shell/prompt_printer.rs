@@ -19,12 +19,12 @@ pub(super) struct PromptPrinter(Arc<PrintQueue>);
 
 #[derive(Default)]
 struct PrintQueue {
-    pending: Mutex<PendingText>,
+    pending: Mutex<PrintQueueState>,
     changed: Condvar,
 }
 
 #[derive(Default)]
-struct PendingText {
+struct PrintQueueState {
     events: VecDeque<String>,
     /// The total size of `events`.
     bytes: usize,
@@ -100,7 +100,7 @@ impl PrintQueue {
         }
     }
 
-    fn lock(&self) -> MutexGuard<'_, PendingText> {
+    fn lock(&self) -> MutexGuard<'_, PrintQueueState> {
         self.pending.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -15,7 +15,7 @@ use tokio::runtime::Handle;
 use super::complete::ShellCompleter;
 use super::connect::report_outages;
 use super::error::ShellError;
-use super::interpreter::{MAX_HISTORY_LEN, Shell, ShellFlow, ShellOutputDestination, has_credentials};
+use super::interpreter::{MAX_HISTORY_LEN, Shell, ShellControlFlow, ShellOutputDestination, has_credentials};
 use super::options::ShellOptions;
 use super::parser::parse_command;
 use super::prompt_printer::PromptPrinter;
@@ -51,7 +51,7 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
         match editor.readline(&shell.prompt()) {
             Ok(line) => {
                 add_to_history(&mut editor, &line);
-                if run_line(&mut shell, &line, style, runtime) == ShellFlow::Quit {
+                if run_line(&mut shell, &line, style, runtime) == ShellControlFlow::Quit {
                     break;
                 }
             }
@@ -84,7 +84,7 @@ fn greet(shell: &Shell, style: TerminalStyle, runtime: &Handle) {
 }
 
 /// Runs one line. Ctrl-C cancels the command.
-fn run_line(shell: &mut Shell, line: &str, style: TerminalStyle, runtime: &Handle) -> ShellFlow {
+fn run_line(shell: &mut Shell, line: &str, style: TerminalStyle, runtime: &Handle) -> ShellControlFlow {
     let mut out = std::io::stdout();
     let client = shell.client().clone();
     let outcome = runtime.block_on(async {
@@ -100,14 +100,14 @@ fn run_line(shell: &mut Shell, line: &str, style: TerminalStyle, runtime: &Handl
         Some(Ok(flow)) => flow,
         Some(Err(failure)) => {
             note!("{}", style.failure(&failure));
-            ShellFlow::Continue
+            ShellControlFlow::Continue
         }
         None => {
             let parsed = words::split(line).ok().and_then(|words| parse_command(&words, "/").ok());
             let is_write = parsed.is_none_or(|parsed| parsed.command.may_write());
             let rest = if is_write { "; a write that was already sent may still be applied" } else { "" };
             note!("{}", style.dim(&format!("cancelled{rest}")));
-            ShellFlow::Continue
+            ShellControlFlow::Continue
         }
     }
 }

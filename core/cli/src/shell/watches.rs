@@ -39,7 +39,7 @@ const MAX_BUFFERED_EVENTS: usize = 4096;
 pub(super) struct ShellWatches {
     output: WatchEventOutput,
     /// Requests for the task that owns the watches. Holds at most one request per watch, plus one per waiting command.
-    requests: mpsc::UnboundedSender<WatchRequest>,
+    requests: mpsc::UnboundedSender<ShellWatchCommand>,
     tasks: JoinSet<()>,
 }
 
@@ -49,7 +49,9 @@ impl ShellWatches {
         let output = WatchEventOutput { print_event, printing: Arc::new(AtomicBool::new(true)), json };
         let (requests, receiver) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
-        tasks.spawn(WatchTask { watches: SelectAll::new(), persistent_count: 0, output: output.clone() }.run(receiver));
+        tasks.spawn(
+            ShellWatchTask { watches: SelectAll::new(), persistent_count: 0, output: output.clone() }.run(receiver),
+        );
         Self { output, requests, tasks }
     }
 
@@ -86,35 +88,35 @@ impl ShellWatches {
     /// Waits until the events that the client has already received are passed to the [`EventPrinter`].
     pub(super) async fn flush(&self) {
         let (reply, flushed) = oneshot::channel();
-        self.send(WatchRequest::Flush { reply });
+        self.send(ShellWatchCommand::Flush { reply });
         let _session_ended = flushed.await;
     }
 
     /// Removes the matching watches, prints a removal event for each, and returns their number.
     pub(super) async fn remove(&self, path: &str, kinds: WatchKindFilter, state: SessionState) -> usize {
         let (reply, count) = oneshot::channel();
-        self.send(WatchRequest::Remove { path: path.to_owned(), kinds, state, reply });
+        self.send(ShellWatchCommand::Remove { path: path.to_owned(), kinds, state, reply });
         count.await.unwrap_or(0)
     }
 
     /// Waits up to `DRAIN_TIMEOUT` for the tasks to print all pending events. Call this only after the session has
     /// ended.
     pub(super) async fn finish(&mut self) {
-        self.send(WatchRequest::Finish);
+        self.send(ShellWatchCommand::Finish);
         let all = async { while self.tasks.join_next().await.is_some() {} };
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
     fn add_stream(&self, path: &str, target: WatchedChangeKind, events: BoxStream<'static, WatchedEvent>) {
-        self.send(WatchRequest::Add(ShellWatch { path: path.to_owned(), target, events }));
+        self.send(ShellWatchCommand::Add(ShellWatch { path: path.to_owned(), target, events }));
     }
 
-    fn send(&self, request: WatchRequest) {
+    fn send(&self, request: ShellWatchCommand) {
         let _session_ended = self.requests.send(request);
     }
 }
 
-enum WatchRequest {
+enum ShellWatchCommand {
     Add(ShellWatch),
     Flush { reply: oneshot::Sender<()> },
     Remove { path: String, kinds: WatchKindFilter, state: SessionState, reply: oneshot::Sender<usize> },
@@ -125,28 +127,28 @@ enum WatchRequest {
 ///
 /// `SelectAll` polls them in the order in which they were woken, so one-shot watches print their events in order of
 /// arrival. A persistent watch with a backlog takes turns with the others, one event at a time.
-struct WatchTask {
+struct ShellWatchTask {
     watches: SelectAll<ShellWatch>,
     /// The number of persistent watches in `watches`.
     persistent_count: usize,
     output: WatchEventOutput,
 }
 
-impl WatchTask {
-    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<WatchRequest>) {
+impl ShellWatchTask {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<ShellWatchCommand>) {
         loop {
             tokio::select! {
                 biased;
                 request = requests.recv() => match request {
-                    Some(WatchRequest::Add(watch)) => self.push(watch),
-                    Some(WatchRequest::Flush { reply }) => {
+                    Some(ShellWatchCommand::Add(watch)) => self.push(watch),
+                    Some(ShellWatchCommand::Flush { reply }) => {
                         self.print_pending();
                         let _cancelled = reply.send(());
                     }
-                    Some(WatchRequest::Remove { path, kinds, state, reply }) => {
+                    Some(ShellWatchCommand::Remove { path, kinds, state, reply }) => {
                         let _cancelled = reply.send(self.remove(&path, kinds, state));
                     }
-                    Some(WatchRequest::Finish) | None => break,
+                    Some(ShellWatchCommand::Finish) | None => break,
                 },
                 Some(event) = self.watches.next() => self.output.print_change(&event),
             }
@@ -282,7 +284,7 @@ mod tests {
             printing: Arc::new(AtomicBool::new(true)),
             json: false,
         };
-        let mut task = WatchTask { watches: SelectAll::new(), persistent_count: 0, output };
+        let mut task = ShellWatchTask { watches: SelectAll::new(), persistent_count: 0, output };
         let (path, state) = ("/w".to_owned(), SessionState::Connected);
         let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: path.clone(), state };
         for _ in 0..2 {

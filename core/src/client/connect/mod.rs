@@ -10,7 +10,7 @@ use crate::client::net::connect_string;
 use crate::client::net::connector::ServerConnector;
 use crate::client::session::SessionConfig;
 use crate::client::settings::SessionConfigTemplate;
-use crate::client::task::chain::ClientSessionChain;
+use crate::client::task::chain::CrossSessionClientState;
 use crate::client::task::executor::ClientTaskSpawner;
 use crate::client::task::shared::UnstartedSession;
 use crate::client::task::transport::{self, SessionRenewalPolicy};
@@ -149,7 +149,7 @@ impl ClientBuilder {
         let ClientBuilder { auths, session_timeout, read_only, resume, acl, max_request_bytes, .. } = self;
         let mut settings = SessionConfigTemplate { hosts, auths, session_timeout, read_only, seed };
         let first = UnstartedSession::new(SessionConfig { resume, ..settings.next_config() });
-        let chain = Arc::new(ClientSessionChain::new(Arc::clone(&first.shared), settings, self.clock));
+        let chain = Arc::new(CrossSessionClientState::new(Arc::clone(&first.shared), settings, self.clock));
         let renewal = if self.single_session { SessionRenewalPolicy::Never } else { renewal };
         executor.spawn(transport::run(first, Arc::clone(&chain), connector.clone(), renewal));
         let defaults = RequestDefaults { max_request_bytes, acl, renews_sessions: !self.single_session };

@@ -62,7 +62,7 @@ pub(crate) struct ServerConnector {
 }
 
 /// A newly opened stream and the SASL exchange to run on it, if any.
-pub(crate) type OpenedStream = (ClientStream, Option<Box<dyn SaslExchange>>);
+pub(crate) type StreamAndSaslExchange = (ClientStream, Option<Box<dyn SaslExchange>>);
 
 /// An open stream to a server. TCP has its own variant to avoid dynamic dispatch in the common case.
 pub(crate) enum ClientStream {
@@ -97,7 +97,7 @@ impl ClientStream {
 }
 
 impl ServerConnector {
-    pub(crate) async fn open_for_session(&self, host: &HostPort) -> io::Result<OpenedStream> {
+    pub(crate) async fn open_for_session(&self, host: &HostPort) -> io::Result<StreamAndSaslExchange> {
         let stream = self.open(host.clone(), &host.host).await?;
         match &self.login {
             Some(login) => Ok((stream, Some(login.begin(&host.host).await?))),

@@ -55,7 +55,7 @@ use login::SaslLoginState;
 use pending::ClientRequestQueue;
 use request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand,
-    SessionControlRequestKind, UnsentRequest, WatchRequest, append_frame, encode_frame,
+    SessionControlRequestKind, UnsentRequest, WatchRegistration, append_frame, encode_frame,
 };
 use watch_table::{ClientWatchTable, UnneededServerWatch, WatchRegistrationOutcome};
 
@@ -198,7 +198,7 @@ pub(super) struct ClientSession<T, W> {
     backoff: ExponentialBackoff,
     pending: ClientRequestQueue<T, W>,
     watches: ClientWatchTable<W>,
-    auths: Vec<AuthEntry<T>>,
+    auths: Vec<StoredAuthRequest<T>>,
     /// The SASL exchange to run once the handshake completes.
     sasl_exchange: Option<Box<dyn SaslExchange>>,
     login_state: Option<SaslLoginState>,
@@ -239,7 +239,7 @@ enum ConnectionState {
     Ended,
 }
 
-struct AuthEntry<T> {
+struct StoredAuthRequest<T> {
     /// The encoded auth request, which is resent on every connection.
     frame: Bytes,
     /// The calls that wait for a server to accept these credentials.
@@ -260,7 +260,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed, last_zxid, delay } = config;
         let auths = auths.into_iter().map(|(scheme, auth)| {
             let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
-            AuthEntry { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responders: Vec::new() }
+            StoredAuthRequest { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responders: Vec::new() }
         });
         let mut session = ClientSession {
             hosts,
@@ -508,7 +508,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     }
 
     /// Releases the watch reservations of requests that were never sent.
-    fn release_unsent_watches(&mut self, dropped: Vec<WatchRequest<W>>) {
+    fn release_unsent_watches(&mut self, dropped: Vec<WatchRegistration<W>>) {
         for watch in dropped {
             let removal = self.watches.resolve_pending(watch, WatchRegistrationOutcome::NotSet);
             self.remove_from_server(removal);
@@ -529,11 +529,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
 }
 
 /// Returns the index of an encoded auth request in `auths`, and adds the request if it is new.
-fn auth_index<T>(auths: &mut Vec<AuthEntry<T>>, frame: &[u8]) -> usize {
+fn auth_index<T>(auths: &mut Vec<StoredAuthRequest<T>>, frame: &[u8]) -> usize {
     if let Some(index) = auths.iter().position(|auth| auth.frame == frame) {
         return index;
     }
-    auths.push(AuthEntry { frame: Bytes::copy_from_slice(frame), responders: Vec::new() });
+    auths.push(StoredAuthRequest { frame: Bytes::copy_from_slice(frame), responders: Vec::new() });
     auths.len() - 1
 }
 

@@ -8,7 +8,7 @@ use std::collections::VecDeque;
 use bytes::BytesMut;
 
 use super::request::{
-    CallResponder, ClientSessionElapsedTime, SessionControlRequestKind, UnsentRequest, WatchRequest, append_frame,
+    CallResponder, ClientSessionElapsedTime, SessionControlRequestKind, UnsentRequest, WatchRegistration, append_frame,
 };
 
 /// Factor by which the queue must grow before `sweep` scans it again for cancelled requests.
@@ -33,7 +33,7 @@ pub(crate) struct OutstandingRequest<T, W> {
     pub(crate) write: bool,
     pub(crate) special: Option<SessionControlRequestKind>,
     pub(crate) responder: Option<T>,
-    pub(crate) watch: Option<WatchRequest<W>>,
+    pub(crate) watch: Option<WatchRegistration<W>>,
 }
 
 impl<T: CallResponder, W> ClientRequestQueue<T, W> {
@@ -68,7 +68,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
 
     /// Pops the next request whose caller has not dropped or cancelled it. The watches of skipped requests are added to
     /// `dropped`.
-    pub(crate) fn next(&mut self, dropped: &mut Vec<WatchRequest<W>>) -> Option<UnsentRequest<T, W>> {
+    pub(crate) fn next(&mut self, dropped: &mut Vec<WatchRegistration<W>>) -> Option<UnsentRequest<T, W>> {
         loop {
             let request = self.queued.pop_front()?;
             if !request.is_abandoned() {
@@ -114,7 +114,7 @@ impl<T: CallResponder, W> ClientRequestQueue<T, W> {
     /// Removes abandoned requests once the queue has grown enough, and returns their watches.
     ///
     /// This keeps cancelled calls from accumulating while disconnected. The amortized cost per request is constant.
-    pub(crate) fn sweep(&mut self) -> Vec<WatchRequest<W>> {
+    pub(crate) fn sweep(&mut self) -> Vec<WatchRegistration<W>> {
         let mut dropped = Vec::new();
         if self.queued.len() >= self.sweep_at {
             self.queued.retain_mut(|request| {

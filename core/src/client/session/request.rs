@@ -67,7 +67,7 @@ pub(crate) struct UnsentRequest<T, W> {
     /// Receives the result. `None` for the session's internal requests.
     pub(crate) responder: Option<T>,
     /// The watch to register if the request succeeds, or if an `exists` finds no znode.
-    pub(crate) watch: Option<WatchRequest<W>>,
+    pub(crate) watch: Option<WatchRegistration<W>>,
 }
 
 /// Kinds of request that need special handling.
@@ -85,7 +85,7 @@ pub(crate) enum SessionControlRequestKind {
 
 /// A watch to set.
 #[derive(Debug)]
-pub(crate) struct WatchRequest<W> {
+pub(crate) struct WatchRegistration<W> {
     pub(crate) id: WatchId,
     pub(crate) watcher: W,
 }

@@ -8,7 +8,7 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use super::request::{ApplicationWatchSink, WatchId, WatchKind, WatchRequest};
+use super::request::{ApplicationWatchSink, WatchId, WatchKind, WatchRegistration};
 use crate::client::event::WatchedEventKind;
 use crate::wire::{WatcherKind, path};
 
@@ -92,10 +92,10 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
     /// Records the outcome of a request passed to `add_pending`. Returns the server watch to remove, if any.
     pub(crate) fn resolve_pending(
         &mut self,
-        request: WatchRequest<W>,
+        request: WatchRegistration<W>,
         outcome: WatchRegistrationOutcome,
     ) -> Option<UnneededServerWatch> {
-        let WatchRequest { id, watcher } = request;
+        let WatchRegistration { id, watcher } = request;
         let slot = &mut self.nodes.get_mut(&id.path)?.slots[slot_of(id.kind)];
         slot.pending = slot.pending.saturating_sub(1);
         if outcome != WatchRegistrationOutcome::NotSet {
@@ -308,7 +308,10 @@ mod tests {
     ) -> Option<UnneededServerWatch> {
         let id = id(path, kind, serial);
         table.add_pending(&id);
-        table.resolve_pending(WatchRequest { id, watcher: NumberedWatchSink(serial) }, WatchRegistrationOutcome::Set)
+        table.resolve_pending(
+            WatchRegistration { id, watcher: NumberedWatchSink(serial) },
+            WatchRegistrationOutcome::Set,
+        )
     }
 
     fn triggered(table: &mut ClientWatchTable<NumberedWatchSink>, kind: WatchedEventKind, path: &str) -> Vec<u64> {
@@ -364,7 +367,7 @@ mod tests {
         table.add_pending(&next);
         assert_eq!(table.remove(&id("/a", WatchKind::Child, 2)), None);
         let removal = table.resolve_pending(
-            WatchRequest { id: next, watcher: NumberedWatchSink(4) },
+            WatchRegistration { id: next, watcher: NumberedWatchSink(4) },
             WatchRegistrationOutcome::NotSet,
         );
         assert_eq!(removal, Some(UnneededServerWatch { path: "/a".into(), kind: WatcherKind::Children }));
@@ -403,7 +406,7 @@ mod tests {
         let missing = id("/e", WatchKind::Exist, 10);
         table.add_pending(&missing);
         table.resolve_pending(
-            WatchRequest { id: missing, watcher: NumberedWatchSink(10) },
+            WatchRegistration { id: missing, watcher: NumberedWatchSink(10) },
             WatchRegistrationOutcome::SetOnMissing,
         );
         set(&mut table, "/b", WatchKind::Exist, 12);

@@ -28,7 +28,7 @@ const MAX_RENEWAL_DELAY: Duration = Duration::from_secs(1);
 
 /// A client's current session, and the state that outlives it. Shared by the handles and the session task.
 #[derive(Debug)]
-pub(crate) struct ClientSessionChain {
+pub(crate) struct CrossSessionClientState {
     head: RwLock<CurrentSessionSlot>,
     /// The state that unbound handles report.
     pub(crate) state: SessionStateSender,
@@ -49,7 +49,7 @@ struct CurrentSessionSlot {
     backoff: Duration,
 }
 
-impl ClientSessionChain {
+impl CrossSessionClientState {
     pub(crate) fn new(
         first: Arc<SharedSessionState>,
         settings: SessionConfigTemplate,
@@ -57,7 +57,7 @@ impl ClientSessionChain {
     ) -> Self {
         let head = CurrentSessionSlot { session: first, settings, is_closed: false, backoff: Duration::ZERO };
         let ended = Arc::new(Semaphore::new(0));
-        ClientSessionChain {
+        CrossSessionClientState {
             head: RwLock::new(head),
             state: SessionStateSender::new(),
             ended,

@@ -13,7 +13,7 @@ use bytes::BytesMut;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 use tokio::time::{Instant, Sleep};
 
-use super::chain::ClientSessionChain;
+use super::chain::CrossSessionClientState;
 use super::clock::SleepAwareInstant;
 use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
@@ -21,7 +21,7 @@ use super::published::SessionTaskStatus;
 use super::shared::{SessionDriverCommandReceiver, SharedSessionState, UnstartedSession};
 use crate::client::SessionState;
 use crate::client::error::unavailable;
-use crate::client::net::connector::{ClientStream, OpenedStream, ServerConnector, next_completed};
+use crate::client::net::connector::{ClientStream, ServerConnector, StreamAndSaslExchange, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
 use crate::client::session::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
 use crate::client::session::{ClientSession, SessionOutput, SessionStateSnapshot};
@@ -56,7 +56,7 @@ pub(crate) enum SessionRenewalPolicy {
 /// The driver is created before the first poll, so that dropping the task ends the client even if it never ran.
 pub(crate) fn run(
     first: UnstartedSession,
-    chain: Arc<ClientSessionChain>,
+    chain: Arc<CrossSessionClientState>,
     connector: ServerConnector,
     renewal: SessionRenewalPolicy,
 ) -> impl Future<Output = ()> + Send + use<> {
@@ -74,7 +74,7 @@ struct SessionDriver {
     session: ClientSession<CallResultSender, Arc<WatchEventQueue>>,
     shared: Arc<SharedSessionState>,
     commands: SessionDriverCommandReceiver,
-    chain: Arc<ClientSessionChain>,
+    chain: Arc<CrossSessionClientState>,
     renewal: SessionRenewalPolicy,
     /// The driver of the next session, once this one has expired.
     successor: Option<Box<SessionDriver>>,
@@ -113,9 +113,9 @@ enum ClientStreamState {
 /// An attempt to open a stream to a host. It sends no connect request, so it cannot create or move a session.
 struct ConnectAttempt {
     host: HostPort,
-    opening: Pin<Box<dyn Future<Output = io::Result<OpenedStream>> + Send>>,
+    opening: Pin<Box<dyn Future<Output = io::Result<StreamAndSaslExchange>> + Send>>,
     /// The result of `opening`, until it is taken.
-    outcome: Option<io::Result<OpenedStream>>,
+    outcome: Option<io::Result<StreamAndSaslExchange>>,
 }
 
 impl ConnectAttempt {
@@ -130,7 +130,7 @@ impl ConnectAttempt {
 }
 
 impl Future for ConnectAttempt {
-    type Output = (HostPort, io::Result<OpenedStream>);
+    type Output = (HostPort, io::Result<StreamAndSaslExchange>);
 
     fn poll(self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let attempt = self.get_mut();
@@ -141,7 +141,7 @@ impl Future for ConnectAttempt {
 
 /// The outcome of one I/O step on the connection.
 enum SessionIoEvent {
-    Connected(HostPort, OpenedStream),
+    Connected(HostPort, StreamAndSaslExchange),
     ConnectFailed(HostPort, io::Error),
     Wrote(usize),
     Read(usize),
@@ -151,7 +151,7 @@ enum SessionIoEvent {
 impl SessionDriver {
     fn new(
         session: UnstartedSession,
-        chain: Arc<ClientSessionChain>,
+        chain: Arc<CrossSessionClientState>,
         connector: ServerConnector,
         renewal: SessionRenewalPolicy,
     ) -> Self {

@@ -27,7 +27,7 @@ pub enum ReplicaToConnectionMessage {
 
 /// The throttle's decision on the next write to be dispatched to the replica.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteAdmission {
+pub enum WriteThrottleDecision {
     /// Dispatch the write to the replica.
     Dispatch,
     /// Keep the write queued, and ask again in a later iteration.
@@ -82,8 +82,8 @@ pub trait RequestPipelineHost {
     fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> Self::Tag;
 
     /// Decides whether a write of `bytes` bytes may be dispatched now.
-    fn admit(&mut self, _op: OpCode, _bytes: usize, _tag: &mut Self::Tag) -> WriteAdmission {
-        WriteAdmission::Dispatch
+    fn admit(&mut self, _op: OpCode, _bytes: usize, _tag: &mut Self::Tag) -> WriteThrottleDecision {
+        WriteThrottleDecision::Dispatch
     }
 
     /// Decides whether an expensive read may be served now. If not, the pipeline asks again in each later iteration.

@@ -32,7 +32,7 @@ use std::sync::{Arc, RwLockReadGuard};
 
 use bytes::{Buf, Bytes, BytesMut};
 
-pub use host::{InjectedPipelineBug, ReplicaToConnectionMessage, RequestPipelineHost, WriteAdmission};
+pub use host::{InjectedPipelineBug, ReplicaToConnectionMessage, RequestPipelineHost, WriteThrottleDecision};
 pub use pending::UnansweredIncomingRequest;
 
 use super::read::{self, CostLimitedReadOutcome, ReadRequest};
@@ -43,7 +43,7 @@ use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{MemberReportRequest, MemberReportResponse, RequestHeader};
 use crate::wire::{ErrorCode, Id, OpCode, Zxid, frame};
-use pending::{RequestState, ServerPendingRequestQueue};
+use pending::{PipelineRequestStage, ServerPendingRequestQueue};
 
 /// Output size at which an iteration stops producing replies. A few small requests can ask for a lot of data.
 const MAX_OUTPUT_BYTES: usize = 256 * 1024;
@@ -164,20 +164,20 @@ impl<T> RequestPipeline<T> {
                 if self.serve_read(host, view, ReadRequest { xid, op, body: &body }, MAX_CHEAP_READ_COST, None) {
                     return PipelineSubmitOutcome::Accepted;
                 }
-                (RequestState::QueuedRead, PipelineSubmitOutcome::Accepted)
+                (PipelineRequestStage::QueuedRead, PipelineSubmitOutcome::Accepted)
             }
-            (RequestRoute::Read, Some(_)) => (RequestState::QueuedRead, PipelineSubmitOutcome::Accepted),
+            (RequestRoute::Read, Some(_)) => (PipelineRequestStage::QueuedRead, PipelineSubmitOutcome::Accepted),
             (RequestRoute::Replica, Some(op)) if self.is_denied_eagerly(host, view, op, &body) => {
                 let tag = host.tag(Some(op), &mut body);
                 self.refuse(host, view, xid, &tag, ErrorCode::NoAuth);
                 return PipelineSubmitOutcome::Accepted;
             }
-            (RequestRoute::Replica, Some(_)) => (RequestState::QueuedWrite, PipelineSubmitOutcome::Accepted),
+            (RequestRoute::Replica, Some(_)) => (PipelineRequestStage::QueuedWrite, PipelineSubmitOutcome::Accepted),
             _ if self.pending.is_empty() || host.planted_bug() == Some(InjectedPipelineBug::UnknownOpcodeOvertakes) => {
                 self.reject_unknown(host, xid);
                 return PipelineSubmitOutcome::UnknownOpcode(code);
             }
-            _ => (RequestState::UnknownOpcode, PipelineSubmitOutcome::UnknownOpcode(code)),
+            _ => (PipelineRequestStage::UnknownOpcode, PipelineSubmitOutcome::UnknownOpcode(code)),
         };
         let tag = host.tag(op.filter(|_| route == RequestRoute::Replica), &mut body);
         let (ids, bytes) = (Arc::clone(host.ids()), frame_bytes + host.ids_bytes());
@@ -285,14 +285,14 @@ impl<T> RequestPipeline<T> {
             && let Some(request) = self.pending.pop_if(|request| request.state.is_local())
         {
             match (request.state, request.op) {
-                (RequestState::QueuedRead, Some(op)) => {
+                (PipelineRequestStage::QueuedRead, Some(op)) => {
                     let max_cost = if self.expensive_read.is_some() { usize::MAX } else { MAX_CHEAP_READ_COST };
                     let read = ReadRequest { xid: request.xid, op, body: &request.body };
                     if !self.serve_read(host, view, read, max_cost, Some(&request)) {
                         self.pending.push_front(request);
                     }
                 }
-                (RequestState::Throttled, _) => {
+                (PipelineRequestStage::Throttled, _) => {
                     self.refuse(host, view, request.xid, &request.tag, ErrorCode::ThrottledOp);
                 }
                 _ => self.reject_unknown(host, request.xid),
@@ -308,16 +308,16 @@ impl<T> RequestPipeline<T> {
         while let Some(request) = self.pending.next_to_dispatch() {
             let Some(op) = request.op else { return false };
             let state = match request.state {
-                RequestState::QueuedWrite => match host.admit(op, request.bytes, &mut request.tag) {
-                    WriteAdmission::Dispatch => RequestState::DispatchedWrite,
-                    WriteAdmission::Throttle => RequestState::Throttled,
-                    WriteAdmission::Wait => return false,
-                    WriteAdmission::Close => {
+                PipelineRequestStage::QueuedWrite => match host.admit(op, request.bytes, &mut request.tag) {
+                    WriteThrottleDecision::Dispatch => PipelineRequestStage::DispatchedWrite,
+                    WriteThrottleDecision::Throttle => PipelineRequestStage::Throttled,
+                    WriteThrottleDecision::Wait => return false,
+                    WriteThrottleDecision::Close => {
                         self.is_closing = true;
                         return false;
                     }
                 },
-                RequestState::QueuedRead if host.may_dispatch_reads() => {
+                PipelineRequestStage::QueuedRead if host.may_dispatch_reads() => {
                     let reply_bytes = read::estimate_reply_bytes(view.tree(), &request.ids, op, &request.body);
                     let Some(state) = reply_bytes.and_then(|bytes| self.pending.dispatched_read_state(bytes)) else {
                         return false;
@@ -327,7 +327,7 @@ impl<T> RequestPipeline<T> {
                 _ => return false,
             };
             let Some(request) = self.pending.set_next_state(state) else { return false };
-            if state == RequestState::Throttled {
+            if state == PipelineRequestStage::Throttled {
                 return true;
             }
             if host.planted_bug() == Some(InjectedPipelineBug::ReadSeesLaterWrite) && state.is_dispatched_read() {

@@ -34,7 +34,7 @@ pub struct UnansweredIncomingRequest<T> {
     pub(super) bytes: usize,
     /// The record after the header. Empty once the request is dispatched.
     pub(super) body: Bytes,
-    pub(super) state: RequestState,
+    pub(super) state: PipelineRequestStage,
 }
 
 impl<T> UnansweredIncomingRequest<T> {
@@ -48,7 +48,7 @@ impl<T> UnansweredIncomingRequest<T> {
 ///
 /// A *dispatched* request has been passed from the connection to this server's replica, which answers it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum RequestState {
+pub(super) enum PipelineRequestStage {
     /// A read that waits for earlier requests to be answered.
     QueuedRead,
     /// A write that has not been passed to the replica yet. It waits for the throttle to admit it, or for an earlier
@@ -64,7 +64,7 @@ pub(super) enum RequestState {
     UnknownOpcode,
 }
 
-impl RequestState {
+impl PipelineRequestStage {
     pub(super) fn is_dispatched(self) -> bool {
         matches!(self, Self::DispatchedRead { .. } | Self::DispatchedWrite)
     }
@@ -123,7 +123,7 @@ impl<T> ServerPendingRequestQueue<T> {
     fn count(&mut self, request: &UnansweredIncomingRequest<T>) {
         debug_assert!(!request.state.is_dispatched());
         self.bytes += request.bytes;
-        self.queued_writes += usize::from(request.state == RequestState::QueuedWrite);
+        self.queued_writes += usize::from(request.state == PipelineRequestStage::QueuedWrite);
         self.large_requests += usize::from(request.bytes > LARGE_REQUEST_BYTES);
         self.outstanding.fetch_add(request.weight(), Ordering::Relaxed);
     }
@@ -137,8 +137,8 @@ impl<T> ServerPendingRequestQueue<T> {
         self.bytes -= request.bytes;
         self.large_requests -= usize::from(request.bytes > LARGE_REQUEST_BYTES);
         self.dispatched -= usize::from(request.state.is_dispatched());
-        self.queued_writes -= usize::from(request.state == RequestState::QueuedWrite);
-        if let RequestState::DispatchedRead { charge_bytes } = request.state {
+        self.queued_writes -= usize::from(request.state == PipelineRequestStage::QueuedWrite);
+        if let PipelineRequestStage::DispatchedRead { charge_bytes } = request.state {
             self.read_charge_bytes -= charge_bytes;
         }
         self.outstanding.fetch_sub(request.weight(), Ordering::Relaxed);
@@ -156,11 +156,11 @@ impl<T> ServerPendingRequestQueue<T> {
     }
 
     /// Changes the state of the request that [`Self::next_to_dispatch`] returned, and returns that request.
-    pub(super) fn set_next_state(&mut self, state: RequestState) -> Option<&mut UnansweredIncomingRequest<T>> {
+    pub(super) fn set_next_state(&mut self, state: PipelineRequestStage) -> Option<&mut UnansweredIncomingRequest<T>> {
         let request = self.entries.get_mut(self.dispatched)?;
-        self.queued_writes -= usize::from(request.state == RequestState::QueuedWrite);
+        self.queued_writes -= usize::from(request.state == PipelineRequestStage::QueuedWrite);
         self.dispatched += usize::from(state.is_dispatched());
-        if let RequestState::DispatchedRead { charge_bytes } = state {
+        if let PipelineRequestStage::DispatchedRead { charge_bytes } = state {
             self.read_charge_bytes += charge_bytes;
         }
         request.state = state;
@@ -169,10 +169,10 @@ impl<T> ServerPendingRequestQueue<T> {
 
     /// Returns the `DispatchedRead` state for a read whose reply is estimated at `reply_bytes`, or `None` if the
     /// connection must serve the read itself. That is always the case for a read at the head of the queue.
-    pub(super) fn dispatched_read_state(&self, reply_bytes: usize) -> Option<RequestState> {
+    pub(super) fn dispatched_read_state(&self, reply_bytes: usize) -> Option<PipelineRequestStage> {
         let fits = reply_bytes <= MAX_DISPATCHED_REPLY_BYTES.min(READ_BUDGET_BYTES - self.read_charge_bytes);
         (fits && self.large_requests == 0 && self.dispatched > 0)
-            .then_some(RequestState::DispatchedRead { charge_bytes: reply_bytes })
+            .then_some(PipelineRequestStage::DispatchedRead { charge_bytes: reply_bytes })
     }
 
     /// Returns the dispatched requests, oldest first.
@@ -215,10 +215,10 @@ impl<T> Drop for ServerPendingRequestQueue<T> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use super::RequestState::{DispatchedRead, DispatchedWrite, QueuedRead, QueuedWrite};
+    use super::PipelineRequestStage::{DispatchedRead, DispatchedWrite, QueuedRead, QueuedWrite};
     use super::*;
 
-    fn request(xid: i32, bytes: usize, state: RequestState) -> UnansweredIncomingRequest<()> {
+    fn request(xid: i32, bytes: usize, state: PipelineRequestStage) -> UnansweredIncomingRequest<()> {
         UnansweredIncomingRequest {
             xid,
             op: Some(OpCode::SetData),
@@ -230,7 +230,7 @@ mod tests {
         }
     }
 
-    fn push_dispatched(pending: &mut ServerPendingRequestQueue<()>, bytes: usize, state: RequestState) {
+    fn push_dispatched(pending: &mut ServerPendingRequestQueue<()>, bytes: usize, state: PipelineRequestStage) {
         pending.push(request(0, bytes, QueuedWrite));
         pending.set_next_state(state).unwrap();
     }

@@ -3,7 +3,7 @@
 use super::ensemble::TestEnsemble;
 use super::*;
 use crate::wire::txn::{DIGEST_VERSION, TxnDigest};
-use crate::zab::{Epochs, LogEntry, RecentLog};
+use crate::zab::{Epochs, InMemoryTxnLogTail, LogEntry};
 
 /// Returns a transaction that changes no znode, and claims that the tree then has the digest `tree_digest`.
 fn claim(zxid: Zxid, tree_digest: i64) -> Bytes {
@@ -53,7 +53,7 @@ fn under_a_leader_that_cannot_compare_trees_only_lasting_mismatches_are_counted(
 fn tree_that_does_not_match_its_log_is_not_served_read_only() {
     for (digest, is_exact) in [(DataTree::new().digest().cast_signed(), true), (7, false)] {
         let (zxid, now) = (Zxid::new(1, 1), MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 0 });
-        let log = RecentLog::new(Zxid::ZERO, vec![LogEntry { zxid, payload: claim(zxid, digest) }], 9, 999);
+        let log = InMemoryTxnLogTail::new(Zxid::ZERO, vec![LogEntry { zxid, payload: claim(zxid, digest) }], 9, 999);
         let recovered = RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
         let shared = SharedReplicaState::for_tests();
         let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());

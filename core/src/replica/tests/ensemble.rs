@@ -5,7 +5,7 @@ use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeGuard, RequestPipeline};
 use crate::wire::proto::{PathWatchRequest, RequestHeader};
 use crate::wire::quorum::{ForwardedRequest, ZabPacket};
-use crate::zab::{DiskWrite, Epochs, LinkId, RecentLog};
+use crate::zab::{DiskWrite, Epochs, InMemoryTxnLogTail, LinkId};
 
 pub(super) struct TestEnsemble {
     pub(super) members: BTreeMap<i64, TestReplica>,
@@ -39,7 +39,7 @@ impl TestEnsemble {
             let parse_reconfig: fn(&Bytes) -> _ = decode_reconfig;
             let parse_reconfig = config.reconfig_enabled.then_some(parse_reconfig);
             let zab_config = zab::ZabConfig { parse_reconfig, ..zab::ZabConfig::new(id, text.parse().unwrap()) };
-            let log = RecentLog::new(Zxid::ZERO, Vec::new(), 500, 1 << 20);
+            let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 500, 1 << 20);
             let recovered = RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
             let replica = Replica::new_member(config, zab_config, recovered, Arc::clone(&shared), now);
             (id, TestReplica { replica: replica.unwrap(), shared, recorded, now, xid: 0 })
@@ -631,7 +631,7 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
 /// A member slows down its own heavy client because of a light client of another member.
 #[test]
 fn writes_through_other_members_count_as_load() {
-    use crate::replica::fairness::{InFlightWriteWindow, WriteWindowAdmission};
+    use crate::replica::fairness::{InFlightWriteWindow, WriteWindowDecision};
     let mut ensemble = TestEnsemble::new();
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(leader, CONN, 0).unwrap().session_id;
@@ -640,15 +640,15 @@ fn writes_through_other_members_count_as_load() {
         window.add(1, 0);
         window.admit(member.shared.load(), session + 1, 1_000, member.replica.now.monotonic_ms)
     };
-    assert_eq!(admit(&ensemble.members[&follower]), WriteWindowAdmission::Now);
+    assert_eq!(admit(&ensemble.members[&follower]), WriteWindowDecision::Now);
     ensemble.call(leader, CONN, session, OpCode::Create, &create("/a", 0));
-    assert_eq!(admit(&ensemble.members[&follower]), WriteWindowAdmission::AfterReply);
+    assert_eq!(admit(&ensemble.members[&follower]), WriteWindowDecision::AfterReply);
 }
 
 /// Regression test: a recursive delete that failed after its walk counted as a small write, so it was never paused.
 #[test]
 fn failed_recursive_delete_pauses_the_next_huge_request() {
-    use crate::replica::fairness::{InFlightWriteWindow, WriteWindowAdmission};
+    use crate::replica::fairness::{InFlightWriteWindow, WriteWindowDecision};
     use crate::wire::proto::RemoveRecursiveRequest;
     for (is_on_leader, limit, is_paused) in [(true, i32::MAX, true), (false, i32::MAX, true), (false, 100, false)] {
         let mut ensemble = TestEnsemble::new();
@@ -670,10 +670,6 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
         let (cost, now_ms) =
             (InFlightWriteWindow::min_cost(OpCode::Multi, &multi.to_bytes()), member.replica.now.monotonic_ms);
         let admission = InFlightWriteWindow::default().admit(member.shared.load(), greedy, cost, now_ms);
-        assert_eq!(
-            matches!(admission, WriteWindowAdmission::At(_)),
-            is_paused,
-            "{is_on_leader} {limit}: {admission:?}"
-        );
+        assert_eq!(matches!(admission, WriteWindowDecision::At(_)), is_paused, "{is_on_leader} {limit}: {admission:?}");
     }
 }

@@ -19,7 +19,7 @@ const TELETEX_STRING_TAG: u32 = 20;
 
 /// The role in which a peer presents a certificate.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum CertificateUsage {
+pub(super) enum TlsExtendedKeyUsage {
     /// TLS server authentication.
     Server,
     /// TLS client authentication.
@@ -142,15 +142,15 @@ impl<'a> ParsedCertificate<'a> {
     }
 
     /// Returns whether the key usage and extended key usage extensions, if present, allow `usage`.
-    pub(super) fn allows_usage(&self, usage: CertificateUsage) -> bool {
+    pub(super) fn allows_usage(&self, usage: TlsExtendedKeyUsage) -> bool {
         let signs = self.0.key_usage().ok().flatten().is_none_or(|keys| keys.value.digital_signature());
         let extended = self.0.extended_key_usage().ok().flatten();
         signs
             && extended.is_none_or(|purposes| {
                 purposes.value.any
                     || match usage {
-                        CertificateUsage::Server => purposes.value.server_auth,
-                        CertificateUsage::Client => purposes.value.client_auth,
+                        TlsExtendedKeyUsage::Server => purposes.value.server_auth,
+                        TlsExtendedKeyUsage::Client => purposes.value.client_auth,
                     }
             })
     }

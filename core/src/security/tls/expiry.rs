@@ -2,7 +2,7 @@
 
 use super::build;
 use super::certificate::ParsedCertificate;
-use super::reload::{self, FileStamp};
+use super::reload::{self, FileMetadataFingerprint};
 use super::settings::{CertificateStoreConfig, TlsConfig};
 use super::store;
 
@@ -20,7 +20,7 @@ pub(crate) struct CertificateExpiry {
 pub(crate) struct CertificateExpiryTracker {
     config: TlsConfig,
     /// The stamps of the files from which both expiries were read. `None` if the files must be read again.
-    file_stamps: Option<Vec<FileStamp>>,
+    file_stamps: Option<Vec<FileMetadataFingerprint>>,
     /// The earliest expiry in the stores for accepting connections.
     accepting: Option<CertificateExpiry>,
     /// The earliest expiry in the stores that only outgoing connections use.

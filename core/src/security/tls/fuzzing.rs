@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use rustls::pki_types::{CertificateDer, UnixTime};
 
-use super::certificate::{CertificateUsage, ParsedCertificate};
+use super::certificate::{ParsedCertificate, TlsExtendedKeyUsage};
 use super::store::{jks, pem};
 use super::trust::TrustStore;
 use crate::wire::Secret;
@@ -26,7 +26,7 @@ pub fn decode(bytes: &[u8]) {
         let _ = (read.subject(), read.uri(), read.names().matches_host("zk1.example.org"));
         let is_trusted = |by| {
             TrustStore::new(by, &stores[1].revocations)
-                .is_ok_and(|trust| trust.verify(&own, &certificates, CertificateUsage::Client, now).is_ok())
+                .is_ok_and(|trust| trust.verify(&own, &certificates, TlsExtendedKeyUsage::Client, now).is_ok())
         };
         let _ = is_trusted(certificates.clone());
         assert!(!is_trusted(Vec::new()));

@@ -4,8 +4,8 @@ use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, UnixTime};
 use tokio::net::lookup_host;
 
-use super::certificate::CertificateUsage;
-use super::reload::{self, FileStamp};
+use super::certificate::TlsExtendedKeyUsage;
+use super::reload::{self, FileMetadataFingerprint};
 use super::settings::{ClientAuth, TlsConfig};
 use super::stream::certificate_belongs_to_host;
 use super::{build, store};
@@ -17,7 +17,7 @@ pub(crate) struct OwnCertificateChecker {
     accepting: TlsConfig,
     connecting: TlsConfig,
     /// The stamps of the files at the last check.
-    file_stamps: Option<Vec<FileStamp>>,
+    file_stamps: Option<Vec<FileMetadataFingerprint>>,
 }
 
 impl OwnCertificateChecker {
@@ -73,8 +73,8 @@ impl OwnCertificateChecker {
     }
 
     fn trust_error(&self) -> Option<(String, CertificateError)> {
-        rejection(&self.accepting, &self.connecting, CertificateUsage::Server)
-            .or_else(|| rejection(&self.connecting, &self.accepting, CertificateUsage::Client))
+        rejection(&self.accepting, &self.connecting, TlsExtendedKeyUsage::Server)
+            .or_else(|| rejection(&self.connecting, &self.accepting, TlsExtendedKeyUsage::Client))
     }
 }
 
@@ -104,8 +104,8 @@ fn own_chain(config: &TlsConfig) -> Option<(String, Vec<CertificateDer<'static>>
 
 /// Returns the key store of `own` and the reason, if `peer` rejects its certificate. Skips unreadable stores, which
 /// startup and reloading report.
-fn rejection(own: &TlsConfig, peer: &TlsConfig, usage: CertificateUsage) -> Option<(String, CertificateError)> {
-    if usage == CertificateUsage::Client && peer.client_auth == ClientAuth::None {
+fn rejection(own: &TlsConfig, peer: &TlsConfig, usage: TlsExtendedKeyUsage) -> Option<(String, CertificateError)> {
+    if usage == TlsExtendedKeyUsage::Client && peer.client_auth == ClientAuth::None {
         return None;
     }
     let (key_store, chain) = own_chain(own)?;

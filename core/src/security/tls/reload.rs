@@ -26,7 +26,7 @@ pub(super) struct ReloadingTlsConfig<T> {
 
 struct TlsReloadState<T> {
     built: Arc<T>,
-    file_stamps: Vec<FileStamp>,
+    file_stamps: Vec<FileMetadataFingerprint>,
     last_check: Instant,
     /// The error of the last reload, if it failed.
     last_error: Option<String>,
@@ -34,7 +34,7 @@ struct TlsReloadState<T> {
 
 /// A file's inode, length and modification time, used to detect changes without reading it. The inode detects a
 /// retargeted symlink, which is how Kubernetes updates a secret.
-pub(super) type FileStamp = Option<(u64, u64, Option<SystemTime>)>;
+pub(super) type FileMetadataFingerprint = Option<(u64, u64, Option<SystemTime>)>;
 
 impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
     /// Builds the initial configuration. Blocks on file I/O.
@@ -102,11 +102,11 @@ impl<T: Send + Sync + 'static> ReloadingTlsConfig<T> {
     }
 }
 
-pub(super) fn stamps(config: &TlsConfig) -> Vec<FileStamp> {
+pub(super) fn stamps(config: &TlsConfig) -> Vec<FileMetadataFingerprint> {
     build::files(config).iter().map(|file| stamp(file)).collect()
 }
 
-fn stamp(file: &Path) -> FileStamp {
+fn stamp(file: &Path) -> FileMetadataFingerprint {
     let metadata = fs::metadata(file).ok()?;
     #[cfg(unix)]
     let inode = std::os::unix::fs::MetadataExt::ino(&metadata);

@@ -6,7 +6,7 @@ use rustls::pki_types::{CertificateDer, ServerName, UnixTime};
 use rustls::server::danger::{ClientCertVerified, ClientCertVerifier};
 use rustls::{CertificateError, DigitallySignedStruct, DistinguishedName, Error, SignatureScheme};
 
-use super::certificate::{CertificateUsage, ParsedCertificate};
+use super::certificate::{ParsedCertificate, TlsExtendedKeyUsage};
 use super::provider::algorithms;
 use super::settings::ClientAuth;
 use super::trust::TrustStore;
@@ -36,7 +36,7 @@ impl ServerCertVerifier for TlsCertificateVerifier {
         _ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
-        self.trust.verify(end_entity, intermediates, CertificateUsage::Server, now)?;
+        self.trust.verify(end_entity, intermediates, TlsExtendedKeyUsage::Server, now)?;
         let is_named = || {
             ParsedCertificate::parse(end_entity)
                 .is_some_and(|certificate| certificate.names().matches_host(&name.to_str()))
@@ -89,7 +89,7 @@ impl ClientCertVerifier for TlsCertificateVerifier {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(end_entity, intermediates, CertificateUsage::Client, now)?;
+        self.trust.verify(end_entity, intermediates, TlsExtendedKeyUsage::Client, now)?;
         Ok(ClientCertVerified::assertion())
     }
 

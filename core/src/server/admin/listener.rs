@@ -13,10 +13,10 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpStream};
 use tokio_io_timeout::TimeoutWriter;
 
-use super::AdminState;
+use super::AdminServerState;
 use super::request::{HttpPeer, HttpRequest};
 use super::router::{self, HttpEndpointSet};
-use crate::server::capacity::descriptors::DescriptorBudget;
+use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::config::bind;
 use crate::server::{ServerConfig, ServerError};
@@ -73,12 +73,13 @@ impl HttpListener {
     }
 
     /// Accepts connections until the task is cancelled.
-    pub(super) async fn run(self, admin: Arc<AdminState>) {
+    pub(super) async fn run(self, admin: Arc<AdminServerState>) {
         match self.endpoints {
             HttpEndpointSet::All => tracing::info!(address = %self.address, "the HTTP port is open"),
             HttpEndpointSet::Monitoring => tracing::info!(address = %self.address, "the HTTP port for metrics is open"),
         }
-        let slots = ConnectionSlots::new("HTTP", DescriptorBudget::current().http_connections(&admin.context.config));
+        let slots =
+            ConnectionSlots::new("HTTP", FileDescriptorBudget::current().http_connections(&admin.context.config));
         #[cfg(feature = "tls")]
         if let Some(acceptor) = self.https.as_ref().map(|https| https.acceptor.clone()) {
             admin.spawn(async move {
@@ -111,7 +112,7 @@ impl HttpListener {
 
     async fn serve(
         &self,
-        admin: Arc<AdminState>,
+        admin: Arc<AdminServerState>,
         stream: TcpStream,
         address: SocketAddr,
         slot: ConnectionSlot,
@@ -129,7 +130,12 @@ impl HttpListener {
         self.serve_http(admin, Box::new(stream), peer).await
     }
 
-    async fn serve_http(&self, admin: Arc<AdminState>, stream: Box<dyn HttpStream>, peer: HttpPeer) -> io::Result<()> {
+    async fn serve_http(
+        &self,
+        admin: Arc<AdminServerState>,
+        stream: Box<dyn HttpStream>,
+        peer: HttpPeer,
+    ) -> io::Result<()> {
         let (peer, endpoints, idle_timeout) = (Arc::new(peer), self.endpoints, self.idle_timeout);
         let service = service_fn(move |request| {
             let (admin, request) = (Arc::clone(&admin), HttpRequest::new(request, Arc::clone(&peer), idle_timeout));

@@ -28,7 +28,7 @@ use prometheus::PrometheusExporter;
 use router::HttpEndpointSet;
 
 /// State shared by all HTTP requests to one server.
-struct AdminState {
+struct AdminServerState {
     context: Arc<ServerContext>,
     exporter: PrometheusExporter,
     commands: AdminCommandRunner,
@@ -69,7 +69,7 @@ impl BoundHttpListeners {
         peers: Option<PeerDiagnosticsExchange>,
     ) -> Option<SocketAddr> {
         let address = self.admin.as_ref().map(|listener| listener.address);
-        let admin = Arc::new(AdminState {
+        let admin = Arc::new(AdminServerState {
             context: Arc::clone(context),
             exporter: PrometheusExporter::new(context),
             commands: AdminCommandRunner::new(context),
@@ -82,7 +82,7 @@ impl BoundHttpListeners {
     }
 }
 
-impl AdminState {
+impl AdminServerState {
     /// Spawns a task that is cancelled on shutdown.
     fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) {
         self.context.tasks.spawn(self.context.stop.clone().run_until_cancelled_owned(task));

@@ -6,7 +6,7 @@ use hyper::{Method, StatusCode};
 
 use super::request::HttpRequest;
 use super::response::{HttpResponse, method_not_allowed, text};
-use super::{AdminState, health};
+use super::{AdminServerState, health};
 
 /// The set of endpoints served on an address.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +16,11 @@ pub(super) enum HttpEndpointSet {
     Monitoring,
 }
 
-pub(super) async fn route(admin: &Arc<AdminState>, endpoints: HttpEndpointSet, request: HttpRequest) -> HttpResponse {
+pub(super) async fn route(
+    admin: &Arc<AdminServerState>,
+    endpoints: HttpEndpointSet,
+    request: HttpRequest,
+) -> HttpResponse {
     if request.head.method == Method::TRACE {
         return text(StatusCode::FORBIDDEN, "TRACE is not allowed\n");
     }

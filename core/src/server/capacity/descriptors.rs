@@ -28,15 +28,15 @@ pub(crate) fn raise_soft_limit() {
 
 /// The number of connections that each port may have within a limit on open files.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct DescriptorBudget {
+pub(crate) struct FileDescriptorBudget {
     limit: usize,
 }
 
-impl DescriptorBudget {
+impl FileDescriptorBudget {
     /// Returns the budget for the current soft limit of this process.
     pub(crate) fn current() -> Self {
         let limit = getrlimit(Resource::Nofile).current.and_then(|limit| usize::try_from(limit).ok());
-        DescriptorBudget { limit: limit.unwrap_or(usize::MAX) }
+        FileDescriptorBudget { limit: limit.unwrap_or(usize::MAX) }
     }
 
     /// Returns the maximum number of unauthenticated connections on the quorum port, and on the election port.
@@ -74,7 +74,7 @@ mod tests {
     fn clients_get_the_descriptors_that_files_and_other_ports_do_not_need() {
         let mut config = ServerConfig::default();
         (config.admin.address, config.admin.metrics_address) = (None, None);
-        let clients = |limit, config: &ServerConfig| DescriptorBudget { limit }.client_connections(config);
+        let clients = |limit, config: &ServerConfig| FileDescriptorBudget { limit }.client_connections(config);
         assert_eq!((clients(1024, &config), clients(20, &config)), (896, MIN_CONNECTIONS));
         config.admin.address = Some(([127, 0, 0, 1], 0).into());
         assert_eq!((clients(1024, &config), clients(20_000, &config)), (832, 19_488));

@@ -9,7 +9,7 @@ use tokio::sync::watch;
 
 use super::ServerContext;
 use crate::server::config::directories::disk;
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 use crate::storage;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::{ZabPeer, ZabRole};
@@ -88,7 +88,7 @@ pub(crate) async fn restart_when_loss_is_accepted(context: Arc<ServerContext>) {
                 tracing::warn!("the operator has accepted the loss; restarting with the readable data");
                 context.restart_requested.store(true, Ordering::Release);
                 // Sending fails only if the event loop has already exited.
-                let _ = context.events.send(LoopEvent::Stop);
+                let _ = context.events.send(EventLoopInput::Stop);
                 return;
             }
             tokio::time::sleep(ACCEPT_LOSS_POLL_INTERVAL).await;

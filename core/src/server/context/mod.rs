@@ -21,7 +21,7 @@ use tokio_util::task::TaskTracker;
 
 use super::config::ServerConfig;
 use super::disk::snapshotter::Snapshotter;
-use super::mailbox::LoopEventSender;
+use super::mailbox::EventLoopInputSender;
 use super::telemetry::audit::AuditLog;
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::ServerMetrics;
@@ -45,7 +45,7 @@ pub(crate) struct ServerContext {
     pub(super) clock: UptimeClock,
     /// A random number that identifies this run of the server in its reports.
     pub(super) instance: u32,
-    pub(super) events: LoopEventSender,
+    pub(super) events: EventLoopInputSender,
     /// This member's current role.
     pub(super) roles: watch::Receiver<ZabRole>,
     /// Whether the server is in read-only mode, serving reads without a leader.

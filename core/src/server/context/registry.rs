@@ -19,7 +19,7 @@ use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::failed_logins::FailedLogins;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::{AclVerdictCache, AuthConfig};
-use crate::state::session::IdMap;
+use crate::state::session::DeterministicIdMap;
 use crate::state::tree::TreeChange;
 use crate::wire::proto::ConnectResponse;
 use crate::wire::{Acl, Id, Perms, WatchEventType, frame};
@@ -276,7 +276,7 @@ impl Drop for ConnectionHandle {
 /// The set of open client connections.
 #[derive(Debug)]
 pub(crate) struct ConnectionRegistry {
-    connections: Mutex<IdMap<ConnId, Arc<ConnectionHandle>>>,
+    connections: Mutex<DeterministicIdMap<ConnId, Arc<ConnectionHandle>>>,
     /// Whether the server is stopping. Accessed only under the `connections` lock.
     is_closed: AtomicBool,
     /// Connections that have new output and whose tasks have not been woken yet.
@@ -418,7 +418,7 @@ impl ConnectionRegistry {
         touched
     }
 
-    fn lock(&self) -> MutexGuard<'_, IdMap<ConnId, Arc<ConnectionHandle>>> {
+    fn lock(&self) -> MutexGuard<'_, DeterministicIdMap<ConnId, Arc<ConnectionHandle>>> {
         self.connections.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -8,11 +8,11 @@ const SLOW_FSYNC: Duration = Duration::from_millis(1);
 
 /// A moving average of the fsync time. One thread at a time records samples, and any thread may read it.
 #[derive(Default)]
-pub(crate) struct TypicalFsyncTime {
+pub(crate) struct FsyncTimeMovingAverage {
     nanos: AtomicU64,
 }
 
-impl TypicalFsyncTime {
+impl FsyncTimeMovingAverage {
     pub(crate) fn get(&self) -> Duration {
         Duration::from_nanos(self.nanos.load(Ordering::Relaxed))
     }
@@ -36,7 +36,7 @@ mod tests {
 
     #[test]
     fn a_disk_is_slow_after_several_slow_fsyncs_but_not_after_one_stall() {
-        let time = TypicalFsyncTime::default();
+        let time = FsyncTimeMovingAverage::default();
         (0..100).for_each(|_| time.record(Duration::from_micros(200)));
         time.record(Duration::from_secs(5));
         assert!(!time.is_slow());

@@ -9,7 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::sync::Notify;
 
-use super::fsync_time::TypicalFsyncTime;
+use super::fsync_time::FsyncTimeMovingAverage;
 use crate::server::mailbox::{EventLoopStoppedError, LogRollRequest};
 use crate::state::tree::SnapshotLineageCheckResult;
 use crate::storage::ReceivedSnapshot;
@@ -61,7 +61,7 @@ pub(crate) struct DiskQueue {
     pushed: Notify,
     /// Wakes the disk thread.
     thread_wanted: Condvar,
-    pub(crate) fsync_time: TypicalFsyncTime,
+    pub(crate) fsync_time: FsyncTimeMovingAverage,
 }
 
 #[derive(Default)]

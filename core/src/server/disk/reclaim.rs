@@ -15,7 +15,7 @@ use super::space::{DiskSpaceMonitor, FileSystemSpace, FreeDiskSpaceProbe, MEASUR
 use crate::replica::SharedReplicaState;
 use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
-use crate::server::mailbox::{LoopEvent, LoopEventSender};
+use crate::server::mailbox::{EventLoopInput, EventLoopInputSender};
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::storage::snapshot::{Compression, SnapshotReader};
 use crate::storage::{self, LogIterator, SnapshotFile};
@@ -42,7 +42,7 @@ const MAX_FAILURES_WHILE_LAGGING: u32 = 3;
 const UNCOMPRESSED_PERMILLE: u64 = 1000;
 
 /// Decides on the disk thread when to free space. The work runs on the snapshot thread.
-pub(crate) struct SpaceReclaimer {
+pub(crate) struct DiskSpaceReclaimer {
     job: Arc<DiskSpaceReclaimJob>,
     next_check: Instant,
     /// The number of bytes logged since the last check.
@@ -68,13 +68,13 @@ struct DiskSpaceReclaimJob {
 }
 
 /// The state of the data directories while space is low.
-struct SpaceShortage {
+struct LowDiskSpaceState {
     /// Whether a snapshot and a purge would free enough space to be worth their cost.
     is_worth_reclaiming: bool,
     snapshot_fits: bool,
 }
 
-impl SpaceReclaimer {
+impl DiskSpaceReclaimer {
     pub(crate) fn new(
         config: &ServerConfig,
         space: &DiskSpaceMonitor,
@@ -91,7 +91,7 @@ impl SpaceReclaimer {
             failures: AtomicU32::new(0),
         };
         let now = Instant::now();
-        SpaceReclaimer {
+        DiskSpaceReclaimer {
             job: Arc::new(job),
             next_check: now,
             logged_bytes: 0,
@@ -102,7 +102,7 @@ impl SpaceReclaimer {
     }
 
     /// Counts `bytes` of new log entries towards the next check, and returns whether to call
-    /// [`SpaceReclaimer::is_due`] now. Returns true only once per `CHECK_INTERVAL_BYTES`, even while a snapshot
+    /// [`DiskSpaceReclaimer::is_due`] now. Returns true only once per `CHECK_INTERVAL_BYTES`, even while a snapshot
     /// postpones the check.
     pub(super) fn record_logged(&mut self, bytes: u64) -> bool {
         let intervals = self.logged_bytes / CHECK_INTERVAL_BYTES;
@@ -110,13 +110,13 @@ impl SpaceReclaimer {
         self.logged_bytes / CHECK_INTERVAL_BYTES > intervals
     }
 
-    /// Makes the next call of [`SpaceReclaimer::is_due`] check free space, even if the last check is recent.
+    /// Makes the next call of [`DiskSpaceReclaimer::is_due`] check free space, even if the last check is recent.
     pub(super) fn request_check(&mut self) {
         self.next_check = Instant::now();
     }
 
-    /// Returns whether to roll the log and call [`SpaceReclaimer::start`] now, to free space. If space should be freed
-    /// but purging is off, logs a warning and returns false.
+    /// Returns whether to roll the log and call [`DiskSpaceReclaimer::start`] now, to free space. If space should be
+    /// freed but purging is off, logs a warning and returns false.
     pub(super) fn is_due(&mut self, snapshotter: &Snapshotter) -> bool {
         let now = Instant::now();
         if (now < self.next_check && self.logged_bytes < CHECK_INTERVAL_BYTES) || snapshotter.is_busy() {
@@ -159,7 +159,7 @@ impl SpaceReclaimer {
     }
 
     /// Starts freeing space in the background. The caller must just have rolled the log.
-    pub(super) fn start(&mut self, snapshotter: &Arc<Snapshotter>, events: &LoopEventSender) {
+    pub(super) fn start(&mut self, snapshotter: &Arc<Snapshotter>, events: &EventLoopInputSender) {
         self.last_attempt = Instant::now();
         // The job may change the estimate.
         self.estimate.1 = self.last_attempt;
@@ -173,7 +173,7 @@ impl SpaceReclaimer {
 impl DiskSpaceReclaimJob {
     /// Purges old files. If that is not enough and a snapshot fits, takes one and purges again. All logs up to
     /// `log_end` are closed.
-    fn run(&self, snapshotter: &Snapshotter, events: &LoopEventSender, log_end: Zxid) {
+    fn run(&self, snapshotter: &Snapshotter, events: &EventLoopInputSender, log_end: Zxid) {
         let purge = || {
             if let Err(error) = snapshotter.with_files(|| self.purge(snapshotter, events, log_end)) {
                 tracing::warn!(%error, "cannot purge old snapshots and logs");
@@ -211,7 +211,12 @@ impl DiskSpaceReclaimJob {
     }
 
     /// Purges with fewer and fewer retained snapshots, until space is no longer low.
-    fn purge(&self, snapshotter: &Snapshotter, events: &LoopEventSender, log_end: Zxid) -> Result<(), storage::Error> {
+    fn purge(
+        &self,
+        snapshotter: &Snapshotter,
+        events: &EventLoopInputSender,
+        log_end: Zxid,
+    ) -> Result<(), storage::Error> {
         let (disk, FreeDiskSpaceProbe { snapshot_dir, log_dir, .. }) = (disk(), &self.gauge);
         let Some(configured) = snapshotter.retained_snapshots() else { return Ok(()) };
         storage::purge_superseded(disk.as_ref(), snapshot_dir, log_dir)?;
@@ -220,7 +225,7 @@ impl DiskSpaceReclaimJob {
         // Verify the newest snapshot first, because the purge may delete all others.
         self.verify(newest)?;
         // The send fails only if the server is stopping.
-        let _ = events.send(LoopEvent::Peer(ZabInput::Purging { oldest_snapshot: newest.zxid }.into()));
+        let _ = events.send(EventLoopInput::Peer(ZabInput::Purging { oldest_snapshot: newest.zxid }.into()));
         // During a sync with the leader, the tree cannot catch up with the log, so no snapshot reaches `log_end`. Purge
         // up to the newest snapshot instead, if a log file ends there.
         let log_end = if newest.zxid < log_end && self.is_log_rolled_at(newest.zxid) { newest.zxid } else { log_end };
@@ -268,7 +273,7 @@ impl DiskSpaceReclaimJob {
 
     /// Measures the free space of the data directories. Returns `None` if there is enough, if the check is disabled, or
     /// if a file system reports no size.
-    fn shortage(&self, snapshot_bytes: u64) -> Option<SpaceShortage> {
+    fn shortage(&self, snapshot_bytes: u64) -> Option<LowDiskSpaceState> {
         let FreeDiskSpaceProbe { snapshot_dir, log_dir, .. } = &self.gauge;
         let (snapshots, logs) = (self.gauge.measure(snapshot_dir)?, self.gauge.measure(log_dir)?);
         // Count the log entries that wait for space too, because a sync with the leader can queue more bytes at once
@@ -296,7 +301,7 @@ impl DiskSpaceReclaimJob {
         // to half of the space that a snapshot leaves, so that snapshots do not run continuously.
         let affordable =
             if is_log_low { 0 } else { snapshot_bytes.min(snapshots.usable().saturating_sub(snapshot_bytes)) };
-        Some(SpaceShortage {
+        Some(LowDiskSpaceState {
             is_worth_reclaiming: reclaimable > affordable.max(snapshots.default_reserve.min(logs.default_reserve) / 4),
             snapshot_fits: snapshot_fits(&snapshots, snapshot_bytes),
         })
@@ -322,7 +327,7 @@ mod tests {
         let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::default());
         let snapshotter = Snapshotter::new(&config, None, Arc::clone(&shared), Arc::clone(&metrics));
         let space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
-        let mut reclaimer = SpaceReclaimer::new(&config, &space, &shared, &metrics);
+        let mut reclaimer = DiskSpaceReclaimer::new(&config, &space, &shared, &metrics);
         let distant = Instant::now() + Duration::from_hours(1);
         for (bytes, is_checked) in [(CHECK_INTERVAL_BYTES - 1, false), (1, true), (1, false)] {
             reclaimer.next_check = distant;

@@ -11,10 +11,10 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::{ServerConfig, ServerError};
 use crate::state::tree::DataTree;
 use crate::storage::{
-    self, DirLock, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, StartedStorage,
-    StorageRecoveryOptions, StorageStartOptions, TxnLogOptions,
+    self, DirLock, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, StorageRecoveryOptions,
+    StorageStartOptions, StorageStartupOutput, TxnLogOptions,
 };
-use crate::zab::{self, Epochs, LogEntry, RecentLog};
+use crate::zab::{self, Epochs, InMemoryTxnLogTail, LogEntry};
 
 /// The state recovered from disk at startup.
 pub(crate) struct RecoveredState {
@@ -73,7 +73,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         );
     }
     let options = start_options(config, member.is_some())?;
-    let StartedStorage { data: recovered, history, store } =
+    let StorageStartupOutput { data: recovered, history, store } =
         storage::start(&disk(), &snapshot_dir, &log_dir, &options)?;
     let loss = if let LocalHistoryIntegrity::Lost { reason, .. } = &history { Some(reason.clone()) } else { None };
     if let Some(reason) = &loss {
@@ -171,7 +171,7 @@ fn zab_state(
     let recent =
         storage::recent_entries(&disk(), snapshot_dir, log_dir, last, entries, bytes, config.max_entry_bytes())?;
     let entries = recent.entries.into_iter().map(|(zxid, payload)| LogEntry { zxid, payload }).collect();
-    let log = RecentLog::new(recent.before, entries, member.window_entries, member.window_bytes);
+    let log = InMemoryTxnLogTail::new(recent.before, entries, member.window_entries, member.window_bytes);
     // If there is no snapshot yet, one of the recovered state is about to be written.
     let oldest_snapshot = storage::oldest_snapshot(disk().as_ref(), snapshot_dir)?.unwrap_or(last);
     Ok(zab::RecoveredZabState { epochs, log, oldest_snapshot })

@@ -19,7 +19,7 @@ use super::space::FreeDiskSpaceProbe;
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
+use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, LogRollRequest};
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::storage::snapshot::Compression;
 use crate::storage::{self, FileDamage, ScrubDirectories, ScrubPacer};
@@ -39,7 +39,7 @@ pub(crate) struct ScrubberContext {
     pub(crate) snapshotter: Arc<Snapshotter>,
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) roles: watch::Receiver<ZabRole>,
-    pub(crate) events: LoopEventSender,
+    pub(crate) events: EventLoopInputSender,
     /// The thread exits when the sender is dropped.
     pub(crate) stop: Receiver<()>,
 }
@@ -177,7 +177,7 @@ impl DiskScrubber {
         self.wait_until(|| true)?;
         let (done, rolled) = mpsc::channel();
         // A failed send means that the server is stopping. It drops `done`, so `recv` below fails.
-        let _ = self.server.events.send(LoopEvent::Checkpoint(LogRollRequest { snapshot, done }));
+        let _ = self.server.events.send(EventLoopInput::Checkpoint(LogRollRequest { snapshot, done }));
         rolled.recv().map_err(|_| {
             // The disk thread also drops `done` if it cannot recreate missing files.
             let failure = self.server.snapshotter.missing.failure().clone();

@@ -12,10 +12,10 @@ use std::time::{Duration, Instant};
 use super::commits::CommittedZxidRecorder;
 use super::missing::MissingFileCheck;
 use super::queue::{DiskQueue, DiskTask, DiskWorkerOperation, TxnLogBatch};
-use super::reclaim::SpaceReclaimer;
+use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
-use crate::server::mailbox::{LogRollRequest, LoopEvent, LoopEventSender};
+use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, LogRollRequest};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotLineageCheckResult};
@@ -39,7 +39,7 @@ type TreeAndSessions = (DataTree, BTreeMap<i64, i32>);
 /// The open files of a server, and the state for writing them.
 pub(crate) struct DiskWorker {
     pub(crate) queue: Arc<DiskQueue>,
-    pub(crate) events: LoopEventSender,
+    pub(crate) events: EventLoopInputSender,
     /// Whether the executor has other work during a typical fsync: packets of other members, or further writes. If so,
     /// the disk thread performs the fsyncs instead of the log task.
     pub(crate) is_concurrent: bool,
@@ -54,7 +54,7 @@ pub(crate) struct DiskWorker {
     pub(crate) _locks: Vec<DirLock>,
     pub(crate) trigger: SnapshotTrigger,
     pub(crate) space: DiskSpaceMonitor,
-    pub(crate) reclaimer: SpaceReclaimer,
+    pub(crate) reclaimer: DiskSpaceReclaimer,
     pub(crate) commits: CommittedZxidRecorder,
     pub(crate) missing: MissingFileCheck,
     pub(crate) snapshotter: Arc<Snapshotter>,
@@ -298,10 +298,10 @@ impl DiskWorker {
                         // that it also blocks the final snapshot if the event loop has exited.
                         self.snapshotter.suspend();
                     }
-                    self.notify(LoopEvent::Persisted(seq))?;
+                    self.notify(EventLoopInput::Persisted(seq))?;
                     if reload {
                         let (tree, sessions) = installed.map_or_else(|| self.reload(), Ok)?;
-                        self.notify(LoopEvent::Reloaded { through: seq, tree: Box::new(tree), sessions })?;
+                        self.notify(EventLoopInput::Reloaded { through: seq, tree: Box::new(tree), sessions })?;
                     }
                 }
             }
@@ -329,7 +329,7 @@ impl DiskWorker {
         let entries = txns as usize + self.queue.entries();
         self.queue.fsync_time.record(took);
         self.is_concurrent = entries > 1 || self.is_ensemble_member();
-        self.notify(LoopEvent::Persisted(through))?;
+        self.notify(EventLoopInput::Persisted(through))?;
         if self.reclaimer.record_logged(bytes) {
             self.next_maintenance = Instant::now();
         }
@@ -472,7 +472,7 @@ impl DiskWorker {
         Ok(())
     }
 
-    fn notify(&self, event: LoopEvent) -> Result<(), DiskThreadExit> {
+    fn notify(&self, event: EventLoopInput) -> Result<(), DiskThreadExit> {
         self.events.send(event).map_err(|_| DiskThreadExit::EventLoopStopped)
     }
 
@@ -521,7 +521,7 @@ mod tests {
     use crate::storage::SnapshotPolicy;
 
     /// Returns the worker of a new standalone server in `home`. Purging is on.
-    fn new_worker(home: &Path, min_free_disk_kb: Option<u64>, events: LoopEventSender) -> DiskWorker {
+    fn new_worker(home: &Path, min_free_disk_kb: Option<u64>, events: EventLoopInputSender) -> DiskWorker {
         let (data_dir, data_log_dir) = (home.to_owned(), home.to_owned());
         let config = ServerConfig { data_dir, data_log_dir, min_free_disk_kb, ..ServerConfig::default() };
         let recovered = recover(&config, None).unwrap();
@@ -538,7 +538,7 @@ mod tests {
             store: recovered.store,
             _locks: recovered.locks,
             trigger: SnapshotTrigger::new(SnapshotPolicy::default(), 0),
-            reclaimer: SpaceReclaimer::new(&config, &space, &shared, &metrics),
+            reclaimer: DiskSpaceReclaimer::new(&config, &space, &shared, &metrics),
             space,
             commits: recovered.commits,
             missing: MissingFileCheck::new(&config, Arc::clone(&snapshotter.missing)),

@@ -17,7 +17,7 @@ use crate::server::context::damage::DataLossReporter;
 use crate::server::context::registry::{ConnectionOutboxMessage, ConnectionRegistry};
 use crate::server::disk::queue::{DiskTask, DiskTaskSender, TxnLogBatch};
 use crate::server::disk::snapshotter::Snapshotter;
-use crate::server::mailbox::{EventLoopStoppedError, LoopEvent};
+use crate::server::mailbox::{EventLoopInput, EventLoopStoppedError};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::{ServerMetrics, ZabMetricsRecorder, ZabProgress};
 use crate::wire::quorum::ZabPacket;
@@ -141,74 +141,76 @@ impl EventLoop {
     /// Processes a client event. Returns the unprocessed remainder if the work budget `until` runs out.
     fn handle_client_event(
         &mut self,
-        event: LoopEvent,
+        event: EventLoopInput,
         until: u64,
-    ) -> Result<Option<LoopEvent>, EventLoopStoppedError> {
+    ) -> Result<Option<EventLoopInput>, EventLoopStoppedError> {
         let now = self.clock.now();
         let rest = match event {
-            LoopEvent::Connect { conn, request } => {
+            EventLoopInput::Connect { conn, request } => {
                 self.replica.enqueue(now, [ReplicaInput::Connect { conn, request }]);
                 None
             }
-            LoopEvent::Disconnected(conn) => {
+            EventLoopInput::Disconnected(conn) => {
                 self.replica.enqueue(now, [ReplicaInput::Disconnected { conn }]);
                 None
             }
-            LoopEvent::Requests { requests, sent_ms } => self.handle_requests(requests, sent_ms, until),
+            EventLoopInput::Requests { requests, sent_ms } => self.handle_requests(requests, sent_ms, until),
             other => return self.handle(other).map(|()| None),
         };
         self.dispatch_outputs()?;
         Ok(rest)
     }
 
-    fn handle(&mut self, event: LoopEvent) -> Result<(), EventLoopStoppedError> {
+    fn handle(&mut self, event: EventLoopInput) -> Result<(), EventLoopStoppedError> {
         let now = self.clock.now();
         match event {
-            LoopEvent::Peer(batch) => {
+            EventLoopInput::Peer(batch) => {
                 self.metrics.ensemble.record_proposal_latency(&batch.inputs, self.replica.role(), now.wall_ms);
                 if let Some(peers) = &mut self.peers {
                     batch.inputs.iter().for_each(|input| peers.on_input(input));
                 }
                 self.replica.enqueue(now, batch.inputs.into_iter().map(ReplicaInput::Zab));
             }
-            LoopEvent::Persisted(through) => self.replica.enqueue(now, [ReplicaInput::Persisted { through }]),
-            LoopEvent::Reloaded { through, tree, sessions } => {
+            EventLoopInput::Persisted(through) => self.replica.enqueue(now, [ReplicaInput::Persisted { through }]),
+            EventLoopInput::Reloaded { through, tree, sessions } => {
                 self.shared.replace(*tree, sessions);
                 self.snapshotter.resume();
                 self.replica.enqueue(now, [ReplicaInput::StateReplaced { through }]);
             }
-            LoopEvent::GetSessionExpiries(reply) => {
+            EventLoopInput::GetSessionExpiries(reply) => {
                 let touched = self.registry.take_touched_sessions();
                 self.replica.enqueue(now, [ReplicaInput::Touched(touched)]);
                 // Sending fails only if the requester was cancelled.
                 let _ = reply.send(self.replica.session_buckets());
             }
-            LoopEvent::GetLocalSessionExpiries(reply) => {
+            EventLoopInput::GetLocalSessionExpiries(reply) => {
                 let touched = self.registry.take_touched_sessions();
                 self.replica.enqueue(now, [ReplicaInput::Touched(touched)]);
                 // Sending fails only if the requester was cancelled.
                 let _ = reply.send(self.replica.local_session_buckets());
             }
-            LoopEvent::GetLearnerStats(reply) => {
+            EventLoopInput::GetLearnerStats(reply) => {
                 // Sending fails only if the requester was cancelled.
                 let _ = reply.send(self.replica.learner_stats());
             }
-            LoopEvent::Probe => self.replica.request_probe(),
-            LoopEvent::Checkpoint(checkpoint) => self.tasks.push(DiskTask::Checkpoint(checkpoint)),
-            LoopEvent::Resign(done) => {
+            EventLoopInput::Probe => self.replica.request_probe(),
+            EventLoopInput::Checkpoint(checkpoint) => self.tasks.push(DiskTask::Checkpoint(checkpoint)),
+            EventLoopInput::Resign(done) => {
                 self.resigned = Some(done);
                 self.replica.enqueue(now, [ReplicaInput::Zab(zab::ZabInput::Resign)]);
             }
-            LoopEvent::Pause(release_rx) => drop(release_rx.recv()),
-            LoopEvent::Stop => return Err(EventLoopStoppedError),
-            client @ (LoopEvent::Connect { .. } | LoopEvent::Requests { .. } | LoopEvent::Disconnected(_)) => {
+            EventLoopInput::Pause(release_rx) => drop(release_rx.recv()),
+            EventLoopInput::Stop => return Err(EventLoopStoppedError),
+            client @ (EventLoopInput::Connect { .. }
+            | EventLoopInput::Requests { .. }
+            | EventLoopInput::Disconnected(_)) => {
                 return self.handle_client_event(client, u64::MAX).map(drop);
             }
         }
         self.dispatch_outputs()
     }
 
-    fn handle_requests(&mut self, requests: Vec<ReplicaRequest>, sent_ms: u64, until: u64) -> Option<LoopEvent> {
+    fn handle_requests(&mut self, requests: Vec<ReplicaRequest>, sent_ms: u64, until: u64) -> Option<EventLoopInput> {
         let (now, mut requests, mut count) = (self.clock.now(), requests.into_iter(), 0);
         while self.replica.work_done() < until
             && let Some(request) = requests.next()
@@ -222,7 +224,7 @@ impl EventLoop {
         let took_ms = self.clock.monotonic_ms().saturating_sub(now.monotonic_ms);
         self.metrics.replica_process_time.add_many(took_ms / count.max(1) as u64, count as u64);
         let rest: Vec<ReplicaRequest> = requests.collect();
-        (!rest.is_empty()).then_some(LoopEvent::Requests { requests: rest, sent_ms })
+        (!rest.is_empty()).then_some(EventLoopInput::Requests { requests: rest, sent_ms })
     }
 
     /// Dispatches the replica's outputs. Disk writes are only collected in `self.tasks`, which `flush` submits.

@@ -3,13 +3,13 @@
 
 use std::collections::VecDeque;
 
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 
 /// The priority queue and the client queue of the event loop.
 #[derive(Default)]
 pub(crate) struct EventLoopInputQueues {
-    priority: VecDeque<LoopEvent>,
-    clients: VecDeque<LoopEvent>,
+    priority: VecDeque<EventLoopInput>,
+    clients: VecDeque<EventLoopInput>,
 }
 
 impl EventLoopInputQueues {
@@ -18,24 +18,24 @@ impl EventLoopInputQueues {
     }
 
     /// Pops the next peer, disk or admin event.
-    pub(crate) fn pop_priority(&mut self) -> Option<LoopEvent> {
+    pub(crate) fn pop_priority(&mut self) -> Option<EventLoopInput> {
         self.priority.pop_front()
     }
 
     /// Pops the next client event.
-    pub(crate) fn pop_client(&mut self) -> Option<LoopEvent> {
+    pub(crate) fn pop_client(&mut self) -> Option<EventLoopInput> {
         self.clients.pop_front()
     }
 
     /// Returns the unprocessed part of a client event to the front of its queue.
-    pub(crate) fn requeue_client(&mut self, event: LoopEvent) {
+    pub(crate) fn requeue_client(&mut self, event: EventLoopInput) {
         self.clients.push_front(event);
     }
 
     /// Appends an event to the queue for its kind.
-    pub(crate) fn push(&mut self, event: LoopEvent) {
+    pub(crate) fn push(&mut self, event: EventLoopInput) {
         match event {
-            LoopEvent::Connect { .. } | LoopEvent::Requests { .. } | LoopEvent::Disconnected(_) => {
+            EventLoopInput::Connect { .. } | EventLoopInput::Requests { .. } | EventLoopInput::Disconnected(_) => {
                 self.clients.push_back(event);
             }
             _ => self.priority.push_back(event),
@@ -50,21 +50,26 @@ mod tests {
     #[test]
     fn priority_and_client_events_are_queued_separately_in_order() {
         let mut queues = EventLoopInputQueues::default();
-        for event in
-            [LoopEvent::Disconnected(1), LoopEvent::Persisted(7), LoopEvent::Disconnected(2), LoopEvent::Persisted(8)]
-        {
+        for event in [
+            EventLoopInput::Disconnected(1),
+            EventLoopInput::Persisted(7),
+            EventLoopInput::Disconnected(2),
+            EventLoopInput::Persisted(8),
+        ] {
             queues.push(event);
         }
         assert!(matches!(
             (queues.pop_priority(), queues.pop_priority()),
-            (Some(LoopEvent::Persisted(7)), Some(LoopEvent::Persisted(8)))
+            (Some(EventLoopInput::Persisted(7)), Some(EventLoopInput::Persisted(8)))
         ));
-        let Some(taken @ LoopEvent::Disconnected(1)) = queues.pop_client() else {
+        let Some(taken @ EventLoopInput::Disconnected(1)) = queues.pop_client() else {
             panic!("client events were reordered")
         };
         queues.requeue_client(taken);
-        assert!(matches!(queues.pop_client(), Some(LoopEvent::Disconnected(1))));
-        assert!(matches!(queues.pop_client(), Some(LoopEvent::Disconnected(2))) && queues.pop_priority().is_none());
+        assert!(matches!(queues.pop_client(), Some(EventLoopInput::Disconnected(1))));
+        assert!(
+            matches!(queues.pop_client(), Some(EventLoopInput::Disconnected(2))) && queues.pop_priority().is_none()
+        );
         assert!(queues.is_empty());
     }
 }

@@ -8,16 +8,16 @@ use tokio::time::Instant;
 
 use super::event_loop::EventLoop;
 use super::event_queues::EventLoopInputQueues;
-use crate::server::mailbox::LoopEventReceiver;
+use crate::server::mailbox::EventLoopInputReceiver;
 
 /// Maximum number of events moved from the channel to the event queues per iteration.
 const MAX_DRAIN_BATCH: usize = 1_024;
 /// The longest timer that is set at once, in milliseconds.
 const MAX_SLEEP_MS: u64 = 60_000;
 
-/// Runs the event loop until `LoopEvent::Stop` arrives or an iteration fails, for example because the disk thread has
-/// exited.
-pub(crate) async fn run(mut event_loop: EventLoop, inbox: LoopEventReceiver) {
+/// Runs the event loop until `EventLoopInput::Stop` arrives or an iteration fails, for example because the disk thread
+/// has exited.
+pub(crate) async fn run(mut event_loop: EventLoop, inbox: EventLoopInputReceiver) {
     let mut queues = EventLoopInputQueues::default();
     let mut timer = pin!(tokio::time::sleep(Duration::ZERO));
     let mut timer_ms = 0;

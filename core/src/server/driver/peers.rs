@@ -16,7 +16,7 @@ use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
 use crate::server::disk::missing::MissingFileCheckState;
 use crate::server::disk::queue::DiskWorkerOperation;
-use crate::server::mailbox::{EventLoopStoppedError, LoopEvent, LoopEventSender};
+use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
 use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineageCheckResult};
 use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
@@ -39,7 +39,7 @@ pub(crate) struct LocalReconfigResources {
 /// The connections to the other members, and the resources for syncing with them.
 pub(crate) struct ZabNetworkDriver {
     quorum: Arc<QuorumTransport>,
-    received: Arc<ReceivedSnapshots>,
+    received: Arc<DiskReceivedSnapshotStore>,
     history: LearnerLogReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
@@ -51,7 +51,7 @@ pub(crate) struct ZabNetworkDriver {
 impl ZabNetworkDriver {
     pub(crate) fn new(
         quorum: Arc<QuorumTransport>,
-        received: Arc<ReceivedSnapshots>,
+        received: Arc<DiskReceivedSnapshotStore>,
         (history, snapshot_size_factor): (LearnerLogReaders, f64),
         own: LocalReconfigResources,
     ) -> Self {
@@ -252,10 +252,10 @@ impl SnapshotSource for LearnerSyncSnapshot {
 }
 
 /// Snapshots received from a leader, keyed by link. A link's entry is removed after the link has closed.
-pub(crate) struct ReceivedSnapshots {
+pub(crate) struct DiskReceivedSnapshotStore {
     snapshot_dir: PathBuf,
     options: StorageRecoveryOptions,
-    events: LoopEventSender,
+    events: EventLoopInputSender,
     shared: OnceLock<Arc<SharedReplicaState>>,
     waiting: Mutex<BTreeMap<LinkId, Option<ReceivedSnapshotWithLineage>>>,
 }
@@ -263,9 +263,9 @@ pub(crate) struct ReceivedSnapshots {
 /// A received snapshot, and how it relates to the state that it would replace.
 type ReceivedSnapshotWithLineage = (ReceivedSnapshot, SnapshotLineageCheckResult);
 
-impl ReceivedSnapshots {
-    pub(crate) fn new(snapshot_dir: PathBuf, options: StorageRecoveryOptions, events: LoopEventSender) -> Self {
-        ReceivedSnapshots { snapshot_dir, options, events, shared: OnceLock::new(), waiting: Mutex::default() }
+impl DiskReceivedSnapshotStore {
+    pub(crate) fn new(snapshot_dir: PathBuf, options: StorageRecoveryOptions, events: EventLoopInputSender) -> Self {
+        DiskReceivedSnapshotStore { snapshot_dir, options, events, shared: OnceLock::new(), waiting: Mutex::default() }
     }
 
     /// Starts accepting a snapshot on `link`.
@@ -290,14 +290,14 @@ impl ReceivedSnapshots {
     }
 }
 
-impl ReceivedSnapshotStore for ReceivedSnapshots {
+impl ReceivedSnapshotStore for DiskReceivedSnapshotStore {
     fn receive(&self, link: LinkId, zxid: Zxid, image: &mut dyn Read) -> io::Result<()> {
         tracing::info!(link, %zxid, "receiving the leader's snapshot");
         let received = storage::receive_snapshot(&disk(), &self.snapshot_dir, link, zxid, image, &self.options);
         let received = received.map_err(io::Error::other)?;
         if let Some(members) = stored_membership(received.tree()) {
             // The send fails only if the server is stopping.
-            let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));
+            let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotMembers { link, members }.into()));
         }
         let lineage =
             self.shared.get().map_or(SnapshotLineageCheckResult::Unknown, |shared| shared.lineage(received.tree()));
@@ -308,7 +308,7 @@ impl ReceivedSnapshotStore for ReceivedSnapshots {
                 "the leader's snapshot conflicts with this member's committed data at this znode; their histories \
                  have diverged. Refusing the snapshot, unless this member has lost its data"
             );
-            let _ = self.events.send(LoopEvent::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
+            let _ = self.events.send(EventLoopInput::Peer(zab::ZabInput::SnapshotConflicts { link }.into()));
         }
         if let Some(slot) = self.waiting().get_mut(&link) {
             *slot = Some((received, lineage));
@@ -337,7 +337,7 @@ mod tests {
     /// A reader that yields a complete snapshot but closes the link while being read.
     struct CloseLinkOnReadStub<'a> {
         image: &'a [u8],
-        store: &'a ReceivedSnapshots,
+        store: &'a DiskReceivedSnapshotStore,
     }
 
     impl Read for CloseLinkOnReadStub<'_> {
@@ -360,7 +360,8 @@ mod tests {
         let image = image(&DataTree::new());
         let directory = tempfile::tempdir().unwrap();
         let (events, _taken) = crate::server::mailbox::open();
-        let store = ReceivedSnapshots::new(directory.path().to_owned(), StorageRecoveryOptions::default(), events);
+        let store =
+            DiskReceivedSnapshotStore::new(directory.path().to_owned(), StorageRecoveryOptions::default(), events);
 
         store.open(LINK);
         store.receive(LINK, Zxid::new(1, 5), &mut &image[..]).unwrap();
@@ -376,7 +377,8 @@ mod tests {
     /// Returns a driver whose member list is empty, so that it opens no ports.
     async fn driver(directory: &Path) -> ZabNetworkDriver {
         let (events, _) = crate::server::mailbox::open();
-        let received = ReceivedSnapshots::new(directory.to_owned(), StorageRecoveryOptions::default(), events.clone());
+        let received =
+            DiskReceivedSnapshotStore::new(directory.to_owned(), StorageRecoveryOptions::default(), events.clone());
         let (received, timeout) = (Arc::new(received), Duration::from_secs(1));
         let settings = QuorumTransportSettings {
             server_id: 1,

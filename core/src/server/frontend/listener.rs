@@ -17,19 +17,19 @@ use tokio::net::TcpStream;
 use super::admission::{ConnectionLimitError, ConnectionLimiter, ConnectionPermit};
 use super::client_port::ClientPorts;
 use super::connection::{
-    ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES, ResumeIdentityDecision, catch_up_for_resume,
-    check_resume, describe_frame_error, take_word,
+    ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES, ResumeIdentityDecision,
+    catch_up_for_resume, check_resume, describe_frame_error, take_word,
 };
 use crate::replica::ConnId;
 use crate::server::ServerContext;
-use crate::server::capacity::descriptors::DescriptorBudget;
+use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::context::client_tls::{AcceptedConnection, TlsMode};
 use crate::server::context::connection_stats::{CompletedRequestStats, OP_SESSION};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::ConnectRequestKind;
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 use crate::server::monitor::four_letter::{self, SET_TRACE_MASK};
 use crate::state::watch::WatchBudgetKey;
 use crate::wire::frame;
@@ -43,7 +43,7 @@ const SESSION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPorts) {
     let config = &context.config;
     let limiter = ConnectionLimiter::new(config.max_cnxns, config.max_client_cnxns, config.max_session_timeout_ms);
-    let slots = ConnectionSlots::new("client", DescriptorBudget::current().client_connections(config));
+    let slots = ConnectionSlots::new("client", FileDescriptorBudget::current().client_connections(config));
     let mut next: ConnId = 1;
     loop {
         let (accepted, tls_mode) = tokio::select! {
@@ -160,7 +160,8 @@ async fn serve(
         deferred: None,
     };
     let establishing = Box::pin(handshake.establish(Arc::clone(&context)));
-    let connection = slot.eviction().run_until_cancelled_owned(establishing).await.unwrap_or(Err(ClosedBy::Server));
+    let connection =
+        slot.eviction().run_until_cancelled_owned(establishing).await.unwrap_or(Err(ConnectionCloseInitiator::Server));
     Arc::clone(&context).spawn_client(async move {
         let closed_by = match connection {
             Ok(connection) => {
@@ -192,8 +193,8 @@ async fn run_until_authenticated(
     context: &ServerContext,
     handle: &ConnectionHandle,
     slot: &ConnectionSlot,
-    mut running: Pin<&mut impl Future<Output = ClosedBy>>,
-) -> Option<ClosedBy> {
+    mut running: Pin<&mut impl Future<Output = ConnectionCloseInitiator>>,
+) -> Option<ConnectionCloseInitiator> {
     let until_authenticated = poll_fn(|task| {
         if let Poll::Ready(closed_by) = running.as_mut().poll(task) {
             return Poll::Ready(Some(closed_by));
@@ -205,12 +206,19 @@ async fn run_until_authenticated(
             Poll::Pending
         }
     });
-    slot.eviction().run_until_cancelled_owned(until_authenticated).await.unwrap_or(Some(ClosedBy::Server))
+    slot.eviction()
+        .run_until_cancelled_owned(until_authenticated)
+        .await
+        .unwrap_or(Some(ConnectionCloseInitiator::Server))
 }
 
 /// Exempts a client's connection from eviction. Fails if it has already been evicted, or if the server has no file
 /// descriptors for another client.
-fn keep(context: &ServerContext, handle: &ConnectionHandle, slot: &ConnectionSlot) -> Result<(), ClosedBy> {
+fn keep(
+    context: &ServerContext,
+    handle: &ConnectionHandle,
+    slot: &ConnectionSlot,
+) -> Result<(), ConnectionCloseInitiator> {
     if slot.keep() {
         return Ok(());
     }
@@ -221,17 +229,17 @@ fn keep(context: &ServerContext, handle: &ConnectionHandle, slot: &ConnectionSlo
             "the limit on open files allows no more clients; rejecting connection: raise LimitNOFILE or ulimit -n"
         );
     }
-    Err(ClosedBy::Server)
+    Err(ConnectionCloseInitiator::Server)
 }
 
 /// Unregisters a closed connection. Its session stays alive.
-fn unregister(context: &ServerContext, conn: ConnId, closed_by: ClosedBy) {
-    if closed_by == ClosedBy::Client {
+fn unregister(context: &ServerContext, conn: ConnId, closed_by: ConnectionCloseInitiator) {
+    if closed_by == ConnectionCloseInitiator::Client {
         context.metrics.connections_dropped.add(1);
     }
     context.registry.remove(conn);
     // The send fails only if the server is stopping, which needs no notification.
-    let _ = context.events.send(LoopEvent::Disconnected(conn));
+    let _ = context.events.send(EventLoopInput::Disconnected(conn));
 }
 
 /// Returns the key under which a connection's watches count against the per-client watch limit: the client's address,
@@ -262,7 +270,7 @@ struct PreSessionConnection<'a> {
 }
 
 /// The first message on a connection.
-enum FirstMessage {
+enum ConnectFrameOrFourLetterWord {
     /// A frame, which should be a connect request.
     Frame(Bytes),
     /// A four-letter word and the trace mask argument of `stmk`.
@@ -271,7 +279,10 @@ enum FirstMessage {
 
 impl PreSessionConnection<'_> {
     /// Opens or resumes a session, including any login that must precede the resume, and returns its connection.
-    async fn establish(mut self, context: Arc<ServerContext>) -> Result<Box<ClientConnection>, ClosedBy> {
+    async fn establish(
+        mut self,
+        context: Arc<ServerContext>,
+    ) -> Result<Box<ClientConnection>, ConnectionCloseInitiator> {
         let session = self.open().await?;
         let handle = Arc::clone(self.handle);
         let mut connection = Box::new(ClientConnection::new(context, self.conn, session, handle, self.input));
@@ -281,12 +292,12 @@ impl PreSessionConnection<'_> {
 
     /// Establishes a session and returns its ID, or answers a four-letter word. If no session results, the error gives
     /// the side that closed the connection.
-    async fn open(&mut self) -> Result<i64, ClosedBy> {
+    async fn open(&mut self) -> Result<i64, ConnectionCloseInitiator> {
         let timeout = Duration::from_millis(self.context.config.sessionless_cnxn_timeout_ms.into());
         let handle = self.handle;
         let first_frame = tokio::select! {
             first_frame = tokio::time::timeout(timeout, self.read_connect_frame()) => first_frame,
-            () = handle.closed() => return Err(ClosedBy::Server),
+            () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
         };
         let Ok(first) = first_frame else {
             self.context.metrics.sessionless_expired.add(1);
@@ -295,9 +306,9 @@ impl PreSessionConnection<'_> {
                 timeout = ?timeout,
                 "no connect request in time; closing connection"
             );
-            return Err(ClosedBy::Server);
+            return Err(ConnectionCloseInitiator::Server);
         };
-        let Some(frame) = first? else { return Err(ClosedBy::Server) };
+        let Some(frame) = first? else { return Err(ConnectionCloseInitiator::Server) };
         let since_ms = self.context.clock.monotonic_ms();
         let mut request = match ConnectRequest::from_bytes(&frame) {
             Ok(request) => request,
@@ -307,28 +318,28 @@ impl PreSessionConnection<'_> {
                     %error,
                     "closing a connection that did not start with a connect request"
                 );
-                return Err(ClosedBy::Server);
+                return Err(ConnectionCloseInitiator::Server);
             }
         };
         tokio::select! {
             caught_up = catch_up_for_resume(self.context, &request) => caught_up?,
-            () = handle.closed() => return Err(ClosedBy::Server),
+            () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
         }
         if request.session_id != 0 && self.has_hung_up() {
-            return Err(ClosedBy::Client);
+            return Err(ConnectionCloseInitiator::Client);
         }
         self.admit(&request)?;
         let is_new = request.session_id == 0;
         if is_new {
             tokio::select! {
                 () = self.count_session() => {}
-                () = handle.closed() => return Err(ClosedBy::Server),
+                () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
             }
         }
         let check = check_resume(self.context, &mut request, &handle.ids());
         match check {
             ResumeIdentityDecision::Proceed => {}
-            ResumeIdentityDecision::Refuse => return Err(ClosedBy::Server),
+            ResumeIdentityDecision::Refuse => return Err(ConnectionCloseInitiator::Server),
             ResumeIdentityDecision::AwaitLogin(response) => {
                 self.deferred = Some(request);
                 return self.send_response(&response, since_ms).await;
@@ -344,18 +355,20 @@ impl PreSessionConnection<'_> {
 
     /// Passes a connect request to the replica and returns its response. Fails if the connection is rejected or closed
     /// first, for example because there is no leader.
-    async fn request_session(&self, request: ConnectRequest) -> Result<ConnectResponse, ClosedBy> {
+    async fn request_session(&self, request: ConnectRequest) -> Result<ConnectResponse, ConnectionCloseInitiator> {
         let handle = self.handle;
         if self.context.auth.has_required_auth(&handle.ids()) {
             keep(self.context, handle, self.slot)?;
         }
         let (conn, events) = (self.conn, &self.context.events);
-        events.send(LoopEvent::Connect { conn, request }).map_err(|_| ClosedBy::Server)?;
+        events.send(EventLoopInput::Connect { conn, request }).map_err(|_| ConnectionCloseInitiator::Server)?;
         let message = tokio::select! {
             message = self.handle.recv() => message,
-            () = handle.closed() => return Err(ClosedBy::Server),
+            () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
         };
-        let ConnectionOutboxMessage::Connected(response) = message else { return Err(ClosedBy::Server) };
+        let ConnectionOutboxMessage::Connected(response) = message else {
+            return Err(ConnectionCloseInitiator::Server);
+        };
         Ok(response)
     }
 
@@ -387,7 +400,7 @@ impl PreSessionConnection<'_> {
     }
 
     /// Applies the connection throttle (`connection_throttle_*`) to a connect request.
-    fn admit(&self, request: &ConnectRequest) -> Result<(), ClosedBy> {
+    fn admit(&self, request: &ConnectRequest) -> Result<(), ConnectionCloseInitiator> {
         let context = self.context;
         context.metrics.connection_requests.add(1);
         let kind = match request.session_id {
@@ -405,11 +418,15 @@ impl PreSessionConnection<'_> {
             remote = %self.handle.remote,
             "rejecting session: rate limit reached (connection_throttle_tokens)"
         );
-        Err(ClosedBy::Server)
+        Err(ConnectionCloseInitiator::Server)
     }
 
     /// Sends the connect response. Returns the session ID, or an error if the session was refused.
-    async fn send_response(&mut self, response: &ConnectResponse, since_ms: u64) -> Result<i64, ClosedBy> {
+    async fn send_response(
+        &mut self,
+        response: &ConnectResponse,
+        since_ms: u64,
+    ) -> Result<i64, ConnectionCloseInitiator> {
         let handle = self.handle;
         let now_ms = self.context.clock.monotonic_ms();
         handle.timeout_ms.store(u64::try_from(response.timeout_ms).unwrap_or(0), Ordering::Relaxed);
@@ -427,47 +444,47 @@ impl PreSessionConnection<'_> {
             stats.sent += 1;
             stats.record_reply(CompletedRequestStats { op: OP_SESSION, xid: 0, zxid, since_ms, now_ms });
         }
-        self.stream.write_all(&frame::encode(response)).await.map_err(|_| ClosedBy::Client)?;
-        if response.timeout_ms > 0 { Ok(response.session_id) } else { Err(ClosedBy::Server) }
+        self.stream.write_all(&frame::encode(response)).await.map_err(|_| ConnectionCloseInitiator::Client)?;
+        if response.timeout_ms > 0 { Ok(response.session_id) } else { Err(ConnectionCloseInitiator::Server) }
     }
 
     /// Reads the first frame. If the client sent a four-letter word instead, answers it and returns `None`.
-    async fn read_connect_frame(&mut self) -> Result<Option<Bytes>, ClosedBy> {
+    async fn read_connect_frame(&mut self) -> Result<Option<Bytes>, ConnectionCloseInitiator> {
         let metrics = &self.context.metrics;
         let first = self.read_first_message().await?;
         metrics.packets_received.add(1);
         self.handle.stats().received += 1;
         match first {
-            FirstMessage::Frame(frame) => {
+            ConnectFrameOrFourLetterWord::Frame(frame) => {
                 metrics.bytes_received.add(4 + frame.len() as u64);
                 Ok(Some(frame))
             }
-            FirstMessage::Word(word, trace_mask) => {
+            ConnectFrameOrFourLetterWord::Word(word, trace_mask) => {
                 metrics.bytes_received.add(word.len() as u64);
                 let large_responses = &self.context.registry.large_response_permit;
                 let _permit =
                     if four_letter::has_large_response(word) { large_responses.acquire().await.ok() } else { None };
                 let answer = four_letter::answer(self.context, self.handle, word, trace_mask).await;
-                let answer = answer.ok_or(ClosedBy::Server)?;
-                self.stream.write_all(answer.as_bytes()).await.map_err(|_| ClosedBy::Server)?;
+                let answer = answer.ok_or(ConnectionCloseInitiator::Server)?;
+                self.stream.write_all(answer.as_bytes()).await.map_err(|_| ConnectionCloseInitiator::Server)?;
                 metrics.packets_sent.add(1);
                 Ok(None)
             }
         }
     }
 
-    async fn read_first_message(&mut self) -> Result<FirstMessage, ClosedBy> {
+    async fn read_first_message(&mut self) -> Result<ConnectFrameOrFourLetterWord, ConnectionCloseInitiator> {
         loop {
             if let Some(word) = take_word(&mut self.input) {
                 if !four_letter::is_known(word) {
-                    return Err(ClosedBy::Server);
+                    return Err(ConnectionCloseInitiator::Server);
                 }
                 let trace_mask = if word == SET_TRACE_MASK { self.read_i64().await? } else { 0 };
-                return Ok(FirstMessage::Word(word, trace_mask));
+                return Ok(ConnectFrameOrFourLetterWord::Word(word, trace_mask));
             }
             let max_bytes = self.context.config.jute_maxbuffer.min(MAX_UNAUTHENTICATED_FRAME_BYTES);
             match frame::take(&mut self.input, max_bytes) {
-                Ok(Some(frame)) => return Ok(FirstMessage::Frame(frame)),
+                Ok(Some(frame)) => return Ok(ConnectFrameOrFourLetterWord::Frame(frame)),
                 Ok(None) => {}
                 Err(_) if frame::is_tls(&self.input) => {
                     tracing::warn!(
@@ -475,28 +492,28 @@ impl PreSessionConnection<'_> {
                         "closing a connection that speaks TLS at clientPort: use secureClientPort, or set \
                          client.portUnification=true"
                     );
-                    return Err(ClosedBy::Server);
+                    return Err(ConnectionCloseInitiator::Server);
                 }
                 Err(error) => {
                     let error = describe_frame_error(error, self.context.config.jute_maxbuffer);
                     tracing::warn!(remote = %self.handle.remote, %error, "closing a connection that sent a bad frame");
-                    return Err(ClosedBy::Server);
+                    return Err(ConnectionCloseInitiator::Server);
                 }
             }
             self.read_more().await?;
         }
     }
 
-    async fn read_i64(&mut self) -> Result<i64, ClosedBy> {
+    async fn read_i64(&mut self) -> Result<i64, ConnectionCloseInitiator> {
         while self.input.len() < size_of::<i64>() {
             self.read_more().await?;
         }
         Ok(self.input.get_i64())
     }
 
-    async fn read_more(&mut self) -> Result<(), ClosedBy> {
+    async fn read_more(&mut self) -> Result<(), ConnectionCloseInitiator> {
         match self.stream.read_buf(&mut self.input).await {
-            Ok(0) | Err(_) => Err(ClosedBy::Client),
+            Ok(0) | Err(_) => Err(ConnectionCloseInitiator::Client),
             Ok(_) => Ok(()),
         }
     }
@@ -552,9 +569,9 @@ mod tests {
         };
         let mut opening = Box::pin(handshake.open());
         assert!(poll_fn(|task| Poll::Ready(opening.as_mut().poll(task))).await.is_pending());
-        assert!(matches!(events.try_recv(), Ok(LoopEvent::Connect { .. })));
+        assert!(matches!(events.try_recv(), Ok(EventLoopInput::Connect { .. })));
         handle.close();
-        assert_eq!(opening.await, Err(ClosedBy::Server));
+        assert_eq!(opening.await, Err(ConnectionCloseInitiator::Server));
         let remaining = |permit: &ConnectionPermit| (0..200_000).take_while(|_| permit.try_count_session(0)).count();
         assert_eq!(remaining(&permit), remaining(&admit()));
     }

@@ -14,7 +14,9 @@ use crate::inspect::activity::{
     ClientDetails, LatencyBreakdown, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, SlowRequest,
 };
 use crate::replica::MonotonicAndWallTime;
-use crate::server::telemetry::heavy_hitters::{ActivitySketchWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded};
+use crate::server::telemetry::heavy_hitters::{
+    HeavyHitterSketchWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded,
+};
 use crate::server::telemetry::metrics::{
     ActivitySamplingClass, OpCodeMetricGroup, SampledClientIdentity, SlowRequestSample, nth_sample,
 };
@@ -49,7 +51,7 @@ struct ServerActivityAggregator {
     updates: usize,
     /// The last `SHORT_WINDOW_SECONDS + 1` readings of the counters, one per second, oldest first.
     readings: VecDeque<ActivityCounterValues>,
-    windows: ActivitySketchWindows,
+    windows: HeavyHitterSketchWindows,
     slow_requests: VecDeque<SlowRequest>,
     history: VecDeque<LoadHistoryPoint>,
     locks: ContendedLockSampler,

@@ -38,7 +38,7 @@ pub(super) struct ContendedLockSampler {
 }
 
 /// The front of a lock's queue.
-struct LockQueueFront {
+struct LockHolderSummary {
     czxid: Zxid,
     session: i64,
     /// The number of contenders that hold the lock. Readers hold it together.
@@ -108,7 +108,7 @@ impl ContendedLockSampler {
 
 /// Returns the holders of the wait queue `key`, or `None` if it is not a lock or has no waiters. Subtracts the examined
 /// contenders from `budget`, and gives up on a run of readers that exceeds it.
-fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockQueueFront> {
+fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockHolderSummary> {
     let mut queue = tree.wait_queue(key);
     let (name, first) = queue.next()?;
     *budget = budget.saturating_sub(1);
@@ -120,7 +120,7 @@ fn queue_front(tree: &DataTree, key: u32, budget: &mut usize) -> Option<LockQueu
         }
     }
     let stat = first.stat();
-    Some(LockQueueFront { czxid: stat.czxid, session: stat.ephemeral_owner, holders })
+    Some(LockHolderSummary { czxid: stat.czxid, session: stat.ephemeral_owner, holders })
 }
 
 /// Returns whether `lock` may be reported: its path is short enough, and its oldest ephemeral child is really the

@@ -21,7 +21,7 @@ use tokio::sync::oneshot;
 
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::registry::ConnectionHandle;
-use super::mailbox::LoopEvent;
+use super::mailbox::EventLoopInput;
 use super::telemetry::metrics::{Histogram, MetricSummaryValues, OpCodeMetricGroup, ServerMetrics};
 use super::{ServerContext, VERSION};
 use crate::replica::TreeIntegrityStatus;
@@ -31,7 +31,7 @@ use crate::zab::{LearnerStats, ZabRole};
 pub(super) async fn mntr(context: &ServerContext) -> Option<String> {
     let learner_stats = if context.config.is_distributed() {
         let (answer, learner_stats) = oneshot::channel();
-        context.events.send(LoopEvent::GetLearnerStats(answer)).ok()?;
+        context.events.send(EventLoopInput::GetLearnerStats(answer)).ok()?;
         learner_stats.await.ok()?
     } else {
         None

@@ -7,14 +7,14 @@ use std::time::Duration;
 use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::security::{PeerSecurity, PeerStream};
+use super::security::{PeerStream, QuorumTlsMode};
 use crate::wire::HostPort;
 
 /// Connects to all addresses in parallel. Returns the first connection that succeeds, and its host.
 pub(super) async fn connect_any(
     addresses: Vec<HostPort>,
     timeout: Duration,
-    security: &Arc<PeerSecurity>,
+    security: &Arc<QuorumTlsMode>,
 ) -> io::Result<(PeerStream, String)> {
     let mut dials = JoinSet::new();
     for HostPort { host, port } in addresses {

@@ -15,7 +15,7 @@ use super::election_port::ElectionPortHandle;
 use super::links::QuorumLinks;
 use super::security::PeerStream;
 use crate::server::ServerError;
-use crate::server::capacity::descriptors::DescriptorBudget;
+use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
 use crate::server::config::bind;
 use crate::wire::{HostPort, normalize_host};
@@ -59,7 +59,7 @@ impl PeerListeners {
         elections: ElectionPortHandle,
         links: Arc<QuorumLinks>,
     ) -> Self {
-        let handshakes = DescriptorBudget::current().peer_handshakes();
+        let handshakes = FileDescriptorBudget::current().peer_handshakes();
         let election_slots = ConnectionSlots::new("election", handshakes);
         let quorum_slots = ConnectionSlots::new("quorum", handshakes);
         PeerListeners { shared, elections, links, open: Mutex::default(), election_slots, quorum_slots }

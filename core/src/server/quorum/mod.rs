@@ -66,7 +66,7 @@ use crate::wire::quorum::{VoteNotification, ZabPacket};
 use crate::zab::{LinkId, ServerId};
 use links::QuorumLinks;
 use listen::PeerListeners;
-use security::PeerSecurity;
+use security::QuorumTlsMode;
 
 pub(crate) use input::{PeerInputBatch, PeerInputSink};
 pub(crate) use reports::PeerDiagnosticsExchange;
@@ -83,7 +83,7 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 struct QuorumTransportState {
     settings: QuorumTransportSettings,
     addresses: PeerAddresses,
-    security: Arc<PeerSecurity>,
+    security: Arc<QuorumTlsMode>,
     failed_logins: FailedLogins,
     reports: reports::PeerDiagnosticsExchangeState,
     inputs: PeerInputSink,
@@ -139,7 +139,7 @@ impl QuorumTransport {
     ) -> Result<Self, ServerError> {
         settings.warn_if_peers_are_unverified();
         let tls = settings.tls.clone();
-        let security = tokio::task::spawn_blocking(move || PeerSecurity::new(&tls)).await;
+        let security = tokio::task::spawn_blocking(move || QuorumTlsMode::new(&tls)).await;
         let security = Arc::new(security.map_err(|error| ServerError::Thread(std::io::Error::other(error)))??);
         let shared = Arc::new(QuorumTransportState {
             security,

@@ -34,7 +34,7 @@ type EncryptedStream = TcpStream;
 const TLS_HANDSHAKE_BYTE: u8 = 0x16;
 
 /// Whether connections between members use TLS.
-pub(super) enum PeerSecurity {
+pub(super) enum QuorumTlsMode {
     Plain,
     #[cfg(feature = "tls")]
     Tls(Box<QuorumTlsContext>),
@@ -53,7 +53,7 @@ pub(super) struct QuorumTlsContext {
     verify_client_names: bool,
 }
 
-impl PeerSecurity {
+impl QuorumTlsMode {
     /// Loads the certificates if the quorum and election ports accept TLS. Blocks on file I/O.
     ///
     /// # Errors
@@ -61,12 +61,12 @@ impl PeerSecurity {
     #[cfg(feature = "tls")]
     pub(super) fn new(config: &ServerTlsConfig) -> Result<Self, ServerError> {
         if !config.accepts_quorum_tls() {
-            return Ok(PeerSecurity::Plain);
+            return Ok(QuorumTlsMode::Plain);
         }
         let failed = |error| ServerError::Tls { prefix: "ssl.quorum", error };
         // Hostnames are verified after the handshake, when the peer's IP address is known.
         let dialling = TlsConfig { verify_server_names: false, ..config.members.clone() };
-        Ok(PeerSecurity::Tls(Box::new(QuorumTlsContext {
+        Ok(QuorumTlsMode::Tls(Box::new(QuorumTlsContext {
             acceptor: ReloadingTlsAcceptor::new(&config.members).map_err(failed)?,
             connector: ReloadingTlsConnector::new(&dialling).map_err(failed)?,
             tls_outgoing: config.quorum,
@@ -85,13 +85,13 @@ impl PeerSecurity {
         if config.accepts_quorum_tls() {
             return Err(ServerError::Tls { prefix: "ssl.quorum", error: crate::security::tls::TlsError::NotBuilt });
         }
-        Ok(PeerSecurity::Plain)
+        Ok(QuorumTlsMode::Plain)
     }
 
     /// Reloads the certificates if their files have changed.
     #[cfg(feature = "tls")]
     pub(super) async fn refresh(&self) {
-        if let PeerSecurity::Tls(tls) = self {
+        if let QuorumTlsMode::Tls(tls) = self {
             tls.acceptor.refresh().await;
             tls.connector.refresh().await;
         }
@@ -99,7 +99,7 @@ impl PeerSecurity {
 
     /// Returns true if accepted connections need no handshake.
     pub(super) fn is_plain(&self) -> bool {
-        matches!(self, PeerSecurity::Plain)
+        matches!(self, QuorumTlsMode::Plain)
     }
 
     /// Performs the server side of the TLS handshake, if any. `hosts` are the members' hosts.
@@ -111,7 +111,7 @@ impl PeerSecurity {
         hosts: &[String],
     ) -> io::Result<PeerStream> {
         #[cfg(feature = "tls")]
-        if let PeerSecurity::Tls(tls) = self {
+        if let QuorumTlsMode::Tls(tls) = self {
             return tls.accept(stream, remote, hosts).await.map_err(|error| describe_error(&error));
         }
         let _ = (remote, hosts);
@@ -122,7 +122,7 @@ impl PeerSecurity {
     #[cfg_attr(not(feature = "tls"), expect(clippy::unused_async, reason = "without TLS there is nothing to wait for"))]
     pub(super) async fn open(&self, stream: TcpStream, host: &str) -> io::Result<PeerStream> {
         #[cfg(feature = "tls")]
-        if let PeerSecurity::Tls(tls) = self
+        if let QuorumTlsMode::Tls(tls) = self
             && tls.tls_outgoing
         {
             return tls.open(stream, host).await.map_err(|error| describe_error(&error));

@@ -32,27 +32,27 @@ const LONG_WINDOW_SLICES: usize = 20;
 
 /// The sketches of the last five seconds and of the last five minutes.
 #[derive(Debug, Default)]
-pub(crate) struct ActivitySketchWindows {
-    seconds: VecDeque<ActivitySketch>,
+pub(crate) struct HeavyHitterSketchWindows {
+    seconds: VecDeque<HeavyHitterSketch>,
     /// The newest, incomplete slice of the five-minute window. It is pruned only when complete, so that a client that
     /// starts late in it is not displaced.
-    open: ActivitySketch,
+    open: HeavyHitterSketch,
     open_seconds: usize,
-    slices: VecDeque<ActivitySketch>,
+    slices: VecDeque<HeavyHitterSketch>,
     /// The pruned sum of the completed `slices`.
-    closed: ActivitySketch,
+    closed: HeavyHitterSketch,
 }
 
-impl ActivitySketchWindows {
+impl HeavyHitterSketchWindows {
     /// Adds the samples of the last second, which lasted `elapsed_ms` milliseconds.
     pub(crate) fn push(&mut self, samples: &ActivitySampleBuffer, elapsed_ms: u64) {
         if self.open_seconds == SLICE_SECONDS {
             self.open_seconds = 0;
             let slice = std::mem::take(&mut self.open).pruned(KEPT_ENTRIES);
             push_bounded(&mut self.slices, slice, LONG_WINDOW_SLICES - 1);
-            self.closed = ActivitySketch::sum(&self.slices).pruned(KEPT_ENTRIES);
+            self.closed = HeavyHitterSketch::sum(&self.slices).pruned(KEPT_ENTRIES);
         }
-        let second = ActivitySketch::of_samples(samples, elapsed_ms).pruned(KEPT_ENTRIES);
+        let second = HeavyHitterSketch::of_samples(samples, elapsed_ms).pruned(KEPT_ENTRIES);
         self.open.merge(&second);
         self.open_seconds += 1;
         push_bounded(&mut self.seconds, second, SHORT_WINDOW_SECONDS);
@@ -61,7 +61,7 @@ impl ActivitySketchWindows {
     /// Returns the heavy hitters of the last five seconds and of the last five minutes. `find_writer` supplies the
     /// client details of a path's main writer if that session is not among the sketch's clients.
     pub(crate) fn report(&self, mut find_writer: impl FnMut(i64) -> ClientDetails) -> [TrafficRankings; 2] {
-        [ActivitySketch::sum(&self.seconds), ActivitySketch::sum([&self.closed, &self.open])]
+        [HeavyHitterSketch::sum(&self.seconds), HeavyHitterSketch::sum([&self.closed, &self.open])]
             .map(|sketch| sketch.report(&mut find_writer))
     }
 }
@@ -76,7 +76,7 @@ pub(crate) fn push_bounded<T>(items: &mut VecDeque<T>, item: T, limit: usize) {
 
 /// The traffic of one interval.
 #[derive(Debug, Default)]
-struct ActivitySketch {
+struct HeavyHitterSketch {
     duration_ms: u64,
     total: HeavyHitterMeasures,
     clients: BTreeMap<i64, HeavyHitterEntry>,
@@ -100,9 +100,9 @@ struct HeavyHitterEntry {
     is_subtree: bool,
 }
 
-impl ActivitySketch {
+impl HeavyHitterSketch {
     fn of_samples(samples: &ActivitySampleBuffer, duration_ms: u64) -> Self {
-        let mut sketch = ActivitySketch { duration_ms, ..ActivitySketch::default() };
+        let mut sketch = HeavyHitterSketch { duration_ms, ..HeavyHitterSketch::default() };
         // The newest sample comes first, because it has the client's latest login.
         for sample in samples.messages.iter().rev() {
             sketch.add_message(sample);
@@ -146,15 +146,15 @@ impl ActivitySketch {
     }
 
     /// Returns the sum of consecutive sketches, given from the oldest.
-    fn sum<'a>(sketches: impl IntoIterator<Item = &'a ActivitySketch>) -> Self {
-        let mut sum = ActivitySketch::default();
+    fn sum<'a>(sketches: impl IntoIterator<Item = &'a HeavyHitterSketch>) -> Self {
+        let mut sum = HeavyHitterSketch::default();
         for sketch in sketches {
             sum.merge(sketch);
         }
         sum
     }
 
-    fn merge(&mut self, later: &ActivitySketch) {
+    fn merge(&mut self, later: &HeavyHitterSketch) {
         self.duration_ms += later.duration_ms;
         add(&mut self.total, later.total);
         merge_entries(&mut self.clients, &later.clients);
@@ -197,7 +197,7 @@ impl ActivitySketch {
     fn report(self, find_writer: &mut impl FnMut(i64) -> ClientDetails) -> TrafficRankings {
         let known: BTreeMap<i64, Arc<ClientDetails>> =
             self.clients.iter().filter_map(|(session, entry)| Some((*session, entry.client.clone()?))).collect();
-        let ActivitySketch { duration_ms, total, clients, identities, paths } = self.pruned(REPORTED_ENTRIES);
+        let HeavyHitterSketch { duration_ms, total, clients, identities, paths } = self.pruned(REPORTED_ENTRIES);
         let rates = |measures: HeavyHitterMeasures| {
             let [requests_per_s, writes_per_s, bytes_per_s, watch_events_per_s] =
                 measures.map(|count| per_second(count, duration_ms));
@@ -336,7 +336,7 @@ mod tests {
     struct HeavyHittersFixture {
         tracker: RequestActivityMetrics,
         batch: ConnectionActivityCounts,
-        windows: ActivitySketchWindows,
+        windows: HeavyHitterSketchWindows,
     }
 
     impl HeavyHittersFixture {
@@ -344,7 +344,7 @@ mod tests {
             HeavyHittersFixture {
                 tracker: RequestActivityMetrics::new(true, 0),
                 batch: ConnectionActivityCounts::default(),
-                windows: ActivitySketchWindows::default(),
+                windows: HeavyHitterSketchWindows::default(),
             }
         }
 
@@ -376,11 +376,11 @@ mod tests {
                     + 24 * candidates
                     + entry.paths.iter().map(|(path, _)| path.len()).sum::<usize>()
             };
-            let sketch = |sketch: &ActivitySketch| {
+            let sketch = |sketch: &HeavyHitterSketch| {
                 let entries = sketch.clients.values().chain(sketch.identities.values()).chain(sketch.paths.values());
                 entries.map(entry).sum::<usize>() + sketch.paths.keys().map(|path| path.len()).sum::<usize>()
             };
-            let ActivitySketchWindows { seconds, open, slices, closed, .. } = &self.windows;
+            let HeavyHitterSketchWindows { seconds, open, slices, closed, .. } = &self.windows;
             seconds.iter().chain(slices).chain([open, closed]).map(sketch).sum()
         }
     }

@@ -17,12 +17,12 @@ const MAX_VERDICTS: usize = 1 << 16;
 #[derive(Debug, Default)]
 pub struct AclVerdictCache {
     /// Each value holds its ACL, so that no other ACL can be allocated at the address in the key.
-    verdicts: BTreeMap<VerdictKey, (Arc<[Acl]>, bool)>,
+    verdicts: BTreeMap<AclVerdictCacheKey, (Arc<[Acl]>, bool)>,
     cost: usize,
 }
 
 /// The address of an ACL, the client and the permission bits. The tree interns ACLs, so equal ones share an address.
-type VerdictKey = (usize, Option<u64>, i32);
+type AclVerdictCacheKey = (usize, Option<u64>, i32);
 
 impl AclVerdictCache {
     /// Returns the result of [`permits`], from the cache if the check is expensive and was done before.

@@ -12,15 +12,15 @@ const SHRINK_THRESHOLD: usize = 64;
 ///
 /// The hasher has a fixed seed. Use it only for ids that servers assign, never for keys that a client can choose.
 #[derive(Debug)]
-pub(crate) struct IdMap<K, V>(HashMap<K, V, FixedState>);
+pub(crate) struct DeterministicIdMap<K, V>(HashMap<K, V, FixedState>);
 
-impl<K, V> Default for IdMap<K, V> {
+impl<K, V> Default for DeterministicIdMap<K, V> {
     fn default() -> Self {
-        IdMap(HashMap::default())
+        DeterministicIdMap(HashMap::default())
     }
 }
 
-impl<K: Copy + Hash + Ord, V> IdMap<K, V> {
+impl<K: Copy + Hash + Ord, V> DeterministicIdMap<K, V> {
     pub(crate) fn get(&self, id: K) -> Option<&V> {
         self.0.get(&id)
     }
@@ -64,7 +64,7 @@ mod tests {
 
     #[test]
     fn entries_are_sorted_and_the_map_shrinks() {
-        let mut map = IdMap::default();
+        let mut map = DeterministicIdMap::default();
         for id in (0..10_000_u64).rev() {
             map.insert(id, id + 1);
         }

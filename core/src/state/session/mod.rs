@@ -5,7 +5,7 @@ mod identity;
 mod passwords;
 mod tracker;
 
-pub(crate) use id_map::IdMap;
+pub(crate) use id_map::DeterministicIdMap;
 pub use identity::SessionIdGenerator;
 pub use passwords::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESSION, SessionPasswords, derive_password, password};
 pub use tracker::{SessionTouchError, SessionTracker};

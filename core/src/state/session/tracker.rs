@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::id_map::IdMap;
+use super::id_map::DeterministicIdMap;
 
 /// The reason why a session cannot be used.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
@@ -28,7 +28,7 @@ struct TrackedSession {
 #[derive(Debug)]
 pub struct SessionTracker {
     tick_ms: u64,
-    sessions: IdMap<i64, TrackedSession>,
+    sessions: DeterministicIdMap<i64, TrackedSession>,
     /// Session ids by expiry time. The number of buckets is bounded by the longest timeout in ticks, not by the number
     /// of sessions.
     buckets: BTreeMap<u64, Vec<i64>>,
@@ -37,7 +37,7 @@ pub struct SessionTracker {
 impl SessionTracker {
     /// Creates a tracker whose buckets are `tick_ms` wide (at least 1).
     pub fn new(tick_ms: u64) -> Self {
-        SessionTracker { tick_ms: tick_ms.max(1), sessions: IdMap::default(), buckets: BTreeMap::new() }
+        SessionTracker { tick_ms: tick_ms.max(1), sessions: DeterministicIdMap::default(), buckets: BTreeMap::new() }
     }
 
     /// Starts tracking a session, or restarts a tracked session with a new timeout.

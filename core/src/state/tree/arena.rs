@@ -8,7 +8,7 @@ use std::hash::BuildHasher;
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-use super::body::NodeBody;
+use super::body::ZnodeNameAndData;
 use super::body_allocator::ZnodeBodyAllocator;
 use super::digest;
 use super::node::StoredNode;
@@ -84,7 +84,8 @@ impl NodeArena {
 
     /// Stores a node and its data, and returns its slot. `path` must not be in the index yet.
     pub(super) fn insert(&mut self, path: &str, data: Option<&[u8]>, mut node: StoredNode) -> u32 {
-        let body = NodeBody { crc: digest::body_crc(path, data), name: name(path), data: data.unwrap_or_default() };
+        let body =
+            ZnodeNameAndData { crc: digest::body_crc(path, data), name: name(path), data: data.unwrap_or_default() };
         let cell_id = self.bodies.allocate(body.encoded_len());
         body.write(self.bodies.get_mut(cell_id));
         node.set_body(cell_id, data);
@@ -114,7 +115,8 @@ impl NodeArena {
     /// Replaces the data of the node in `slot`. `path` must be the node's path.
     pub(super) fn set_data(&mut self, slot: u32, path: &str, data: Option<&[u8]>) {
         let Some(mut cell_id) = self.get(slot).map(StoredNode::body) else { return };
-        let body = NodeBody { crc: digest::body_crc(path, data), name: name(path), data: data.unwrap_or_default() };
+        let body =
+            ZnodeNameAndData { crc: digest::body_crc(path, data), name: name(path), data: data.unwrap_or_default() };
         // In the common case the new data has a similar length, and the cell is reused.
         if !self.bodies.fits(cell_id, body.encoded_len()) {
             self.bodies.free(cell_id);
@@ -158,8 +160,8 @@ impl NodeArena {
         self.body(node).crc
     }
 
-    fn body(&self, node: &StoredNode) -> NodeBody<'_> {
-        NodeBody::read(self.bodies.get(node.body()))
+    fn body(&self, node: &StoredNode) -> ZnodeNameAndData<'_> {
+        ZnodeNameAndData::read(self.bodies.get(node.body()))
     }
 
     fn grow(&mut self) -> u32 {

@@ -12,11 +12,11 @@ const MAX_DIGEST_LOG_ENTRIES: usize = 1024;
 /// Periodic samples of the tree's digest, oldest first. The `hash` command reports them so that two servers' histories
 /// can be compared.
 #[derive(Debug, Default)]
-pub(super) struct DigestLog {
+pub(super) struct TreeDigestHistory {
     entries: VecDeque<(Zxid, u64)>,
 }
 
-impl DigestLog {
+impl TreeDigestHistory {
     /// Records `digest` as the tree's digest after `zxid`, if that zxid is due for sampling.
     pub(super) fn record(&mut self, zxid: Zxid, digest: u64) {
         // Also ignore a zxid that is replayed after it was already recorded.
@@ -40,7 +40,7 @@ mod tests {
 
     #[test]
     fn records_every_128th_zxid_once_and_drops_the_oldest() {
-        let mut log = DigestLog::default();
+        let mut log = TreeDigestHistory::default();
         for zxid in 1..=3 * 128 {
             log.record(Zxid(zxid), zxid as u64);
             log.record(Zxid(zxid), 0);

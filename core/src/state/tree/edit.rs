@@ -4,15 +4,15 @@
 use std::sync::Arc;
 
 use super::arena::{NO_SLOT, ROOT};
-use super::effect::{NewNode, NodeHandleWithPath};
+use super::effect::{NewZnodeContents, NodeHandleWithPath};
 use super::node::{NodeKind, StoredNode};
 use super::{CONFIG_PATH, DataTree, digest};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
 
 impl DataTree {
     /// Adds a node under its parent and returns its slot. The parent's stat is not changed.
-    pub(super) fn insert(&mut self, new: NewNode<'_>) -> u32 {
-        let NewNode { path, parent, data, acl, stat } = new;
+    pub(super) fn insert(&mut self, new: NewZnodeContents<'_>) -> u32 {
+        let NewZnodeContents { path, parent, data, acl, stat } = new;
         let mut node = StoredNode::new(parent, self.acls.acquire(acl), &stat, digest::is_system(path));
         // The node has no slot yet, but its index in the parent's child list is already known.
         node.position = self.arena.get(parent).map_or(0, |parent| parent.children().len() as u32);
@@ -124,7 +124,7 @@ impl DataTree {
                 continue;
             }
             let parent = path.rfind('/').and_then(|slash| self.arena.find(&path[..slash]));
-            self.insert(NewNode { path, parent: parent.unwrap_or(ROOT), data: Some(&[]), acl: &acl, stat });
+            self.insert(NewZnodeContents { path, parent: parent.unwrap_or(ROOT), data: Some(&[]), acl: &acl, stat });
         }
     }
 

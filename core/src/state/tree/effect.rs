@@ -16,7 +16,7 @@ pub(super) trait TxnApplyTarget {
     /// Looks up the znode at `path`. The root's path is empty.
     fn find(&self, path: &str) -> Option<Self::NodeHandle>;
     /// Adds a znode under its parent, without changing the parent's stat.
-    fn insert(&mut self, new: NewNode<'_, Self::NodeHandle>) -> Self::NodeHandle;
+    fn insert(&mut self, new: NewZnodeContents<'_, Self::NodeHandle>) -> Self::NodeHandle;
     /// Modifies a znode's stat.
     fn update_stat(&mut self, at: NodeHandleWithPath<'_, Self::NodeHandle>, change: impl FnOnce(&mut StatPersisted));
     /// Replaces a znode's data and modifies its stat.
@@ -31,7 +31,7 @@ pub(super) trait TxnApplyTarget {
 }
 
 /// The initial contents of a new znode.
-pub(super) struct NewNode<'a, P = u32> {
+pub(super) struct NewZnodeContents<'a, P = u32> {
     /// The full path, which must not exist yet.
     pub(super) path: &'a str,
     /// The parent's handle. In a `DataTree` this is its slot, or `NO_SLOT` for the root's parent.
@@ -134,7 +134,8 @@ fn create<'a, Z: TxnApplyTarget>(
         ephemeral_owner: kind.owner(),
         ..StatPersisted::default()
     };
-    let handle = znodes.insert(NewNode { path, parent: parent.handle, data: new.data.as_deref(), acl: &new.acl, stat });
+    let handle =
+        znodes.insert(NewZnodeContents { path, parent: parent.handle, data: new.data.as_deref(), acl: &new.acl, stat });
     Ok(TreeOpEffect::Created { at: NodeHandleWithPath { handle, path }, parent: parent.handle })
 }
 

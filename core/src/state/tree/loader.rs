@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use super::arena::ROOT;
-use super::effect::{NewNode, NodeHandleWithPath};
+use super::effect::{NewZnodeContents, NodeHandleWithPath};
 use super::{DataTree, placeholder_acl};
 use crate::wire::{Acl, StatPersisted, Zxid, path};
 
@@ -77,7 +77,7 @@ impl TreeLoader {
         let Some(parent) = parent.and_then(|(parent, _)| self.find_parent(parent)) else {
             return Err(TreeLoadError::NoParent { path: path.to_owned() });
         };
-        self.tree.insert(NewNode { path, parent, data, acl: &acl, stat });
+        self.tree.insert(NewZnodeContents { path, parent, data, acl: &acl, stat });
         Ok(())
     }
 

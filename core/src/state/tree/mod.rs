@@ -41,8 +41,8 @@ use super::session::SessionPasswords;
 use crate::wire::{Acl, StatPersisted, Zxid};
 use acl_table::AclTable;
 use arena::NodeArena;
-use digest_log::DigestLog;
-use effect::{NewNode, internal_path};
+use digest_log::TreeDigestHistory;
+use effect::{NewZnodeContents, internal_path};
 use owners::EphemeralOwnerIndex;
 use quota::PathsWithQuota;
 use wait_queues::EphemeralSequentialIndex;
@@ -64,7 +64,7 @@ pub struct DataTree {
     /// Total size of all nodes' paths and data, in bytes.
     data_size: u64,
     last_zxid: Zxid,
-    digest_log: DigestLog,
+    digest_log: TreeDigestHistory,
     passwords: SessionPasswords,
     /// A token that lets a snapshot traversal detect that the tree was replaced between two batches.
     identity: Arc<()>,
@@ -101,11 +101,11 @@ impl DataTree {
             digest: 0,
             data_size: 0,
             last_zxid: Zxid::ZERO,
-            digest_log: DigestLog::default(),
+            digest_log: TreeDigestHistory::default(),
             passwords: SessionPasswords::default(),
             identity: Arc::new(()),
         };
-        tree.insert(NewNode {
+        tree.insert(NewZnodeContents {
             path: "",
             parent: arena::NO_SLOT,
             data: Some(&[]),
@@ -187,7 +187,7 @@ impl DataTree {
     /// Clears the digest log. Digests recorded during replay over a fuzzy snapshot match no real state, so they must be
     /// discarded once replay is complete.
     pub fn clear_digest_log(&mut self) {
-        self.digest_log = DigestLog::default();
+        self.digest_log = TreeDigestHistory::default();
     }
 
     /// Returns the tree's digest after every 128th zxid, oldest first, as reported by the `hash` command. The last 1024

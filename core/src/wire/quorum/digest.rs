@@ -36,12 +36,12 @@ pub enum TreeDigestMessage {
     /// Learner to leader: the answer to a request.
     Report(
         /// The learner's digest.
-        DigestVote,
+        MemberTreeDigest,
     ),
     /// Leader to learner: the result of comparing the learner's report with the others.
     Verdict(
         /// The result for this learner.
-        DigestVerdict,
+        TreeDigestVerdict,
     ),
     /// Learner to leader: the tree did not match the digest in a transaction, so a comparison should start now.
     Mismatch,
@@ -49,7 +49,7 @@ pub enum TreeDigestMessage {
 
 /// The tree digest that one member reports for a comparison of the members' trees.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct DigestVote {
+pub struct MemberTreeDigest {
     /// The tree's digest, or `None` if the tree was not at the requested zxid.
     pub digest: Option<u64>,
     /// Whether the tree comes from a leader's snapshot and no quorum has confirmed it since.
@@ -58,7 +58,7 @@ pub struct DigestVote {
 
 /// The result of a comparison for one member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum DigestVerdict {
+pub enum TreeDigestVerdict {
     /// A quorum has the same tree as this member.
     Confirmed = 0,
     /// A quorum agrees on a different tree. This member must resynchronize.
@@ -81,7 +81,7 @@ impl Encode for TreeDigestMessage {
     fn encode(&self, out: &mut BytesMut) {
         match *self {
             TreeDigestMessage::Request => out.put_int(REQUEST),
-            TreeDigestMessage::Report(DigestVote { digest, is_copy }) => {
+            TreeDigestMessage::Report(MemberTreeDigest { digest, is_copy }) => {
                 out.put_int(REPORT);
                 out.put_bool(digest.is_some());
                 out.put_long(digest.unwrap_or(0).cast_signed());
@@ -98,13 +98,13 @@ impl Encode for TreeDigestMessage {
 
 impl Decode for TreeDigestMessage {
     fn decode(reader: &mut JuteReader<'_>) -> Result<Self, DecodeError> {
-        use DigestVerdict::{Confirmed, Disputed, NotCompared, Outvoted, Unopposed};
+        use TreeDigestVerdict::{Confirmed, Disputed, NotCompared, Outvoted, Unopposed};
         let unknown = |field, value| DecodeError::BadValue { field, value: i64::from(value) };
         match reader.int()? {
             REQUEST => Ok(TreeDigestMessage::Request),
             REPORT => {
                 let digest = reader.bool()?.then_some(reader.long()?.cast_unsigned());
-                Ok(TreeDigestMessage::Report(DigestVote { digest, is_copy: reader.bool()? }))
+                Ok(TreeDigestMessage::Report(MemberTreeDigest { digest, is_copy: reader.bool()? }))
             }
             VERDICT => {
                 let code = reader.int()?;
@@ -124,9 +124,9 @@ mod tests {
 
     #[test]
     fn messages_survive_encoding() {
-        use DigestVerdict::{Confirmed, Disputed, NotCompared, Outvoted, Unopposed};
+        use TreeDigestVerdict::{Confirmed, Disputed, NotCompared, Outvoted, Unopposed};
         let votes = [(None, false), (Some(0), true), (Some(u64::MAX), false)];
-        let reports = votes.map(|(digest, is_copy)| TreeDigestMessage::Report(DigestVote { digest, is_copy }));
+        let reports = votes.map(|(digest, is_copy)| TreeDigestMessage::Report(MemberTreeDigest { digest, is_copy }));
         let verdicts = [Confirmed, Outvoted, Disputed, Unopposed, NotCompared].map(TreeDigestMessage::Verdict);
         let unit_variants = [TreeDigestMessage::Request, TreeDigestMessage::Mismatch];
         for message in unit_variants.into_iter().chain(reports).chain(verdicts) {

@@ -14,7 +14,7 @@ mod tests;
 use super::Zxid;
 
 pub use auth::{InvalidQuorumAuthPacket, QUORUM_AUTH_MAGIC, QuorumAuthPacket, QuorumAuthStatus};
-pub use digest::{DigestVerdict, DigestVote, TreeDigestMessage, version_flags};
+pub use digest::{MemberTreeDigest, TreeDigestMessage, TreeDigestVerdict, version_flags};
 pub use greeting::{ElectionGreeting, ElectionGreetingError, MAX_GREETING_ADDRESS_BYTES};
 pub use notification::{MAX_NOTIFICATION_BYTES, ServerState, VoteNotification};
 pub use packet::{ForwardedRequest, LearnerInfo, QuorumPacket, SessionTouch, ZabPacket, kind};

@@ -60,7 +60,7 @@ struct ElectionStallPeriod {
 
 /// Evidence that a quorum has reached a winner that did not become the established leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(in crate::zab) enum FailedWinnerProgress {
+pub(in crate::zab) enum FailedLeaderStartupProgress {
     /// The winner has copied at least a part of a learner's more recent history.
     HistoryCopied,
     /// A quorum has accepted the winner's epoch, but has not finished syncing.
@@ -218,14 +218,16 @@ impl FailedElectionTracker {
 
     /// Makes this member outrank all other claims in the next round, if the `progress` that it made as the winner with
     /// `vote` justifies another attempt. Returns whether it gets that attempt.
-    pub(super) fn try_keep_turn(&mut self, vote: &ElectionVote, progress: FailedWinnerProgress) -> bool {
+    pub(super) fn try_keep_turn(&mut self, vote: &ElectionVote, progress: FailedLeaderStartupProgress) -> bool {
         match progress {
             // These retries need no limit, because each copy makes this member's history more recent.
-            FailedWinnerProgress::HistoryCopied => {}
-            FailedWinnerProgress::EpochAccepted if vote.is_fallback() && self.sync_retries < MAX_SYNC_RETRIES => {
+            FailedLeaderStartupProgress::HistoryCopied => {}
+            FailedLeaderStartupProgress::EpochAccepted
+                if vote.is_fallback() && self.sync_retries < MAX_SYNC_RETRIES =>
+            {
                 self.sync_retries += 1;
             }
-            FailedWinnerProgress::EpochAccepted => return false,
+            FailedLeaderStartupProgress::EpochAccepted => return false,
         }
         (self.priority, self.turn_since_ms) = (FallbackElectionPriority::Resuming, None);
         true
@@ -319,7 +321,7 @@ mod tests {
     fn member_that_copied_history_outranks_all_claims_until_it_fails() {
         let mut fallback = stalled();
         fallback.finish_round(STALLED_MS, &vote(2, CLAIM));
-        assert!(fallback.try_keep_turn(&vote(2, CLAIM), FailedWinnerProgress::HistoryCopied));
+        assert!(fallback.try_keep_turn(&vote(2, CLAIM), FailedLeaderStartupProgress::HistoryCopied));
         fallback.abandon_round(60_000, &vote(2, CLAIM), true);
         let rank = fallback.rank(60_000);
         assert!(rank > CLAIM, "even if the copy outlasts the stall");
@@ -331,10 +333,11 @@ mod tests {
     fn interrupted_sync_keeps_the_turn_of_a_claim_a_few_times() {
         let mut fallback = stalled();
         assert!(
-            !fallback.try_keep_turn(&vote(2, 0), FailedWinnerProgress::EpochAccepted),
+            !fallback.try_keep_turn(&vote(2, 0), FailedLeaderStartupProgress::EpochAccepted),
             "a plain winner has no turn"
         );
-        let kept = [(); 4].map(|()| fallback.try_keep_turn(&vote(2, CLAIM), FailedWinnerProgress::EpochAccepted));
+        let kept =
+            [(); 4].map(|()| fallback.try_keep_turn(&vote(2, CLAIM), FailedLeaderStartupProgress::EpochAccepted));
         assert_eq!(kept, [true, true, true, false]);
     }
 

@@ -13,10 +13,10 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use fallback::FailedElectionTracker;
-pub(super) use fallback::{FailedWinnerProgress, epoch_in_vote};
+pub(super) use fallback::{FailedLeaderStartupProgress, epoch_in_vote};
 use monitor::{StalledElectionReport, VoterAvailabilityTracker};
 
-pub use monitor::MissingVotes;
+pub use monitor::UnavailableVoters;
 
 use super::epoch::NO_HISTORY;
 use super::members::{CandidateEligibility, MembershipState};
@@ -387,7 +387,7 @@ impl FastLeaderElection {
 
     /// Returns the voters that cannot help to elect a leader, if a voter is known to have lost its history and the
     /// intact voters that respond do not form a quorum.
-    pub(super) fn missing_votes(&self) -> Option<MissingVotes> {
+    pub(super) fn missing_votes(&self) -> Option<UnavailableVoters> {
         self.monitor.missing_votes(self.me, self.has_history(), &self.quorums)
     }
 
@@ -754,7 +754,7 @@ impl FastLeaderElection {
 
     /// Records that this server's role ended before the leader was established. If this server was the winner, decides
     /// whether it keeps its turn or counts as failed.
-    pub(super) fn on_role_failed(&mut self, progress: Option<FailedWinnerProgress>, is_superseded: bool) {
+    pub(super) fn on_role_failed(&mut self, progress: Option<FailedLeaderStartupProgress>, is_superseded: bool) {
         if self.vote.leader != self.me {
             return;
         }

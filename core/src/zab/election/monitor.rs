@@ -24,7 +24,7 @@ pub(super) struct VoterAvailabilityTracker {
 
 /// The voters that cannot help to elect a leader. `Display` explains the situation to the operator.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct MissingVotes {
+pub struct UnavailableVoters {
     /// The voters that may have lost data.
     pub without_history: Vec<ServerId>,
     /// The other voters that have sent no notification.
@@ -33,7 +33,7 @@ pub struct MissingVotes {
     pub is_quorum_possible: bool,
 }
 
-impl fmt::Display for MissingVotes {
+impl fmt::Display for UnavailableVoters {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "members {:?} may have lost acknowledged writes and do not vote", self.without_history)?;
         if !self.silent.is_empty() {
@@ -95,7 +95,7 @@ impl VoterAvailabilityTracker {
         me: ServerId,
         has_history: bool,
         quorums: &RequiredQuorums,
-    ) -> Option<MissingVotes> {
+    ) -> Option<UnavailableVoters> {
         let is_lost = |id: ServerId| if id == me { !has_history } else { self.without_history.contains(&id) };
         let is_responsive = |id: ServerId| id == me || self.responsive.contains(&id);
         if quorums.are_met(|id| is_responsive(id) && !is_lost(id)) {
@@ -104,7 +104,7 @@ impl VoterAvailabilityTracker {
         let (without_history, mut silent): (Vec<_>, Vec<_>) = quorums.voters().into_iter().partition(|id| is_lost(*id));
         silent.retain(|id| !is_responsive(*id));
         let is_quorum_possible = quorums.are_met(|id| !is_lost(id));
-        (!without_history.is_empty()).then_some(MissingVotes { without_history, silent, is_quorum_possible })
+        (!without_history.is_empty()).then_some(UnavailableVoters { without_history, silent, is_quorum_possible })
     }
 
     /// Returns a report if a warning is due.
@@ -159,7 +159,7 @@ mod tests {
         assert_eq!(monitor.missing_votes(1, true, &quorums), None);
         assert!(monitor.missing_votes(1, false, &quorums).is_some(), "only members 3 and 4 can vote");
         monitor.on_link_down(4);
-        let missing = MissingVotes { without_history: vec![2], silent: vec![4, 5], is_quorum_possible: true };
+        let missing = UnavailableVoters { without_history: vec![2], silent: vec![4, 5], is_quorum_possible: true };
         assert_eq!(monitor.missing_votes(1, true, &quorums), Some(missing));
     }
 }

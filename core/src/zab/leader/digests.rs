@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{Leader, LearnerHandlerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{DigestVerdict, DigestVote, TreeDigestMessage, ZabPacket};
+use crate::wire::quorum::{MemberTreeDigest, TreeDigestMessage, TreeDigestVerdict, ZabPacket};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::digests::quorum_digest;
 use crate::zab::{LinkId, ServerId, ZabOutput};
@@ -30,7 +30,7 @@ struct DigestComparisonRound {
     zxid: Zxid,
     deadline_ms: u64,
     awaited: BTreeSet<Option<LinkId>>,
-    votes: BTreeMap<ServerId, DigestVote>,
+    votes: BTreeMap<ServerId, MemberTreeDigest>,
     /// The members that have voted and have no verdict yet.
     unanswered: Vec<(ServerId, Option<LinkId>)>,
 }
@@ -49,7 +49,7 @@ impl Leader {
         core: &mut ZabPeerCore,
         link: Option<LinkId>,
         zxid: Zxid,
-        vote: DigestVote,
+        vote: MemberTreeDigest,
     ) {
         let id = link.map_or(Some(core.config.server_id), |link| Some(self.learners.get(&link)?.id));
         if let (Some(id), Some(round)) = (id, &mut self.digests.current)
@@ -111,12 +111,12 @@ impl Leader {
         }
         for (id, link) in std::mem::take(&mut round.unanswered) {
             let verdict = match (round.votes.get(&id).and_then(|vote| vote.digest), winner, own) {
-                (Some(digest), Some(winner), _) if digest == winner => DigestVerdict::Confirmed,
-                (Some(_), Some(_), _) => DigestVerdict::Outvoted,
-                (None, ..) | (.., None) => DigestVerdict::NotCompared,
-                (Some(digest), None, Some(own)) if digest != own => DigestVerdict::Disputed,
-                _ if link.is_none() && core.is_tree_disputed() => DigestVerdict::Disputed,
-                _ => DigestVerdict::Unopposed,
+                (Some(digest), Some(winner), _) if digest == winner => TreeDigestVerdict::Confirmed,
+                (Some(_), Some(_), _) => TreeDigestVerdict::Outvoted,
+                (None, ..) | (.., None) => TreeDigestVerdict::NotCompared,
+                (Some(digest), None, Some(own)) if digest != own => TreeDigestVerdict::Disputed,
+                _ if link.is_none() && core.is_tree_disputed() => TreeDigestVerdict::Disputed,
+                _ => TreeDigestVerdict::Unopposed,
             };
             self.log_verdict(&round, id, link, verdict);
             match link {
@@ -137,13 +137,13 @@ impl Leader {
         round: &DigestComparisonRound,
         member: ServerId,
         link: Option<LinkId>,
-        verdict: DigestVerdict,
+        verdict: TreeDigestVerdict,
     ) {
-        let is_disputed = verdict == DigestVerdict::Disputed;
+        let is_disputed = verdict == TreeDigestVerdict::Disputed;
         let is_new_dispute =
             link.is_none() && !std::mem::replace(&mut self.digests.has_logged_dispute, is_disputed) && is_disputed;
-        if is_new_dispute || verdict == DigestVerdict::Outvoted {
-            let describe = |(id, vote): (&ServerId, &DigestVote)| {
+        if is_new_dispute || verdict == TreeDigestVerdict::Outvoted {
+            let describe = |(id, vote): (&ServerId, &MemberTreeDigest)| {
                 Some(format!("{id}={:#x}{}", vote.digest?, if vote.is_copy { " (unconfirmed copy)" } else { "" }))
             };
             let digests = round.votes.iter().filter_map(describe).collect::<Vec<_>>().join(", ");

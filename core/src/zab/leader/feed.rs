@@ -18,7 +18,7 @@ const TXN_OVERHEAD_BYTES: usize = 64;
 
 /// The leader's send cursor and flow control state for one learner.
 #[derive(Debug, Default)]
-pub(super) struct LearnerFeed {
+pub(super) struct LearnerSendState {
     /// The last zxid that the learner already had or has been sent.
     pub(super) sent: Zxid,
     /// The last zxid that the learner knows to be committed, or whose commit has been sent.
@@ -32,7 +32,7 @@ pub(super) struct LearnerFeed {
     digest_request: Option<Zxid>,
 }
 
-impl LearnerFeed {
+impl LearnerSendState {
     /// Starts the feed for a learner that has the log up to `zxid` and knows it is committed.
     pub(super) fn begin_after(&mut self, zxid: Zxid) {
         (self.sent, self.last_commit_sent) = (zxid, zxid);
@@ -65,7 +65,7 @@ impl LearnerInflightBytes {
 }
 
 /// The leader state that every learner's feed needs.
-pub(super) struct LearnerFeedContext<'a> {
+pub(super) struct LearnerSendContext<'a> {
     pub(super) epoch: u32,
     /// Whether the leader is established. Until then, its whole log is the history to sync.
     pub(super) is_established: bool,
@@ -89,7 +89,7 @@ impl Leader {
 
     /// Sends pending transactions and commits to one learner, up to its in-flight limit.
     pub(super) fn feed(&mut self, core: &mut ZabPeerCore, link: LinkId) {
-        let context = LearnerFeedContext {
+        let context = LearnerSendContext {
             epoch: self.epoch,
             is_established: self.is_established(),
             designated: &self.designated,
@@ -102,7 +102,7 @@ impl Leader {
 
     /// Sends pending transactions and commits to every learner, up to each one's in-flight limit.
     pub(super) fn feed_all(&mut self, core: &mut ZabPeerCore) {
-        let context = LearnerFeedContext {
+        let context = LearnerSendContext {
             epoch: self.epoch,
             is_established: self.is_established(),
             designated: &self.designated,
@@ -151,7 +151,7 @@ impl Leader {
 }
 
 impl LearnerHandler {
-    fn feed(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn feed(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerSendContext<'_>) {
         while self.is_fed() && !self.feed.is_reading_log {
             self.send_commits(core, link, context);
             self.send_new_leader_if_caught_up(core, link, context);
@@ -180,7 +180,7 @@ impl LearnerHandler {
 
     /// Sends NEWLEADER once the learner has been sent the whole history. The end of the history is fixed as soon as the
     /// cursor reaches the in-memory window; otherwise a learner slower than the write rate would never finish syncing.
-    fn send_new_leader_if_caught_up(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn send_new_leader_if_caught_up(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerSendContext<'_>) {
         let LearnerHandlerStage::CatchingUp { until, by_snapshot, begun: true } = &mut self.stage else { return };
         if until.is_none() && self.feed.sent >= core.log.base() {
             *until = Some(core.history_end(context.is_established));
@@ -200,7 +200,7 @@ impl LearnerHandler {
         core: &mut ZabPeerCore,
         link: LinkId,
         entry: LogEntry,
-        context: &LearnerFeedContext<'_>,
+        context: &LearnerSendContext<'_>,
     ) {
         let LogEntry { zxid, payload } = entry;
         let bytes = payload.len() + TXN_OVERHEAD_BYTES;
@@ -234,7 +234,7 @@ impl LearnerHandler {
 
     /// Sends a follower the commits for the proposals it has been sent. After the synced history, all proposals belong
     /// to the current epoch, so their zxids are contiguous.
-    fn send_commits(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerFeedContext<'_>) {
+    fn send_commits(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerSendContext<'_>) {
         let committed = self.feed.sent.min(core.log.delivered());
         while !self.observer && self.feed.last_commit_sent < committed {
             let last_commit_sent = self.feed.last_commit_sent;

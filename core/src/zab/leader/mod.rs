@@ -28,7 +28,7 @@ use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use digests::LeaderDigestComparisonState;
-use feed::LearnerFeed;
+use feed::LearnerSendState;
 use read_index::{LearnerPingTracker, ReadIndexQueue};
 use transfer::LeadershipTransfer;
 
@@ -71,7 +71,7 @@ struct LearnerHandler {
     /// The time at which the learner connected.
     connected_at_ms: u64,
     timeout_at_ms: u64,
-    feed: LearnerFeed,
+    feed: LearnerSendState,
     /// The last zxid that the learner acknowledged.
     acked: Zxid,
     /// The start of the current wait for an ACK, or `None` if no ACK is outstanding.
@@ -307,7 +307,7 @@ impl Leader {
             stage: LearnerHandlerStage::Unidentified,
             connected_at_ms: now_ms,
             timeout_at_ms: now_ms + core.config.init_ms(),
-            feed: LearnerFeed::default(),
+            feed: LearnerSendState::default(),
             acked: Zxid::ZERO,
             awaiting_ack_since_ms: None,
             fuzzy_through: Zxid::ZERO,
@@ -434,7 +434,7 @@ mod tests {
     use super::*;
     use crate::zab::epoch::Epochs;
     use crate::zab::members::MembershipState;
-    use crate::zab::recent_log::RecentLog;
+    use crate::zab::recent_log::InMemoryTxnLogTail;
     use crate::zab::{ProposeError, RecoveredZabState, ZabConfig, ZabPeer};
 
     fn single_member_config() -> ZabConfig {
@@ -445,7 +445,7 @@ mod tests {
     fn exhausted_counter_ends_the_epoch_unless_standalone() {
         let config = single_member_config();
         let members = MembershipState::new(1, config.ensemble.clone());
-        let log = RecentLog::new(Zxid::new(1, u32::MAX - 1), Vec::new(), 9, 99);
+        let log = InMemoryTxnLogTail::new(Zxid::new(1, u32::MAX - 1), Vec::new(), 9, 99);
         let mut core = ZabPeerCore::new(config, members, Epochs::new(1, 1).unwrap(), log);
         let mut leader = Leader::in_phase(&core, 0, LeaderPhase::Broadcast);
         leader.epoch = 1;
@@ -459,7 +459,7 @@ mod tests {
 
     #[test]
     fn only_a_leader_proposes() {
-        let log = RecentLog::new(Zxid::ZERO, Vec::new(), 9, 99);
+        let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::new(), 9, 99);
         let mut peer = ZabPeer::new(
             single_member_config(),
             RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO },

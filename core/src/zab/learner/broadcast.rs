@@ -3,7 +3,7 @@
 
 use super::{Learner, LearnerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{DigestVerdict, PROBE_SESSION, TreeDigestMessage, UNSOLICITED_PING_ZXID, ZabPacket};
+use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, TreeDigestVerdict, UNSOLICITED_PING_ZXID, ZabPacket};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::recent_log::follows;
 use crate::zab::{RoleExitReason, ZabOutput};
@@ -40,8 +40,8 @@ impl Learner {
         match message {
             TreeDigestMessage::Request => core.emit(ZabOutput::DigestRequested { zxid }),
             TreeDigestMessage::Verdict(verdict) => {
-                if verdict != DigestVerdict::NotCompared {
-                    core.tree.set_disputed(self.leader, verdict == DigestVerdict::Disputed);
+                if verdict != TreeDigestVerdict::NotCompared {
+                    core.tree.set_disputed(self.leader, verdict == TreeDigestVerdict::Disputed);
                 }
                 core.on_digest_verdict(zxid, verdict);
             }

@@ -5,7 +5,7 @@ use super::{HistoryTransferState, Learner, LearnerStage};
 use crate::wire::Zxid;
 use crate::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket, version_flags};
 use crate::zab::core::ZabPeerCore;
-use crate::zab::epoch::{EpochVerdict, NO_HISTORY};
+use crate::zab::epoch::{NO_HISTORY, ProposedEpochDecision};
 use crate::zab::{LinkId, RoleExitReason};
 
 impl Learner {
@@ -56,10 +56,10 @@ impl Learner {
             return Err(RoleExitReason::BadZxid(zxid));
         }
         let (seq, newly_accepted) = match core.epochs.check_proposed(epoch) {
-            EpochVerdict::Accept => (core.accept_epoch(epoch), true),
+            ProposedEpochDecision::Accept => (core.accept_epoch(epoch), true),
             // The epoch needs no write, but the last zxid reported in ACKEPOCH must still be durable.
-            EpochVerdict::AlreadyAccepted => (core.disk.last_seq(), false),
-            EpochVerdict::Stale => {
+            ProposedEpochDecision::AlreadyAccepted => (core.disk.last_seq(), false),
+            ProposedEpochDecision::Stale => {
                 return Err(RoleExitReason::StaleLeader { proposed: epoch, accepted: core.epochs.accepted() });
             }
         };

@@ -10,7 +10,9 @@ use std::path::PathBuf;
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
-use menagerie_core::zab::{Epochs, LogEntry, RecentLog, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer};
+use menagerie_core::zab::{
+    Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer,
+};
 use syntax::{ScriptTokens, input, zxid};
 
 /// The number of transactions that a scripted member keeps in memory.
@@ -122,7 +124,7 @@ fn parse_member(line: &str) -> ZabPeer {
     };
     let entry = |zxid: &Zxid| LogEntry { zxid: *zxid, payload: Bytes::from_static(b"old") };
     let entries = log[1..].iter().map(entry).collect();
-    let log = RecentLog::new(log[0], entries, WINDOW, usize::MAX);
+    let log = InMemoryTxnLogTail::new(log[0], entries, WINDOW, usize::MAX);
     let epochs = match history {
         "data-lost" => Epochs::without_history(epochs[0]),
         "unconfirmed" => Epochs::unconfirmed(),

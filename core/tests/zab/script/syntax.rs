@@ -315,7 +315,7 @@ pub(crate) fn output(output: &ZabOutput) -> String {
         ZabOutput::Synced => "synced".to_owned(),
         ZabOutput::ProbeAnswered => "probe answered".to_owned(),
         ZabOutput::Resigned => "resigned".to_owned(),
-        ZabOutput::DigestRequested { .. } | ZabOutput::DigestVerdict { .. } | ZabOutput::UnconfirmedCopy(_) => {
+        ZabOutput::DigestRequested { .. } | ZabOutput::TreeDigestVerdict { .. } | ZabOutput::UnconfirmedCopy(_) => {
             format!("{output:?}")
         }
     }

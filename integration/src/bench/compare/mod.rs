@@ -18,7 +18,7 @@ use menagerie::bench::{BenchError, BenchOptions, InterruptCounter, exit_code, me
 
 use loads::NamedBenchWorkload;
 use server::BenchServerProcesses;
-use table::{ComparisonTable, LoadMeasurement, SIDES};
+use table::{BenchWorkloadResult, ComparisonTable, SIDES};
 use target::BenchComparisonServer;
 
 /// The arguments of `harness compare`.
@@ -140,7 +140,7 @@ async fn run_load(
     load: &NamedBenchWorkload,
     directory: &Path,
     interrupt: &mut InterruptCounter,
-) -> Result<LoadMeasurement, BenchError> {
+) -> Result<BenchWorkloadResult, BenchError> {
     let command = match target {
         BenchComparisonServer::Running(hosts) if load.kill_leader => {
             let message =
@@ -149,7 +149,7 @@ async fn run_load(
         }
         BenchComparisonServer::Running(hosts) => {
             let options = BenchOptions { connect: hosts.clone(), ..load.options.clone() };
-            return measure(&options, interrupt).await.map(LoadMeasurement::from);
+            return measure(&options, interrupt).await.map(BenchWorkloadResult::from);
         }
         BenchComparisonServer::Command(command) => command,
     };
@@ -165,7 +165,7 @@ async fn run_load(
         return measure_failover(&mut server, &options, interrupt).await;
     }
     let report = measure(&options, interrupt).await.map_err(|failure| server.exit_error_or(failure))?;
-    let mut measurement = LoadMeasurement::from(report);
+    let mut measurement = BenchWorkloadResult::from(report);
     if options.znodes.is_some() && !interrupt.is_interrupted() {
         let restart = interrupt.run_until_interrupted(server.restart()).await?;
         measurement.metrics.push(("restart_seconds", restart.as_secs_f64()));
@@ -178,7 +178,7 @@ async fn measure_failover(
     server: &mut BenchServerProcesses,
     options: &BenchOptions,
     interrupt: &mut InterruptCounter,
-) -> Result<LoadMeasurement, BenchError> {
+) -> Result<BenchWorkloadResult, BenchError> {
     let half = async {
         options.measurement_started.notified().await;
         tokio::time::sleep(Duration::from_secs(options.seconds) / 2).await;
@@ -186,13 +186,13 @@ async fn measure_failover(
     let mut measured = pin!(measure(options, interrupt));
     tokio::select! {
         // The measurement finishes first only if it fails or is interrupted.
-        report = &mut measured => return report.map(LoadMeasurement::from),
+        report = &mut measured => return report.map(BenchWorkloadResult::from),
         killed = server.kill_leader_after(half) => killed?,
     }
     let report = measured.await?;
     let pause = report.longest_pause.map(|pause| ("failover_pause_ms", pause.as_secs_f64() * 1e3));
     // Requests are expected to fail when the leader is killed, so they do not count as errors.
-    let mut measurement = LoadMeasurement { errors: 0, ..LoadMeasurement::from(report) };
+    let mut measurement = BenchWorkloadResult { errors: 0, ..BenchWorkloadResult::from(report) };
     measurement.metrics.extend(pause);
     Ok(measurement)
 }

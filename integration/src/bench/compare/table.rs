@@ -11,7 +11,7 @@ use super::loads::NamedBenchWorkload;
 pub(super) const SIDES: [&str; 3] = ["a", "b", "c"];
 
 /// The result of one load on one server.
-pub(super) struct LoadMeasurement {
+pub(super) struct BenchWorkloadResult {
     /// Operations per second.
     pub(super) rate: f64,
     pub(super) metrics: Vec<(&'static str, f64)>,
@@ -19,7 +19,7 @@ pub(super) struct LoadMeasurement {
     pub(super) errors: u64,
 }
 
-impl From<BenchReport> for LoadMeasurement {
+impl From<BenchReport> for BenchWorkloadResult {
     fn from(report: BenchReport) -> Self {
         Self { rate: report.rate(), metrics: report.metrics(), errors: report.errors.values().sum() }
     }
@@ -58,7 +58,7 @@ impl ComparisonTable {
 
     /// Adds one round of results for the load at index `load`. `measurements` has one entry per server. Skips a metric
     /// unless both servers a and b reported it.
-    pub(super) fn add(&mut self, load: usize, measurements: &[LoadMeasurement]) {
+    pub(super) fn add(&mut self, load: usize, measurements: &[BenchWorkloadResult]) {
         for (errors, measurement) in self.errors.iter_mut().zip(measurements) {
             *errors += measurement.errors;
         }

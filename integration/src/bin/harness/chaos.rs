@@ -2,7 +2,7 @@
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::chaos::{self, MEMBERS};
-use menagerie_integration::harness::ensemble::network::NamespaceNetwork;
+use menagerie_integration::harness::ensemble::network::TestNetworkNamespaces;
 use menagerie_integration::harness::software::ServerSoftware;
 
 #[derive(clap::Args)]
@@ -19,7 +19,7 @@ pub(crate) struct ChaosArgs {
     /// Test Apache ZooKeeper instead of Menagerie
     #[arg(long)]
     zookeeper: bool,
-    /// Set by `NamespaceNetwork::rerun_inside`.
+    /// Set by `TestNetworkNamespaces::rerun_inside`.
     #[arg(long, hide = true)]
     inside: Option<String>,
 }
@@ -28,7 +28,7 @@ pub(crate) fn run(args: &ChaosArgs) -> TestResult {
     let software = if args.zookeeper { ServerSoftware::zookeeper()? } else { Some(ServerSoftware::menagerie()?) };
     let Some(software) = software else { return Ok(()) };
     let Some(prefix) = &args.inside else {
-        return Ok(NamespaceNetwork::create(MEMBERS)?.map_or(Ok(()), |network| network.rerun_inside())?);
+        return Ok(TestNetworkNamespaces::create(MEMBERS)?.map_or(Ok(()), |network| network.rerun_inside())?);
     };
     let seed = args.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
     println!("{} steps, {} clients, --seed {seed}, {}", args.steps, args.clients, software.name());

@@ -44,7 +44,8 @@ enum InteropRecipeKind {
 #[tokio::main(flavor = "current_thread")]
 pub(crate) async fn run(RecipePeerArgs { recipe, hosts, folder, name }: RecipePeerArgs) -> TestResult {
     let client = Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?;
-    let peer = RecipePeer { client: client.clone(), journal: InteropJournalWriter::open(&folder)?, folder, name };
+    let peer =
+        InteropRecipeClient { client: client.clone(), journal: InteropJournalWriter::open(&folder)?, folder, name };
     match recipe {
         InteropRecipeKind::Lock => peer.lock().await?,
         InteropRecipeKind::Rw => peer.readers_and_writers().await?,
@@ -58,14 +59,14 @@ pub(crate) async fn run(RecipePeerArgs { recipe, hosts, folder, name }: RecipePe
     Ok(())
 }
 
-struct RecipePeer {
+struct InteropRecipeClient {
     client: Client,
     journal: InteropJournalWriter,
     folder: PathBuf,
     name: String,
 }
 
-impl RecipePeer {
+impl InteropRecipeClient {
     async fn lock(&self) -> TestResult {
         let (lock, counter) = (Lock::at("/lock").on(&self.client), Counter::at("/count").on(&self.client));
         while !self.is_stopped() {

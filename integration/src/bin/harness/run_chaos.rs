@@ -16,7 +16,7 @@ use std::{fs, io, thread};
 
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::chaos::MEMBERS;
-use menagerie_integration::harness::ensemble::network::{self, NamespaceNetwork};
+use menagerie_integration::harness::ensemble::network::{self, TestNetworkNamespaces};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::process::{self, KillOnDrop};
 use menagerie_integration::harness::software::ServerSoftware;
@@ -54,7 +54,7 @@ pub(crate) struct LockRunnerChaosArgs {
     /// Test Apache ZooKeeper instead of Menagerie
     #[arg(long)]
     zookeeper: bool,
-    /// Set by `NamespaceNetwork::rerun_inside`.
+    /// Set by `TestNetworkNamespaces::rerun_inside`.
     #[arg(long, hide = true)]
     inside: Option<String>,
 }
@@ -81,7 +81,7 @@ pub(crate) fn run(args: &LockRunnerChaosArgs) -> TestResult {
     let Some(software) = software else { return Ok(()) };
     let program = binary::menagerie_run()?;
     let Some(prefix) = &args.inside else {
-        return Ok(NamespaceNetwork::create(MEMBERS)?.map_or(Ok(()), |network| network.rerun_inside())?);
+        return Ok(TestNetworkNamespaces::create(MEMBERS)?.map_or(Ok(()), |network| network.rerun_inside())?);
     };
     // Eight ticks equal the session timeout, so a partitioned follower keeps answering a client's pings until the
     // leader is about to expire that session.

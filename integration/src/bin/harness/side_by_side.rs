@@ -41,14 +41,14 @@ pub(crate) struct SideBySideArgs {
 
 /// A target for the ratio of Menagerie's result to ZooKeeper's.
 #[derive(Clone, Copy)]
-enum RatioTarget {
+enum BenchRatioTarget {
     None,
     AtLeast(f64),
     AtMost(f64),
 }
 
 /// A metric's name, its values for Menagerie and ZooKeeper, and its target.
-type BenchComparisonRow = (&'static str, [f64; 2], RatioTarget);
+type BenchComparisonRow = (&'static str, [f64; 2], BenchRatioTarget);
 
 pub(crate) fn run(args: &SideBySideArgs) -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? else { return Ok(()) };
@@ -60,9 +60,9 @@ pub(crate) fn run(args: &SideBySideArgs) -> TestResult {
     for (name, [menagerie, zookeeper], target) in rows {
         let ratio = menagerie / zookeeper;
         let (target, met) = match target {
-            RatioTarget::None => (String::new(), true),
-            RatioTarget::AtLeast(min) => (format!(">= {min}"), ratio >= min),
-            RatioTarget::AtMost(max) => (format!("<= {max:.2}"), ratio <= max),
+            BenchRatioTarget::None => (String::new(), true),
+            BenchRatioTarget::AtLeast(min) => (format!(">= {min}"), ratio >= min),
+            BenchRatioTarget::AtMost(max) => (format!("<= {max:.2}"), ratio <= max),
         };
         println!("{name:<22} {menagerie:>12.0} {zookeeper:>12.0} {ratio:>8.2}  {target}");
         missed.extend((!met).then_some(name));
@@ -81,7 +81,12 @@ fn standalone(
         LoadGeneratorProcess::start(binary, &server.connect_string(), workload, &["--server-pid", &pid])?.finish()
     };
     let servers = [start(0)?, start(1)?];
-    let targets = [RatioTarget::None, RatioTarget::AtLeast(4.0), RatioTarget::None, RatioTarget::AtLeast(2.0)];
+    let targets = [
+        BenchRatioTarget::None,
+        BenchRatioTarget::AtLeast(4.0),
+        BenchRatioTarget::None,
+        BenchRatioTarget::AtLeast(2.0),
+    ];
     let mut rows = throughput(args, sides, targets, |side, op, seconds| {
         let result = bench(&servers[side], &format!("{op} --seconds {seconds} {LOAD}"))?;
         Ok([result.number("/ops_per_second")?, result.number("/server/ops_per_cpu_second")?])
@@ -90,8 +95,8 @@ fn standalone(
     // Memory is measured on fresh servers, so that the earlier load does not count.
     let (menagerie, zookeeper) = (bench(&start(0)?, FILL)?, bench(&start(1)?, FILL)?);
     let mib = |pointer| TestResult::Ok([menagerie.number(pointer)? / 1024.0, zookeeper.number(pointer)? / 1024.0]);
-    rows.push(("idle MiB", mib("/server/rss_before_kib")?, RatioTarget::None));
-    rows.push(("MiB, 200,000 znodes", mib("/server/rss_kib")?, RatioTarget::AtMost(1.0 / 3.0)));
+    rows.push(("idle MiB", mib("/server/rss_before_kib")?, BenchRatioTarget::None));
+    rows.push(("MiB, 200,000 znodes", mib("/server/rss_kib")?, BenchRatioTarget::AtMost(1.0 / 3.0)));
     Ok(rows)
 }
 
@@ -105,7 +110,12 @@ fn ensembles(
         ensemble.members().iter().filter_map(MemberProcess::pid).map(process::cpu_time).sum()
     };
     let mut ensembles = [start(0)?, start(1)?];
-    let targets = [RatioTarget::None, RatioTarget::AtLeast(4.0), RatioTarget::AtLeast(2.5), RatioTarget::None];
+    let targets = [
+        BenchRatioTarget::None,
+        BenchRatioTarget::AtLeast(4.0),
+        BenchRatioTarget::AtLeast(2.5),
+        BenchRatioTarget::None,
+    ];
     let rows = throughput(args, sides, targets, |side, op, seconds| {
         let ensemble = &ensembles[side];
         let sample = Duration::from_secs(seconds).checked_sub(SAMPLE_MARGIN).ok_or("--seconds must be at least 3")?;
@@ -135,7 +145,7 @@ fn ensembles(
 fn throughput(
     args: &SideBySideArgs,
     sides: &[ServerSoftware; 2],
-    targets: [RatioTarget; 4],
+    targets: [BenchRatioTarget; 4],
     measure: impl Fn(usize, &str, u64) -> TestResult<[f64; 2]>,
 ) -> TestResult<Vec<BenchComparisonRow>> {
     let both = |side, seconds| TestResult::Ok([measure(side, "get", seconds)?, measure(side, "set", seconds)?]);

@@ -9,7 +9,7 @@ use menagerie_integration::faults::soak::plant::PlantedViolation;
 use menagerie_integration::faults::soak::report::REPORT_FILE;
 use menagerie_integration::faults::soak::run::{self, SoakOptions};
 use menagerie_integration::harness::binary::CargoProfile;
-use menagerie_integration::harness::ensemble::network::NamespaceNetwork;
+use menagerie_integration::harness::ensemble::network::TestNetworkNamespaces;
 use tokio::signal::unix::{SignalKind, signal};
 
 use crate::bench::ServerBinaryArg;
@@ -30,7 +30,7 @@ pub(crate) struct SoakArgs {
     /// Plant a violation in the recorded history, to verify that the checker finds it
     #[arg(long, value_name = "KIND")]
     plant: Option<PlantedViolation>,
-    /// Set by `NamespaceNetwork::rerun_inside`.
+    /// Set by `TestNetworkNamespaces::rerun_inside`.
     #[arg(long, hide = true)]
     inside: Option<String>,
 }
@@ -41,7 +41,7 @@ pub(crate) fn run(SoakArgs { minutes, seed, binary, out, plant, inside }: SoakAr
     let runtime = tokio::runtime::Builder::new_current_thread().enable_io().build()?;
     let _interrupts = runtime.block_on(async { signal(SignalKind::interrupt()) })?;
     if inside.is_none()
-        && let Some(network) = NamespaceNetwork::create(MEMBERS)?
+        && let Some(network) = TestNetworkNamespaces::create(MEMBERS)?
     {
         return Ok(network.rerun_inside()?);
     }

@@ -31,7 +31,7 @@ const ACTION_INTERVAL: Duration = Duration::from_secs(2);
 pub fn scenarios() -> Vec<Box<dyn RecipeScenario>> {
     vec![
         Box::new(lock::LockScenario),
-        Box::new(LongLockScenario),
+        Box::new(LongHeldLockScenario),
         Box::new(rw_lock::RwLockScenario),
         Box::new(semaphore::SemaphoreScenario::new(None)),
         Box::new(election::ElectionScenario),
@@ -75,10 +75,10 @@ async fn contend(mut actor: RecipeActor, scenario: Box<dyn RecipeScenario>, firs
 }
 
 /// A lock scenario whose holder keeps the lock for several seconds, even while disconnected.
-struct LongLockScenario;
+struct LongHeldLockScenario;
 
 #[async_trait]
-impl RecipeScenario for LongLockScenario {
+impl RecipeScenario for LongHeldLockScenario {
     fn name(&self) -> &'static str {
         LONG_LOCK
     }

@@ -19,18 +19,18 @@ const WORKER_DEATH: &str = "worker died";
 
 /// A task's input: its number and its behaviour.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
-pub(super) struct ChaosTask(pub(super) u32, pub(super) ChaosTaskBehavior);
+pub(super) struct ChaosTaskInput(pub(super) u32, pub(super) ChaosTaskBehavior);
 
-impl TaskKind for ChaosTask {
+impl TaskKind for ChaosTaskInput {
     const NAME: &str = "chaos";
     /// The computed value, and the process id of the worker that computed it.
     type Output = (u64, u32);
 }
 
-impl ChaosTask {
+impl ChaosTaskInput {
     /// Returns task `number` of a run of `tasks` tasks.
     pub(super) fn of(number: u32, tasks: u32) -> Self {
-        ChaosTask(number, ChaosTaskBehavior::of(number, tasks))
+        ChaosTaskInput(number, ChaosTaskBehavior::of(number, tasks))
     }
 }
 
@@ -115,7 +115,7 @@ pub(super) struct SingleTaskChaosHistory {
 
 /// The state of a run according to its journal.
 #[derive(Debug)]
-pub struct TaskChaosLedger {
+pub struct TaskChaosJournalSummary {
     pub(super) tasks: Vec<SingleTaskChaosHistory>,
     pub(super) released: u32,
     /// Number of tasks with an outcome.
@@ -128,10 +128,10 @@ pub struct TaskChaosLedger {
     interruptions: BTreeMap<String, usize>,
 }
 
-impl TaskChaosLedger {
+impl TaskChaosJournalSummary {
     /// Creates the ledger for a run of `tasks` tasks.
     pub fn new(tasks: u32) -> Self {
-        TaskChaosLedger {
+        TaskChaosJournalSummary {
             tasks: vec![SingleTaskChaosHistory::default(); tasks as usize],
             released: 0,
             finished: 0,

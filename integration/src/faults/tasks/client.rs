@@ -17,7 +17,7 @@ use menagerie_recipes::Error;
 use menagerie_recipes::master_worker::{TaskClient, TaskHandle, TaskResults, TaskStatus};
 use tokio::time::{interval, sleep};
 
-use super::check::{ChaosTask, ChaosTaskBehavior, MAX_ATTEMPTS, SingleTaskChaosHistory, TaskChaosLedger};
+use super::check::{ChaosTaskBehavior, ChaosTaskInput, MAX_ATTEMPTS, SingleTaskChaosHistory, TaskChaosJournalSummary};
 use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
 
@@ -51,7 +51,8 @@ impl TaskChaosClient {
     /// Runs until an error occurs.
     pub(super) async fn run(&self) -> TestResult {
         self.wait_for_predecessor().await?;
-        let (mut reader, mut ledger) = (TaskChaosJournal::open(Path::new("."))?, TaskChaosLedger::new(self.total));
+        let (mut reader, mut ledger) =
+            (TaskChaosJournal::open(Path::new("."))?, TaskChaosJournalSummary::new(self.total));
         ledger.apply(reader.read_new()?);
         self.adopt_unrecorded_tasks(&ledger).await?;
         if self.plant_bugs {
@@ -70,7 +71,7 @@ impl TaskChaosClient {
             }
             let mut bulk = Vec::new();
             for number in next..ledger.released {
-                let (task, log) = (ChaosTask::of(number, self.total), &ledger.tasks[number as usize]);
+                let (task, log) = (ChaosTaskInput::of(number, self.total), &ledger.tasks[number as usize]);
                 if log.name.is_none() && task.1 == ChaosTaskBehavior::Succeeds && !self.plant_bugs {
                     bulk.push(task);
                 } else if !log.is_collected {
@@ -100,7 +101,7 @@ impl TaskChaosClient {
 
     /// Adds to the journal the tasks that the previous client process submitted, but did not record before it was
     /// killed.
-    async fn adopt_unrecorded_tasks(&self, ledger: &TaskChaosLedger) -> TestResult {
+    async fn adopt_unrecorded_tasks(&self, ledger: &TaskChaosJournalSummary) -> TestResult {
         let names = match until_answered(|| self.client.get_children("/tasks")).await {
             Err(error) if error.is_no_node() => return Ok(()),
             names => names?,
@@ -109,13 +110,13 @@ impl TaskChaosClient {
         for name in names.into_iter().filter(|name| !known.contains(name)) {
             let (data, _) = until_answered(|| self.client.get_data(&format!("/tasks/{name}"))).await?;
             let input = data.rsplit(|byte| *byte == b' ').next().unwrap_or_default();
-            let ChaosTask(number, _) = serde_json::from_slice(input)?;
+            let ChaosTaskInput(number, _) = serde_json::from_slice(input)?;
             self.journal.record(&TaskChaosJournalEntry::Submitted(number, name))?;
         }
         Ok(())
     }
 
-    async fn run_bulk(&self, tasks: Vec<ChaosTask>) -> TestResult {
+    async fn run_bulk(&self, tasks: Vec<ChaosTaskInput>) -> TestResult {
         let submit = self.tasks.submit_all(tasks.clone()).max_attempts(MAX_ATTEMPTS).result_ttl(FOREVER);
         let results = submit.await?;
         for (index, task) in tasks.iter().enumerate() {
@@ -127,9 +128,9 @@ impl TaskChaosClient {
         self.collect(&tasks, results, false).await
     }
 
-    async fn run_one(&self, task: ChaosTask, log: SingleTaskChaosHistory) -> TestResult {
+    async fn run_one(&self, task: ChaosTaskInput, log: SingleTaskChaosHistory) -> TestResult {
         let handle = match log.name {
-            Some(name) => self.tasks.attach::<ChaosTask>(name).await?,
+            Some(name) => self.tasks.attach::<ChaosTaskInput>(name).await?,
             None => self.submit(task).await?,
         };
         let is_observed = !log.outcomes.is_empty();
@@ -142,10 +143,10 @@ impl TaskChaosClient {
         if task.1.is_cancelled() {
             handle.cancel().await?;
         }
-        self.collect(&[task], self.tasks.attach_all::<ChaosTask>([handle.name()]).await?, is_observed).await
+        self.collect(&[task], self.tasks.attach_all::<ChaosTaskInput>([handle.name()]).await?, is_observed).await
     }
 
-    async fn submit(&self, task: ChaosTask) -> TestResult<TaskHandle<ChaosTaskOutput>> {
+    async fn submit(&self, task: ChaosTaskInput) -> TestResult<TaskHandle<ChaosTaskOutput>> {
         // A flaky task gets an extra attempt for its planned failure, so that it survives as many worker deaths as a
         // task that never fails.
         let max_attempts = MAX_ATTEMPTS + u32::from(task.1 == ChaosTaskBehavior::Flaky);
@@ -168,7 +169,7 @@ impl TaskChaosClient {
     /// and may have deleted the tasks.
     async fn collect(
         &self,
-        tasks: &[ChaosTask],
+        tasks: &[ChaosTaskInput],
         mut results: TaskResults<ChaosTaskOutput>,
         is_observed: bool,
     ) -> TestResult {

@@ -14,7 +14,7 @@ use rustix::process::{Resource, Rlimit, setrlimit};
 use tokio::sync::oneshot;
 use tracing::{Instrument, warn};
 
-use super::check::{ChaosTask, ChaosTaskBehavior, expected_value};
+use super::check::{ChaosTaskBehavior, ChaosTaskInput, expected_value};
 use super::client::TaskChaosClient;
 use super::journal::{TaskChaosJournal, TaskChaosJournalEntry};
 use crate::TestResult;
@@ -113,7 +113,7 @@ fn record_event(journal: &TaskChaosJournal, entry: &TaskChaosJournalEntry) {
 }
 
 async fn handle(
-    ChaosTask(number, behavior): ChaosTask,
+    ChaosTaskInput(number, behavior): ChaosTaskInput,
     context: &TaskContext,
     journal: &TaskChaosJournal,
     plant_bugs: bool,

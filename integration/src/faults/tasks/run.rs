@@ -8,7 +8,7 @@ use std::time::{Duration, Instant};
 use menagerie_core::client::{self, Client, Version};
 use tokio::runtime::Runtime;
 
-use super::check::TaskChaosLedger;
+use super::check::TaskChaosJournalSummary;
 use super::cluster::{TaskChaosCluster, TaskChaosFaultKind, TaskChaosFaultTarget};
 use super::journal::{ChaosTaskOutcome, TaskChaosJournal, TaskChaosJournalEntry};
 use super::peer::TaskChaosProcessRole;
@@ -48,7 +48,7 @@ pub struct TaskChaosOptions {
 struct TaskChaosRun {
     cluster: TaskChaosCluster,
     journal: TaskChaosJournal,
-    ledger: TaskChaosLedger,
+    ledger: TaskChaosJournalSummary,
     started: Instant,
 }
 
@@ -69,7 +69,7 @@ fn run_in(folder: &Path, software: &ServerSoftware, options: &TaskChaosOptions, 
     arguments.extend(options.plant_bugs.then(|| "--plant-bugs".to_owned()));
     let (journal, cluster) = (TaskChaosJournal::open(folder)?, TaskChaosCluster::start(software, folder, arguments)?);
     let mut run =
-        TaskChaosRun { cluster, journal, ledger: TaskChaosLedger::new(options.tasks), started: Instant::now() };
+        TaskChaosRun { cluster, journal, ledger: TaskChaosJournalSummary::new(options.tasks), started: Instant::now() };
     let finished = run.run_tasks(options, &mut fastrand::Rng::with_seed(seed));
     let (seconds, aborts) = (run.started.elapsed().as_secs_f64(), run.cluster.aborts);
     println!("\n{}\n{} tasks in {seconds:.0} s; {aborts} workers aborted", run.ledger.summary(), run.ledger.finished);
@@ -179,7 +179,7 @@ impl TaskChaosRun {
 }
 
 /// Deletes the dead letter of each failed task, and describes the ones that are missing.
-async fn remove_dead_letters(client: &Client, ledger: &TaskChaosLedger) -> TestResult<Vec<String>> {
+async fn remove_dead_letters(client: &Client, ledger: &TaskChaosJournalSummary) -> TestResult<Vec<String>> {
     let failed =
         ledger.tasks.iter().filter(|log| matches!(log.outcomes.first(), Some(ChaosTaskOutcome::Failed { .. })));
     let names: BTreeSet<_> = failed.filter_map(|log| log.name.as_ref()).collect();

@@ -76,7 +76,7 @@ impl ProcessEnsembleBuilder {
         self
     }
 
-    /// Puts each member into its namespace of the [`network::NamespaceNetwork`] with this prefix.
+    /// Puts each member into its namespace of the [`network::TestNetworkNamespaces`] with this prefix.
     pub fn in_network(mut self, prefix: &str) -> Self {
         for ((_, spec), member) in self.members.iter_mut().zip(1..) {
             spec.host = network::address(member).into();

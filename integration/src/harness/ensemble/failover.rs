@@ -41,7 +41,7 @@ pub enum FailoverTrigger {
 
 /// The result of one leader failover.
 #[derive(Clone, Debug)]
-pub struct FailoverRound {
+pub struct FailoverRoundResult {
     /// The id of the old leader.
     pub leader: i64,
     /// The id of the new leader.
@@ -78,7 +78,7 @@ impl FailoverTest {
     ///
     /// # Errors
     /// Fails if an acknowledged write is missing or duplicated, or if the ensemble does not recover.
-    pub async fn round(&mut self, change: FailoverTrigger, after: Duration) -> TestResult<FailoverRound> {
+    pub async fn round(&mut self, change: FailoverTrigger, after: Duration) -> TestResult<FailoverRoundResult> {
         self.meter.reset_pause();
         self.writers.start_round().await?;
         let changed = self.change_under_load(change, after).await;
@@ -94,7 +94,7 @@ impl FailoverTest {
             };
             std::io::Result::Ok(successor)
         })?;
-        Ok(FailoverRound { leader, successor, pause, acknowledged })
+        Ok(FailoverRoundResult { leader, successor, pause, acknowledged })
     }
 
     /// Waits for the writers to make progress, replaces the leader, and waits until writes resume. Returns the old

@@ -31,19 +31,19 @@ pub fn permitted() -> io::Result<bool> {
 
 /// The network namespaces of one test run.
 #[derive(Debug)]
-pub struct NamespaceNetwork {
+pub struct TestNetworkNamespaces {
     prefix: String,
     members: u8,
 }
 
-impl NamespaceNetwork {
+impl TestNetworkNamespaces {
     /// Creates the hub and the namespaces of members 1 to `members`. If that is not permitted, prints a skip notice and
     /// returns `None`, or fails if `MENAGERIE_REQUIRE` lists `netns`.
     pub fn create(members: u8) -> io::Result<Option<Self>> {
         if !permitted()? {
             return Ok(None);
         }
-        let network = NamespaceNetwork { prefix: format!("menagerie-{}", std::process::id()), members };
+        let network = TestNetworkNamespaces { prefix: format!("menagerie-{}", std::process::id()), members };
         let hub = network.hub();
         ip(&["netns", "add", &hub])?;
         ip(&["-n", &hub, "link", "set", "lo", "up"])?;
@@ -83,7 +83,7 @@ impl NamespaceNetwork {
     }
 }
 
-impl Drop for NamespaceNetwork {
+impl Drop for TestNetworkNamespaces {
     fn drop(&mut self) {
         for member in 1..=self.members {
             // This fails if setup stopped before creating the namespace.

@@ -18,7 +18,7 @@ const MAX_RESUME_LAG: i64 = 1_000 * MS;
 
 /// An interval in which a client was guaranteed to hold a resource.
 #[derive(Clone, Debug)]
-struct HoldInterval<'a> {
+struct ResourceHoldInterval<'a> {
     line: &'a RecipeHistoryLine,
     session: Option<i64>,
     token: i64,
@@ -39,7 +39,7 @@ pub fn check(
 ) -> Result<usize, RecipeViolation> {
     let mut count = 0;
     for holds in holds(history, is_selected).values() {
-        let certain: Vec<HoldInterval<'_>> = holds.iter().filter(|hold| hold.to > hold.from).cloned().collect();
+        let certain: Vec<ResourceHoldInterval<'_>> = holds.iter().filter(|hold| hold.to > hold.from).cloned().collect();
         check_shares(&certain, limit)?;
         check_tokens(history, holds, limit)?;
         count += certain.len();
@@ -59,7 +59,7 @@ pub fn check_none_within(
     let holds = holds(history, |held| held == subject);
     for call in calls.values() {
         let Some((done, _)) = call.done else { continue };
-        let is_around = |hold: &&HoldInterval<'_>| hold.from < call.invoked.at && done.at < hold.to;
+        let is_around = |hold: &&ResourceHoldInterval<'_>| hold.from < call.invoked.at && done.at < hold.to;
         if let Some(hold) = holds.values().flatten().find(is_around) {
             let message = format!("a call by {} completed while {} was a holder", done.client, hold.line.client);
             return Err(RecipeViolation { message, subject: subject.to_owned(), interval: (hold.from, done.at) });
@@ -91,8 +91,8 @@ pub fn check_writes(history: &RecipeHistory, subject: &str) -> Result<(), Recipe
 }
 
 /// Returns, for each selected resource, the intervals in which a client was guaranteed to hold it.
-fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMap<&str, Vec<HoldInterval<'_>>> {
-    let mut all: BTreeMap<i64, HoldInterval<'_>> = BTreeMap::new();
+fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMap<&str, Vec<ResourceHoldInterval<'_>>> {
+    let mut all: BTreeMap<i64, ResourceHoldInterval<'_>> = BTreeMap::new();
     // The hold ids of each client, and the clients that have shut down. A client can still record lines after its
     // shutdown.
     let (mut held_by, mut shut_down) = (BTreeMap::<&str, Vec<i64>>::new(), BTreeSet::new());
@@ -101,7 +101,7 @@ fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMa
             RecipeHistoryEvent::Held { id, token, share, until }
                 if is_selected(&line.subject) && !shut_down.contains(line.client.as_str()) =>
             {
-                all.insert(id, HoldInterval { line, session: None, token, share, from: line.at, to: until });
+                all.insert(id, ResourceHoldInterval { line, session: None, token, share, from: line.at, to: until });
                 held_by.entry(&line.client).or_default().push(id);
             }
             RecipeHistoryEvent::Session { id, session } => {
@@ -132,7 +132,7 @@ fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMa
         }
     }
     let pauses = history.pauses();
-    let mut by_resource: BTreeMap<&str, Vec<HoldInterval<'_>>> = BTreeMap::new();
+    let mut by_resource: BTreeMap<&str, Vec<ResourceHoldInterval<'_>>> = BTreeMap::new();
     let session_end = |line: &RecipeHistoryLine| match &line.event {
         RecipeHistoryEvent::Fact(session) => Some((session.parse().ok()?, line.at)),
         _ => None,
@@ -152,7 +152,7 @@ fn holds(history: &RecipeHistory, is_selected: impl Fn(&str) -> bool) -> BTreeMa
 /// A lock guard's deadline has one documented exception: a partitioned member may keep answering pings while the quorum
 /// expires the session. A paused member does the same when it resumes. So a hold only counts until its session could
 /// have expired, and a hold acquired between then and the member's recovery does not count.
-fn trim_for_pauses<'a>(mut hold: HoldInterval<'a>, pauses: &[(i64, i64)]) -> HoldInterval<'a> {
+fn trim_for_pauses<'a>(mut hold: ResourceHoldInterval<'a>, pauses: &[(i64, i64)]) -> ResourceHoldInterval<'a> {
     for (from, resumed) in pauses {
         let (may_expire_at, recovered_at) = (from + MIN_SESSION_SURVIVAL, resumed.saturating_add(MAX_RESUME_LAG));
         if may_expire_at < recovered_at && hold.from < recovered_at && hold.to > may_expire_at {
@@ -162,13 +162,13 @@ fn trim_for_pauses<'a>(mut hold: HoldInterval<'a>, pauses: &[(i64, i64)]) -> Hol
     hold
 }
 
-fn check_shares(holds: &[HoldInterval<'_>], limit: i64) -> Result<(), RecipeViolation> {
+fn check_shares(holds: &[ResourceHoldInterval<'_>], limit: i64) -> Result<(), RecipeViolation> {
     // At equal times, process the end of a hold before the start of another.
     let begins = holds.iter().map(|hold| (hold.from, 1, hold));
     let ends = holds.iter().map(|hold| (hold.to, 0, hold));
     let mut moments: Vec<_> = begins.chain(ends).collect();
     moments.sort_by_key(|(at, begins, _)| (*at, *begins));
-    let mut held: Vec<&HoldInterval<'_>> = Vec::new();
+    let mut held: Vec<&ResourceHoldInterval<'_>> = Vec::new();
     for (at, begins, hold) in moments {
         if begins == 0 {
             held.retain(|other| other.from != hold.from || other.line != hold.line);
@@ -188,10 +188,14 @@ fn check_shares(holds: &[HoldInterval<'_>], limit: i64) -> Result<(), RecipeViol
 
 /// Checks that each exclusive hold has a higher token than every earlier hold, exclusive or not. A holder that resumes
 /// its own hold may keep its token.
-fn check_tokens(history: &RecipeHistory, holds: &[HoldInterval<'_>], limit: i64) -> Result<(), RecipeViolation> {
-    let mut sorted: Vec<&HoldInterval<'_>> = holds.iter().collect();
+fn check_tokens(
+    history: &RecipeHistory,
+    holds: &[ResourceHoldInterval<'_>],
+    limit: i64,
+) -> Result<(), RecipeViolation> {
+    let mut sorted: Vec<&ResourceHoldInterval<'_>> = holds.iter().collect();
     sorted.sort_by_key(|hold| hold.from);
-    let mut highest: Option<&HoldInterval<'_>> = None;
+    let mut highest: Option<&ResourceHoldInterval<'_>> = None;
     for next in sorted {
         if let Some(first) = highest.filter(|first| next.token <= first.token) {
             // A holder keeps its token across a disconnection, and across sessions if it reclaims a durable lock.

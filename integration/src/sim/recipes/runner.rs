@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use super::faults::{ClientFaultSchedule, RequestFault};
 use super::options::RecipeSimOptions;
 use super::planted::BuggyLockScenario;
-use super::transport::{MemoryNetwork, MemoryPipe};
+use super::transport::{SimClientNetwork, SimClientPipe};
 use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeActor};
 use crate::scenarios::check::RecipeHistory;
 use crate::scenarios::check::commits::CommittedLogAndTree;
@@ -55,7 +55,7 @@ pub struct RecipeSimReport {
 /// One run of the recipe simulation, with its virtual clock, in-memory network and history.
 struct RecipeSimRun {
     start: Instant,
-    network: MemoryNetwork,
+    network: SimClientNetwork,
     journal: RecipeHistoryRecorder,
     state: RefCell<RecipeSimState>,
 }
@@ -133,7 +133,7 @@ impl RecipeSimRun {
         };
         RecipeSimRun {
             start: Instant::now(),
-            network: MemoryNetwork::default(),
+            network: SimClientNetwork::default(),
             journal: RecipeHistoryRecorder::simulated(),
             state: RefCell::new(state),
         }
@@ -329,7 +329,7 @@ async fn prepare_step(actor: &mut RecipeActor, builder: &ClientBuilder) -> Scena
 
 impl RecipeSimState {
     /// Delivers new connections, frames and closes to the members, except from clients that are cut off.
-    fn deliver_to_members(&mut self, network: &MemoryNetwork) {
+    fn deliver_to_members(&mut self, network: &SimClientNetwork) {
         let mut pipes = network.pipes();
         for (id, pipe) in &mut pipes.all {
             if self.faults.is_partitioned(pipe.client) {
@@ -352,7 +352,7 @@ impl RecipeSimState {
         pipes.all.retain(|_, pipe| !pipe.dropped || self.faults.is_partitioned(pipe.client));
     }
 
-    fn forward_requests(&mut self, conn: ConnId, pipe: &mut MemoryPipe) {
+    fn forward_requests(&mut self, conn: ConnId, pipe: &mut SimClientPipe) {
         while let Ok(Some(frame)) = frame::take(&mut pipe.to_member, usize::MAX) {
             if pipe.closed {
                 continue;
@@ -371,7 +371,7 @@ impl RecipeSimState {
     }
 
     /// Delivers the members' output to the clients, and holds it back for clients that are cut off.
-    fn deliver_to_clients(&mut self, network: &MemoryNetwork) {
+    fn deliver_to_clients(&mut self, network: &SimClientNetwork) {
         let mut pipes = network.pipes();
         let mut messages = std::mem::take(&mut self.delayed);
         messages.append(&mut self.world.take_external());

@@ -17,7 +17,7 @@ use crate::sim::network::SimMemberIndex;
 
 /// All streams of a run, and a notification of client activity on any of them.
 #[derive(Clone, Debug, Default)]
-pub struct MemoryNetwork {
+pub struct SimClientNetwork {
     pipes: Arc<Mutex<SimClientStreamTable>>,
     activity: Arc<Notify>,
 }
@@ -26,13 +26,13 @@ pub struct MemoryNetwork {
 #[derive(Debug, Default)]
 pub struct SimClientStreamTable {
     /// The streams that the simulation has not yet removed, by id.
-    pub all: BTreeMap<u64, MemoryPipe>,
+    pub all: BTreeMap<u64, SimClientPipe>,
     opened: u64,
 }
 
 /// An in-memory stream between a client and a member.
 #[derive(Debug, Default)]
-pub struct MemoryPipe {
+pub struct SimClientPipe {
     /// The number of the client.
     pub client: usize,
     /// The member that the client connected to.
@@ -52,7 +52,7 @@ pub struct MemoryPipe {
     waker: Option<Waker>,
 }
 
-impl MemoryPipe {
+impl SimClientPipe {
     /// Wakes the client task that is waiting on this stream.
     pub fn wake(&mut self) {
         if let Some(waker) = self.waker.take() {
@@ -67,7 +67,7 @@ impl MemoryPipe {
     }
 }
 
-impl MemoryNetwork {
+impl SimClientNetwork {
     /// Locks and returns the table of streams.
     pub fn pipes(&self) -> MutexGuard<'_, SimClientStreamTable> {
         self.pipes.lock().unwrap_or_else(PoisonError::into_inner)
@@ -86,7 +86,7 @@ impl MemoryNetwork {
 
 #[derive(Debug)]
 struct SimNetworkConnector {
-    network: MemoryNetwork,
+    network: SimClientNetwork,
     client: usize,
 }
 
@@ -99,7 +99,7 @@ impl Connect for SimNetworkConnector {
                 let mut pipes = network.pipes();
                 pipes.opened += 1;
                 let id = pipes.opened;
-                pipes.all.insert(id, MemoryPipe { client, member, ..MemoryPipe::default() });
+                pipes.all.insert(id, SimClientPipe { client, member, ..SimClientPipe::default() });
                 id
             };
             network.activity.notify_one();
@@ -115,13 +115,13 @@ impl Connect for SimNetworkConnector {
 
 /// The client's end of a stream.
 struct SimClientStream {
-    network: MemoryNetwork,
+    network: SimClientNetwork,
     id: u64,
 }
 
 impl SimClientStream {
     /// Calls `poll` on the stream, and registers the task's waker if the result is pending.
-    fn poll_pipe<T>(&self, cx: &Context<'_>, poll: impl FnOnce(&mut MemoryPipe) -> Poll<T>) -> Poll<T> {
+    fn poll_pipe<T>(&self, cx: &Context<'_>, poll: impl FnOnce(&mut SimClientPipe) -> Poll<T>) -> Poll<T> {
         let mut pipes = self.network.pipes();
         let Some(pipe) = pipes.all.get_mut(&self.id) else { return Poll::Pending };
         let result = poll(pipe);

@@ -13,10 +13,10 @@ use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
 use menagerie_core::storage::{
     self, Disk, EpochFile, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk,
-    RecoveredData, StartedStorage, StorageRecoveryOptions, StorageStartOptions, TxnLogOptions, WATERMARKS_FILE,
+    RecoveredData, StorageRecoveryOptions, StorageStartOptions, StorageStartupOutput, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{self, DiskWrite, Epochs, LogEntry, RecentLog};
+use menagerie_core::zab::{self, DiskWrite, Epochs, InMemoryTxnLogTail, LogEntry};
 
 use super::file_damage::{self, FileDamage};
 use super::options::{ServerSimBug, ServerSimOptions};
@@ -109,7 +109,7 @@ impl SimMemberDataDir {
 
     fn try_start(&mut self, window: usize) -> TestResult<(RecoveredData, zab::RecoveredZabState)> {
         let (disk, dir) = (self.disk(), Path::new(DIR));
-        let StartedStorage { data, history, store } = storage::start(&disk, dir, self.log_dir, &self.options)?;
+        let StorageStartupOutput { data, history, store } = storage::start(&disk, dir, self.log_dir, &self.options)?;
         if data.report.snapshot.is_none() && !matches!(history, LocalHistoryIntegrity::Lost { .. }) {
             // Write an initial snapshot, because recovery refuses a log without one.
             let (cursor, options) = (SnapshotCursor::new(&data.tree), SnapshotOptions::default());
@@ -129,7 +129,7 @@ impl SimMemberDataDir {
         let (last, limit) = (data.last_zxid, self.options.store.recover.max_entry_bytes);
         let recent = storage::recent_entries(&disk, dir, self.log_dir, last, window, usize::MAX, limit)?;
         let entries = recent.entries.into_iter().map(|(zxid, payload)| LogEntry { zxid, payload }).collect();
-        let log = RecentLog::new(recent.before, entries, window, usize::MAX);
+        let log = InMemoryTxnLogTail::new(recent.before, entries, window, usize::MAX);
         (self.store, self.last_logged_zxid, self.options.is_declared_new) = (Some(store), last, false);
         let oldest_snapshot = storage::oldest_snapshot(&self.disk, dir)?.unwrap_or(last);
         Ok((data, zab::RecoveredZabState { epochs, log, oldest_snapshot }))

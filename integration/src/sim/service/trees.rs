@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use menagerie_core::replica::TreeIntegrityStatus;
 use menagerie_core::state::tree::SnapshotCursor;
-use menagerie_core::wire::quorum::{DigestVerdict, TreeDigestMessage, ZabPacket};
+use menagerie_core::wire::quorum::{TreeDigestMessage, TreeDigestVerdict, ZabPacket};
 use menagerie_core::wire::txn::{Txn, TxnHeader};
 use menagerie_core::zab::{LinkId, QuorumVerifier, ZabRole};
 
@@ -138,11 +138,14 @@ impl ServerSimWorld {
             }
             (Some(bug), ZabPacket::Digest { message, .. }) => match (bug, message) {
                 (ServerSimBug::CopyCounted, TreeDigestMessage::Report(vote)) => vote.is_copy = false,
-                (ServerSimBug::FollowerAlwaysWrong, TreeDigestMessage::Verdict(verdict @ DigestVerdict::Disputed)) => {
-                    *verdict = DigestVerdict::Outvoted;
+                (
+                    ServerSimBug::FollowerAlwaysWrong,
+                    TreeDigestMessage::Verdict(verdict @ TreeDigestVerdict::Disputed),
+                ) => {
+                    *verdict = TreeDigestVerdict::Outvoted;
                 }
-                (ServerSimBug::VerdictIgnored, TreeDigestMessage::Verdict(verdict @ DigestVerdict::Outvoted)) => {
-                    *verdict = DigestVerdict::Unopposed;
+                (ServerSimBug::VerdictIgnored, TreeDigestMessage::Verdict(verdict @ TreeDigestVerdict::Outvoted)) => {
+                    *verdict = TreeDigestVerdict::Unopposed;
                 }
                 _ => {}
             },

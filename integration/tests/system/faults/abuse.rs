@@ -37,13 +37,13 @@ fn scaled(count: usize) -> usize {
 }
 
 /// A server, a healthy client that keeps writing to it, and the server's RSS before the abuse starts.
-struct AbuseFixture {
+struct AbusiveClientFixture {
     server: ServerProcess,
     healthy: HealthyClient,
     before_kib: u64,
 }
 
-impl AbuseFixture {
+impl AbusiveClientFixture {
     fn start(settings: &[(&str, &str)]) -> TestResult<Self> {
         let max_timeout = SILENT_SESSION_TIMEOUT_MS.to_string();
         let settings: Vec<_> = [("maxSessionTimeout", max_timeout.as_str()), ("preAllocSize", "1024")]
@@ -90,7 +90,7 @@ impl AbuseFixture {
 
 #[test]
 fn clients_that_stop_reading_replies_use_bounded_memory() -> TestResult {
-    let fixture = AbuseFixture::start(&[])?;
+    let fixture = AbusiveClientFixture::start(&[])?;
     let port = fixture.server.port();
     let mut first = RawConnection::with_session(port, 10_000)?;
     first.request(1, OpCode::Create, &create_request("/big", vec![7; VALUE_BYTES]))?;
@@ -112,7 +112,7 @@ fn clients_that_stop_reading_replies_use_bounded_memory() -> TestResult {
 
 #[test]
 fn clients_that_stop_reading_events_are_disconnected() -> TestResult {
-    let fixture = AbuseFixture::start(&[])?;
+    let fixture = AbusiveClientFixture::start(&[])?;
     let port = fixture.server.port();
     let watch = AddWatchRequest { path: "/".to_owned(), mode: AddWatchMode::PersistentRecursive.code() };
     let mut readers = Vec::new();
@@ -167,7 +167,7 @@ fn memory_of_a_departed_clients_watches_is_returned() -> TestResult {
 
 #[test]
 fn connection_churn_leaks_nothing() -> TestResult {
-    let fixture = AbuseFixture::start(&[])?;
+    let fixture = AbusiveClientFixture::start(&[])?;
     let (port, pid) = (fixture.server.port(), fixture.server.pid().ok_or("the server is not running")?);
     let files = process::open_files(pid)?;
     let connect_frame = frame::encode(&ConnectRequest { timeout_ms: 1000, ..ConnectRequest::default() });
@@ -196,7 +196,7 @@ fn connection_churn_leaks_nothing() -> TestResult {
 
 #[test]
 fn partial_frames_use_bounded_memory_and_sessionless_connections_expire() -> TestResult {
-    let fixture = AbuseFixture::start(&[("nio.sessionlessCnxnTimeout", "10000")])?;
+    let fixture = AbusiveClientFixture::start(&[("nio.sessionlessCnxnTimeout", "10000")])?;
     let port = fixture.server.port();
     let connect_frame = frame::encode(&ConnectRequest { timeout_ms: 60_000, ..ConnectRequest::default() });
     let large_frame = request_frame(1, OpCode::SetData, &set_data_request("/", vec![7; 900_000]));

@@ -8,7 +8,9 @@ use menagerie_core::wire::OpCode;
 use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathVersionRequest, PathWatchRequest};
 use menagerie_integration::TestResult;
 use menagerie_integration::bench::fairness::add_distance;
-use menagerie_integration::bench::fairness::clients::{self, PoliteClientLatencies, ReaderHerd, SESSION_TIMEOUT_MS};
+use menagerie_integration::bench::fairness::clients::{
+    self, ConcurrentGetChildrenSessions, PoliteClientLatencies, SESSION_TIMEOUT_MS,
+};
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
@@ -36,7 +38,7 @@ fn beside_a_polite_client<T>(port: u16, work: impl FnOnce() -> TestResult<T>) ->
 fn every_reader_of_a_herd_gets_the_whole_listing() -> TestResult {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &SETTINGS)?;
     clients::create_znodes(server.port(), 5_000)?;
-    let herd = ReaderHerd::connect(server.port(), 100)?;
+    let herd = ConcurrentGetChildrenSessions::connect(server.port(), 100)?;
     let sizes = beside_a_polite_client(server.port(), || Ok(herd.list()?))?;
     assert_eq!(sizes, [4 + 5_000 * (4 + "child-0000000".len()); 100]);
     Ok(())

@@ -24,7 +24,7 @@ const FSYNC_DELAY: Duration = Duration::from_millis(20);
 async fn killing_a_leader_that_holds_proposals_loses_no_acknowledged_write() -> TestResult {
     let mut ensemble = builder()?.start()?;
     let Some(_straces) = delay_voter_fsyncs(&ensemble)? else { return Ok(()) };
-    let load = SerialWriters::start(&ensemble).await?;
+    let load = ClosedLoopWriters::start(&ensemble).await?;
     let leader = ensemble.wait("the leader held no proposal", |ensemble| {
         let leader = ensemble.leader()?;
         (held_proposals(ensemble.member(leader))? > 0).then_some(leader)
@@ -52,7 +52,7 @@ async fn killing_a_leader_that_holds_proposals_loses_no_acknowledged_write() -> 
 async fn no_proposal_is_held_when_adaptive_commit_delay_is_off() -> TestResult {
     let mut ensemble = builder()?.set("adaptiveCommitDelay", "false").start()?;
     let Some(_straces) = delay_voter_fsyncs(&ensemble)? else { return Ok(()) };
-    let load = SerialWriters::start(&ensemble).await?;
+    let load = ClosedLoopWriters::start(&ensemble).await?;
     load.wait_for_more_writes(&mut ensemble, 600)?;
     load.stop().await?;
     for id in VOTERS {
@@ -81,13 +81,13 @@ fn held_proposals(member: &MemberProcess) -> Option<u64> {
 }
 
 /// Clients, spread evenly over the members, that each create one znode at a time.
-struct SerialWriters {
+struct ClosedLoopWriters {
     tasks: JoinSet<Error>,
     /// The names of the children of `/` whose creation was acknowledged.
     acknowledged: watch::Sender<BTreeSet<String>>,
 }
 
-impl SerialWriters {
+impl ClosedLoopWriters {
     async fn start(ensemble: &ProcessEnsemble) -> TestResult<Self> {
         let (mut tasks, acknowledged) = (JoinSet::new(), watch::Sender::new(BTreeSet::new()));
         for (writer, id) in (0..WRITERS).zip(ensemble.ids().into_iter().cycle()) {

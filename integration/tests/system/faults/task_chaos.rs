@@ -3,7 +3,7 @@
 use std::process::{Command, Stdio};
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::tasks::check::{TaskChaosLedger, expected_value};
+use menagerie_integration::faults::tasks::check::{TaskChaosJournalSummary, expected_value};
 use menagerie_integration::faults::tasks::journal::{ChaosTaskOutcome, TaskChaosJournalEntry};
 use menagerie_integration::harness::process::combined_output;
 
@@ -52,7 +52,7 @@ fn wrong_outcomes_are_violations() {
         (61, 1, vec![ChaosTaskOutcome::Cancelled], "started during its delay"),
     ];
     for (task, starts, outcomes, problem) in cases {
-        let mut ledger = TaskChaosLedger::new(100);
+        let mut ledger = TaskChaosJournalSummary::new(100);
         ledger.apply((0..starts).map(|pid| TaskChaosJournalEntry::Started(task, pid)));
         ledger.apply(outcomes.into_iter().map(|outcome| TaskChaosJournalEntry::Observed(task, outcome)));
         ledger.apply([TaskChaosJournalEntry::Collected(task)]);
@@ -66,7 +66,7 @@ fn wrong_outcomes_are_violations() {
 fn each_interruption_allows_one_more_start() {
     const HANGING_TASK: u32 = 51;
     for (starts, interrupted, is_violation) in [(4, "hanging", false), (5, "hanging", true), (4, "other", true)] {
-        let mut ledger = TaskChaosLedger::new(100);
+        let mut ledger = TaskChaosJournalSummary::new(100);
         ledger.apply((0..starts).map(|pid| TaskChaosJournalEntry::Started(HANGING_TASK, pid)));
         ledger.apply([
             TaskChaosJournalEntry::Interrupted(interrupted.to_owned()),

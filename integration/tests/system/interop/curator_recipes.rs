@@ -15,7 +15,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::interop::frameworks::invariants::{self, JournaledHolder};
+use menagerie_integration::interop::frameworks::invariants::{self, JournaledResourceHold};
 use menagerie_integration::interop::frameworks::journal::{InteropJournalEvent, InteropJournalLine};
 use menagerie_integration::interop::frameworks::peers::RecipePeerGroup;
 use menagerie_integration::interop::frameworks::{CuratorInstall, registry};
@@ -69,7 +69,7 @@ async fn rw_lock(config: RecipeContentionConfig) -> TestResult {
 async fn semaphore(config: RecipeContentionConfig) -> TestResult {
     let Some(run) = contend("semaphore", config, invariants::handovers, |_| true).await? else { return Ok(()) };
     // An unparsable permit count must fail the check.
-    let permits = |holding: &JournaledHolder| holding.subject.parse().unwrap_or(PERMITS + 1);
+    let permits = |holding: &JournaledResourceHold| holding.subject.parse().unwrap_or(PERMITS + 1);
     run.check_holders(|held| held.iter().map(permits).sum::<usize>() <= PERMITS)
 }
 
@@ -192,7 +192,7 @@ struct RecipeContentionRun {
 
 impl RecipeContentionRun {
     /// Checks that every set of simultaneous holders satisfies the predicate, and that the planned kills took place.
-    fn check_holders(&self, is_allowed: impl Fn(&[JournaledHolder]) -> bool) -> TestResult {
+    fn check_holders(&self, is_allowed: impl Fn(&[JournaledResourceHold]) -> bool) -> TestResult {
         let died_holding = invariants::check_holders(&self.lines, is_allowed)?;
         let (all, crossing) = (self.handovers)(&self.lines);
         let dead = self.lines.iter().filter(|line| line.event == InteropJournalEvent::Dead).count();

@@ -13,9 +13,7 @@ use menagerie_core::client::WatchedEventKind;
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::Instant;
 
-use super::ready::{
-    ReadyTaskQueues, ReadyTaskSortKey, SharedKindName, SharedTaskName, SharedWorkerName, TaskCrashRisk,
-};
+use super::ready::{ReadyTaskQueues, ReadyTaskSortKey, TaskCrashRisk, TaskKindName, TaskName, WorkerName};
 use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
@@ -26,30 +24,30 @@ use crate::master_worker::transition::{PreparedAssignmentEnd, TaskAssignment, is
 pub(super) struct MasterSchedulingState {
     paths: Arc<MasterWorkerPaths>,
     default_result_ttl: Duration,
-    pub(super) tasks: BTreeMap<SharedTaskName, MasterTaskState>,
-    pub(super) workers: BTreeMap<SharedWorkerName, WorkerSchedulingState>,
+    pub(super) tasks: BTreeMap<TaskName, MasterTaskState>,
+    pub(super) workers: BTreeMap<WorkerName, WorkerSchedulingState>,
     /// The workers whose inbox has each task. There is more than one only if an operator has assigned a task by hand.
-    holders: BTreeMap<SharedTaskName, Vec<SharedWorkerName>>,
+    holders: BTreeMap<TaskName, Vec<WorkerName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
-    pub(super) risks: BTreeMap<SharedTaskName, TaskCrashRisk>,
+    pub(super) risks: BTreeMap<TaskName, TaskCrashRisk>,
     pub(super) ready: ReadyTaskQueues,
     /// The times at which a task's delay ends or its result expires, each with the task's name.
-    timers: BTreeSet<(Instant, SharedTaskName)>,
-    pub(super) stale_tasks: BTreeSet<SharedTaskName>,
+    timers: BTreeSet<(Instant, TaskName)>,
+    pub(super) stale_tasks: BTreeSet<TaskName>,
     /// The known tasks that have not been read since the last listing, and may have changed without an event. Unlike
     /// stale tasks, they can be assigned.
-    pub(super) unverified_tasks: BTreeSet<SharedTaskName>,
-    pub(super) stale_workers: BTreeSet<SharedWorkerName>,
+    pub(super) unverified_tasks: BTreeSet<TaskName>,
+    pub(super) stale_workers: BTreeSet<WorkerName>,
     /// The pending writes that end an assignment or delete an expired task, by task name. Any change to a task discards
     /// its entry.
-    pub(super) repairs: BTreeMap<SharedTaskName, TaskCleanupWrite>,
+    pub(super) repairs: BTreeMap<TaskName, TaskCleanupWrite>,
     /// The tasks that events have changed since the last call of [`MasterSchedulingState::settle`].
-    touched: BTreeSet<SharedTaskName>,
+    touched: BTreeSet<TaskName>,
 }
 
 #[derive(Debug)]
 pub(super) struct MasterTaskState {
-    kind: SharedKindName,
+    kind: TaskKindName,
     rank: ReadyTaskSortKey,
     risk: TaskCrashRisk,
     pub(super) version: i32,
@@ -64,7 +62,7 @@ pub(super) struct MasterTaskState {
 pub(super) struct WorkerSchedulingState {
     pub(super) registration: Option<(WorkerRecord, Stat)>,
     pub(super) has_inbox: bool,
-    pub(super) assigned: BTreeMap<SharedTaskName, TaskAssignmentState>,
+    pub(super) assigned: BTreeMap<TaskName, TaskAssignmentState>,
     /// The time until which the master does not write to the inbox, after an ACL or a quota has rejected a write.
     pub(super) backoff_until: Option<Instant>,
     /// The time since which the worker has been reserved for isolated tasks.
@@ -156,7 +154,7 @@ impl MasterSchedulingState {
                 if let Some(entry) = self.tasks.get_mut(task) {
                     entry.is_finished = true;
                 }
-                let task = SharedTaskName::from(task);
+                let task = TaskName::from(task);
                 self.unschedule(&task);
                 self.touched.insert(task);
             }
@@ -164,7 +162,7 @@ impl MasterSchedulingState {
         }
     }
 
-    fn on_assignment_event(&mut self, kind: WatchedEventKind, worker: &SharedWorkerName, task: SharedTaskName) {
+    fn on_assignment_event(&mut self, kind: WatchedEventKind, worker: &WorkerName, task: TaskName) {
         if kind == WatchedEventKind::NodeDeleted {
             self.remove_assignment(worker, &task);
         } else if !self.add_assignment(worker, &task) {
@@ -196,12 +194,12 @@ impl MasterSchedulingState {
         }
     }
 
-    pub(super) fn mark_stale(&mut self, task: SharedTaskName) {
+    pub(super) fn mark_stale(&mut self, task: TaskName) {
         self.unschedule(&task);
         self.stale_tasks.insert(task);
     }
 
-    fn remove_task(&mut self, task: &SharedTaskName) {
+    fn remove_task(&mut self, task: &TaskName) {
         self.unschedule(task);
         self.tasks.remove(task);
         self.risks.remove(task);
@@ -215,7 +213,7 @@ impl MasterSchedulingState {
     /// Applies a listing of `/tasks`. A task that is already known becomes unverified: it may have been cancelled, or
     /// replaced by a new task with the same key.
     pub(super) fn on_task_listing(&mut self, names: Vec<String>) {
-        let names: BTreeSet<SharedTaskName> = names.into_iter().map(SharedTaskName::from).collect();
+        let names: BTreeSet<TaskName> = names.into_iter().map(TaskName::from).collect();
         let deleted: Vec<_> = self.tasks.keys().filter(|task| !names.contains(*task)).cloned().collect();
         for task in &deleted {
             self.remove_task(task);
@@ -238,7 +236,7 @@ impl MasterSchedulingState {
     /// Applies a read of a task. `server_ms` is the server's time, which only delayed and finished tasks depend on.
     pub(super) fn on_task_read(
         &mut self,
-        task: &SharedTaskName,
+        task: &TaskName,
         read: Option<MasterFetchedTask>,
         now: Instant,
         server_ms: Option<u64>,
@@ -299,20 +297,14 @@ impl MasterSchedulingState {
         }
     }
 
-    fn unassign(&mut self, task: &SharedTaskName, holders: &[SharedWorkerName]) {
+    fn unassign(&mut self, task: &TaskName, holders: &[WorkerName]) {
         if let Some(worker) = holders.first() {
             let transition = PreparedAssignmentEnd::unassign(&self.paths, worker, task);
             self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
         }
     }
 
-    fn expire_after(
-        &mut self,
-        task: &SharedTaskName,
-        remaining: Duration,
-        children: [Option<String>; 2],
-        now: Instant,
-    ) {
+    fn expire_after(&mut self, task: &TaskName, remaining: Duration, children: [Option<String>; 2], now: Instant) {
         if !remaining.is_zero() {
             return self.set_timer(task, now + remaining);
         }
@@ -322,7 +314,7 @@ impl MasterSchedulingState {
     }
 
     /// Queues the write that takes an unfinished task back, if one of its `holders` has died.
-    fn recover(&mut self, task: &SharedTaskName, holders: &[SharedWorkerName], stat: &Stat, record: TaskRecord) {
+    fn recover(&mut self, task: &TaskName, holders: &[WorkerName], stat: &Stat, record: TaskRecord) {
         let orphaned = holders.iter().find_map(|worker| match self.workers.get(worker)?.assigned.get(task)? {
             TaskAssignmentState::Orphaned { was_alone, czxid } => Some((worker, *was_alone, *czxid)),
             TaskAssignmentState::Live => None,
@@ -341,9 +333,9 @@ impl MasterSchedulingState {
     /// Applies a read of a worker. `inbox` is `None` if the worker has no inbox.
     pub(super) fn on_worker_read(
         &mut self,
-        worker: &SharedWorkerName,
+        worker: &WorkerName,
         registration: Option<(WorkerRecord, Stat)>,
-        inbox: Option<BTreeMap<SharedTaskName, TaskAssignmentState>>,
+        inbox: Option<BTreeMap<TaskName, TaskAssignmentState>>,
     ) {
         let entry = self.workers.entry(Arc::clone(worker)).or_default();
         let before: Vec<_> = entry.assigned.keys().cloned().collect();
@@ -365,7 +357,7 @@ impl MasterSchedulingState {
     }
 
     /// Records an assignment. Returns `false` if it was already known.
-    pub(super) fn add_assignment(&mut self, worker: &SharedWorkerName, task: &SharedTaskName) -> bool {
+    pub(super) fn add_assignment(&mut self, worker: &WorkerName, task: &TaskName) -> bool {
         let assigned = &mut self.workers.entry(Arc::clone(worker)).or_default().assigned;
         if assigned.contains_key(task) {
             return false;
@@ -376,7 +368,7 @@ impl MasterSchedulingState {
         true
     }
 
-    pub(super) fn remove_assignment(&mut self, worker: &SharedWorkerName, task: &SharedTaskName) {
+    pub(super) fn remove_assignment(&mut self, worker: &WorkerName, task: &TaskName) {
         if let Some(entry) = self.workers.get_mut(worker) {
             entry.assigned.remove(task);
         }
@@ -388,14 +380,14 @@ impl MasterSchedulingState {
         }
     }
 
-    pub(super) fn make_ready(&mut self, task: &SharedTaskName) {
+    pub(super) fn make_ready(&mut self, task: &TaskName) {
         if let Some(entry) = self.tasks.get_mut(task) {
             entry.is_ready = true;
             self.ready.insert(&entry.kind, entry.risk, entry.rank.clone(), entry.ready_since);
         }
     }
 
-    fn set_timer(&mut self, task: &SharedTaskName, at: Instant) {
+    fn set_timer(&mut self, task: &TaskName, at: Instant) {
         if let Some(entry) = self.tasks.get_mut(task) {
             entry.timer = Some(at);
             self.timers.insert((at, Arc::clone(task)));
@@ -403,7 +395,7 @@ impl MasterSchedulingState {
     }
 
     /// Removes a task from the ready queues, the timers and the repairs.
-    fn unschedule(&mut self, task: &SharedTaskName) {
+    fn unschedule(&mut self, task: &TaskName) {
         self.repairs.remove(task);
         let Some(entry) = self.tasks.get_mut(task) else { return };
         if std::mem::take(&mut entry.is_ready) {
@@ -441,7 +433,7 @@ mod tests {
     #[test]
     fn rereading_a_task_resets_its_age_only_if_it_has_changed() {
         let mut cluster = MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO);
-        let task = SharedTaskName::from("task");
+        let task = TaskName::from("task");
         let mut read = |version, now| {
             let read =
                 MasterFetchedTask { data: "kind".into(), stat: Stat { version, ..Stat::default() }, status: None };

@@ -8,7 +8,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::cluster::{MasterSchedulingState, WorkerSchedulingState};
-use super::ready::{SharedTaskName, SharedWorkerName, TaskCrashRisk};
+use super::ready::{TaskCrashRisk, TaskName, WorkerName};
 use crate::master_worker::record::WorkerRecord;
 
 /// At most one in this many workers is reserved for isolated tasks, rounded up.
@@ -26,7 +26,7 @@ pub(super) struct AssignmentPlan<'a> {
     now: Instant,
     limit: usize,
     /// The planned `(worker, task)` pairs. They are already recorded in `cluster`, but not yet written to the server.
-    planned: Vec<(SharedWorkerName, SharedTaskName)>,
+    planned: Vec<(WorkerName, TaskName)>,
 }
 
 impl<'a> AssignmentPlan<'a> {
@@ -36,7 +36,7 @@ impl<'a> AssignmentPlan<'a> {
         turn: &'a mut u64,
         now: Instant,
         limit: usize,
-    ) -> Vec<(SharedWorkerName, SharedTaskName)> {
+    ) -> Vec<(WorkerName, TaskName)> {
         if cluster.ready.is_idle() {
             return Vec::new();
         }
@@ -48,7 +48,7 @@ impl<'a> AssignmentPlan<'a> {
 
     /// Reserves workers for the isolated tasks and assigns the ones that can start. Returns the other available
     /// workers, which may be full.
-    fn reserve_workers(&mut self) -> Vec<SharedWorkerName> {
+    fn reserve_workers(&mut self) -> Vec<WorkerName> {
         let cluster = &*self.cluster;
         let available = cluster.workers.iter().filter(|(name, worker)| self.available(name, worker).is_some());
         let (busy, mut workers): (Vec<_>, Vec<_>) =
@@ -85,7 +85,7 @@ impl<'a> AssignmentPlan<'a> {
     }
 
     /// Repeatedly gives the worker with the lowest relative load the first task that it can take.
-    fn fill_workers(&mut self, workers: Vec<SharedWorkerName>) {
+    fn fill_workers(&mut self, workers: Vec<WorkerName>) {
         let mut heap: BinaryHeap<_> = workers.into_iter().filter_map(|name| self.order(name)).collect();
         while self.planned.len() < self.limit
             && let Some(Reverse((_, _, name))) = heap.pop()
@@ -104,7 +104,7 @@ impl<'a> AssignmentPlan<'a> {
 
     /// Returns the heap key that orders a worker by its share of occupied slots, and then by the time of its last
     /// assignment. Returns `None` if the worker is full or unavailable.
-    fn order(&self, name: SharedWorkerName) -> Option<Reverse<(u64, u64, SharedWorkerName)>> {
+    fn order(&self, name: WorkerName) -> Option<Reverse<(u64, u64, WorkerName)>> {
         let worker = self.cluster.workers.get(&name)?;
         let (load, slots) = (worker.assigned.len() as u64, self.available(&name, worker)?.slots as u64);
         (load < slots).then(|| Reverse(((load << 20) / slots, worker.last_turn, name)))
@@ -112,7 +112,7 @@ impl<'a> AssignmentPlan<'a> {
 
     /// Returns `true` if a suspect (a task whose earlier worker died) is ready and this worker has room for it.
     /// Suspects fill at most half of the slots, rounded up, so that a second death leaves fewer tasks to isolate.
-    fn takes_suspects(&self, name: &SharedWorkerName) -> bool {
+    fn takes_suspects(&self, name: &WorkerName) -> bool {
         let has_room = |worker: &WorkerSchedulingState| {
             self.available(name, worker)
                 .is_some_and(|record| self.count(worker, TaskCrashRisk::Suspect) < record.slots.div_ceil(2))
@@ -120,13 +120,13 @@ impl<'a> AssignmentPlan<'a> {
         self.cluster.ready.count(TaskCrashRisk::Suspect) > 0 && self.cluster.workers.get(name).is_some_and(has_room)
     }
 
-    fn first_task(&self, name: &SharedWorkerName, risks: &[TaskCrashRisk]) -> Option<SharedTaskName> {
+    fn first_task(&self, name: &WorkerName, risks: &[TaskCrashRisk]) -> Option<TaskName> {
         let (record, _) = self.cluster.workers.get(name)?.registration.as_ref()?;
         self.cluster.ready.first(record, risks)
     }
 
     /// Returns the worker's record if it can be given tasks.
-    fn available<'w>(&self, name: &SharedWorkerName, worker: &'w WorkerSchedulingState) -> Option<&'w WorkerRecord> {
+    fn available<'w>(&self, name: &WorkerName, worker: &'w WorkerSchedulingState) -> Option<&'w WorkerRecord> {
         let (record, _) = worker.registration.as_ref()?;
         let is_writable = worker.has_inbox && worker.backoff_until.is_none_or(|until| until <= self.now);
         (is_writable && record.slots > 0 && !self.cluster.stale_workers.contains(name)).then_some(record)
@@ -139,7 +139,7 @@ impl<'a> AssignmentPlan<'a> {
         worker.assigned.keys().filter(|task| self.cluster.risks.get(*task) == Some(&risk)).count()
     }
 
-    fn assign(&mut self, name: &SharedWorkerName, task: SharedTaskName) {
+    fn assign(&mut self, name: &WorkerName, task: TaskName) {
         self.cluster.add_assignment(name, &task);
         *self.turn += 1;
         if let Some(worker) = self.cluster.workers.get_mut(name) {

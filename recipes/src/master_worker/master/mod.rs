@@ -18,7 +18,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::Stat;
 use tracing::{info, warn};
 
-use self::scheduler::{Deposed, MasterTaskScheduler};
+use self::scheduler::{MasterDeposed, MasterTaskScheduler};
 use self::sweep::sweep_periodically;
 use self::term::MasterTerm;
 use super::event::{MasterEvent, MasterWorkerEventCallback};
@@ -204,7 +204,7 @@ impl Master {
             biased;
             () = shutdown.requested() => Ok(()),
             loss = won.held.lost() => Err(Error::lost(won.held.path(), loss)),
-            end = MasterTaskScheduler::run(&term, &self.listener, self.result_ttl) => end.map(|Deposed| ()).map_err(Error::from),
+            end = MasterTaskScheduler::run(&term, &self.listener, self.result_ttl) => end.map(|MasterDeposed| ()).map_err(Error::from),
             never = sweep_periodically(&term, &paths.receipts, self.result_ttl) => match never {},
             never = sweep_periodically(&term, &paths.dead, self.dead_letter_ttl) => match never {},
         };

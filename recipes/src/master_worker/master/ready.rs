@@ -9,16 +9,16 @@ use menagerie_core::wire::Zxid;
 use tokio::time::Instant;
 
 use crate::common::metrics;
-use crate::master_worker::record::{TaskHistory, WorkerRecord};
+use crate::master_worker::record::{TaskAttemptHistory, WorkerRecord};
 
 /// The name of a task's znode under `/tasks`. It is reference-counted because several indexes contain it.
-pub(super) type SharedTaskName = Arc<str>;
+pub(super) type TaskName = Arc<str>;
 
 /// The name of a worker, which is also the name of its registration znode and of its inbox.
-pub(super) type SharedWorkerName = Arc<str>;
+pub(super) type WorkerName = Arc<str>;
 
 /// The name of a task kind. The kind determines which workers can execute a task.
-pub(super) type SharedKindName = Arc<str>;
+pub(super) type TaskKindName = Arc<str>;
 
 /// How likely a task is to kill its worker, which restricts the tasks that it runs beside.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -31,7 +31,7 @@ pub(super) enum TaskCrashRisk {
 }
 
 impl TaskCrashRisk {
-    pub(super) fn of(history: &TaskHistory) -> Self {
+    pub(super) fn of(history: &TaskAttemptHistory) -> Self {
         match (history.isolate, history.deaths) {
             (true, _) => TaskCrashRisk::Isolated,
             (false, 0) => TaskCrashRisk::Normal,
@@ -45,7 +45,7 @@ impl TaskCrashRisk {
 pub(super) struct ReadyTaskSortKey {
     pub(super) priority: Reverse<i32>,
     pub(super) czxid: Zxid,
-    pub(super) task: SharedTaskName,
+    pub(super) task: TaskName,
 }
 
 /// Maps each task to the time since which it has been ready.
@@ -53,16 +53,10 @@ type UnassignedTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
 /// One queue for each kind and each [`TaskCrashRisk`].
 #[derive(Debug, Default)]
-pub(super) struct ReadyTaskQueues(BTreeMap<SharedKindName, [UnassignedTaskQueue; 3]>);
+pub(super) struct ReadyTaskQueues(BTreeMap<TaskKindName, [UnassignedTaskQueue; 3]>);
 
 impl ReadyTaskQueues {
-    pub(super) fn insert(
-        &mut self,
-        kind: &SharedKindName,
-        risk: TaskCrashRisk,
-        rank: ReadyTaskSortKey,
-        since: Instant,
-    ) {
+    pub(super) fn insert(&mut self, kind: &TaskKindName, risk: TaskCrashRisk, rank: ReadyTaskSortKey, since: Instant) {
         self.0.entry(Arc::clone(kind)).or_default()[risk as usize].insert(rank, since);
     }
 
@@ -73,14 +67,14 @@ impl ReadyTaskQueues {
     }
 
     /// Returns the first task that `worker` can execute and that has one of the `risks`.
-    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[TaskCrashRisk]) -> Option<SharedTaskName> {
+    pub(super) fn first(&self, worker: &WorkerRecord, risks: &[TaskCrashRisk]) -> Option<TaskName> {
         let supported = self.0.iter().filter(|(kind, _)| worker.supports(kind));
         let queues = supported.flat_map(|(_, queues)| risks.iter().map(move |risk| &queues[*risk as usize]));
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
     }
 
     /// Returns the kinds that had a ready task at the last [report](ReadyTaskQueues::report) or have had one since.
-    pub(super) fn kinds(&self) -> impl Iterator<Item = &SharedKindName> {
+    pub(super) fn kinds(&self) -> impl Iterator<Item = &TaskKindName> {
         self.0.keys()
     }
 
@@ -117,7 +111,7 @@ impl Drop for ReadyTaskQueues {
 fn oldest_head(queue: &UnassignedTaskQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
         let priority = Reverse(rank.priority.0.checked_sub(1)?);
-        queue.range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: SharedTaskName::default() }..).next()
+        queue.range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: TaskName::default() }..).next()
     });
     heads.map(|(_, since)| *since).min()
 }

@@ -19,7 +19,7 @@ use super::cluster::{
 };
 use super::dispatch::AssignmentPlan;
 use super::feed::MasterWatchFeed;
-use super::ready::{SharedTaskName, SharedWorkerName};
+use super::ready::{TaskName, WorkerName};
 use super::term::MasterTerm;
 use super::unhandled::TaskKindsWithoutWorker;
 use crate::common::error::is_session_over;
@@ -40,7 +40,7 @@ const TICK: Duration = Duration::from_secs(1);
 const CHECK_TASK_OP: usize = 1;
 
 /// A marker for a failed fencing check, which means that this process is no longer the master.
-pub(super) struct Deposed;
+pub(super) struct MasterDeposed;
 
 pub(super) struct MasterTaskScheduler<'a> {
     term: &'a MasterTerm,
@@ -53,11 +53,11 @@ pub(super) struct MasterTaskScheduler<'a> {
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
     /// The tasks to read again at the next tick that finds no pending repairs, because a request for them was denied.
-    deferred: BTreeSet<SharedTaskName>,
+    deferred: BTreeSet<TaskName>,
     /// The deferred tasks that were retried last. Their errors have already been logged.
-    retried: BTreeSet<SharedTaskName>,
+    retried: BTreeSet<TaskName>,
     /// The workers to read again at every tick, because the last read of their registration was denied.
-    unreadable_workers: BTreeSet<SharedWorkerName>,
+    unreadable_workers: BTreeSet<WorkerName>,
     /// Whether the last multi failed because a repair was denied.
     was_repair_denied: bool,
     unhandled: TaskKindsWithoutWorker,
@@ -67,9 +67,9 @@ pub(super) struct MasterTaskScheduler<'a> {
 
 /// One item of the master's multi.
 enum PlannedMasterWrite {
-    Repair(SharedTaskName),
-    Assign { worker: SharedWorkerName, task: SharedTaskName, ops: [MasterWorkerMultiOp; 3] },
-    RemoveInbox { worker: SharedWorkerName, ops: [MasterWorkerMultiOp; 1] },
+    Repair(TaskName),
+    Assign { worker: WorkerName, task: TaskName, ops: [MasterWorkerMultiOp; 3] },
+    RemoveInbox { worker: WorkerName, ops: [MasterWorkerMultiOp; 1] },
 }
 
 impl<'a> MasterTaskScheduler<'a> {
@@ -77,7 +77,7 @@ impl<'a> MasterTaskScheduler<'a> {
         term: &'a MasterTerm,
         listener: &'a MasterWorkerEventCallback<MasterEvent>,
         result_ttl: Duration,
-    ) -> Result<Deposed, Error> {
+    ) -> Result<MasterDeposed, Error> {
         let paths = &term.paths;
         let mut scheduler = MasterTaskScheduler {
             term,
@@ -103,7 +103,7 @@ impl<'a> MasterTaskScheduler<'a> {
         }
     }
 
-    async fn step(&mut self) -> Result<Option<Deposed>, Error> {
+    async fn step(&mut self) -> Result<Option<MasterDeposed>, Error> {
         self.apply_events();
         if self.needs_listing {
             self.list().await?;
@@ -200,12 +200,12 @@ impl<'a> MasterTaskScheduler<'a> {
         self.cluster.stale_workers.extend(self.cluster.workers.keys().cloned());
         for directory in [&paths.workers, &paths.assign] {
             let names = until_answered(|| client.get_children(directory)).await?;
-            self.cluster.stale_workers.extend(names.into_iter().map(SharedWorkerName::from));
+            self.cluster.stale_workers.extend(names.into_iter().map(WorkerName::from));
         }
         Ok(())
     }
 
-    async fn read_worker(&mut self, worker: &SharedWorkerName) -> Result<(), Error> {
+    async fn read_worker(&mut self, worker: &WorkerName) -> Result<(), Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let was_unreadable = self.unreadable_workers.remove(worker);
         let registration = match optional(until_answered(|| client.get_data(&paths.worker(worker))).await) {
@@ -249,14 +249,14 @@ impl<'a> MasterTaskScheduler<'a> {
         &mut self,
         worker: &str,
         registered: Option<Zxid>,
-    ) -> Result<Option<BTreeMap<SharedTaskName, TaskAssignmentState>>, Error> {
+    ) -> Result<Option<BTreeMap<TaskName, TaskAssignmentState>>, Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
         let Some((tasks, inbox)) = listing else { return Ok(None) };
         let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(worker, task)).collect();
         let mut created = Vec::new();
         for (task, read) in tasks.into_iter().zip(self.reader.read_all(client, &assignments).await?) {
-            created.extend(read?.map(|(_, stat)| (SharedTaskName::from(task), stat.czxid)));
+            created.extend(read?.map(|(_, stat)| (TaskName::from(task), stat.czxid)));
         }
         // An assignment that is older than the registration was made for an earlier worker of the same name.
         let is_orphaned = |czxid: Zxid| registered.is_none_or(|registered| czxid < registered);
@@ -306,7 +306,7 @@ impl<'a> MasterTaskScheduler<'a> {
         Ok(())
     }
 
-    fn defer(&mut self, task: &SharedTaskName, error: &Error) {
+    fn defer(&mut self, task: &TaskName, error: &Error) {
         if !self.retried.contains(task) {
             warn!(%task, %error, "server rejected a request for a task; skipping the task and retrying it later");
         }
@@ -351,7 +351,7 @@ impl<'a> MasterTaskScheduler<'a> {
         changes
     }
 
-    async fn write(&mut self, changes: Vec<PlannedMasterWrite>) -> Result<Option<Deposed>, Error> {
+    async fn write(&mut self, changes: Vec<PlannedMasterWrite>) -> Result<Option<MasterDeposed>, Error> {
         let repairs = &self.cluster.repairs;
         let batch = self.writer.fit(changes.iter().map(|change| match change {
             PlannedMasterWrite::Repair(task) => repairs.get(task).map_or(&[][..], TaskCleanupWrite::ops),
@@ -384,7 +384,7 @@ impl<'a> MasterTaskScheduler<'a> {
         }
         match outcome {
             TaskBatchOutcome::Committed(_) | TaskBatchOutcome::Retry => {}
-            TaskBatchOutcome::PrefixRejected { .. } => return Ok(Some(Deposed)),
+            TaskBatchOutcome::PrefixRejected { .. } => return Ok(Some(MasterDeposed)),
             TaskBatchOutcome::Unknown(_) => self.needs_listing = true,
             TaskBatchOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
             TaskBatchOutcome::TooLarge(limit) => {

@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 
 use super::cluster::MasterSchedulingState;
-use super::ready::SharedKindName;
+use super::ready::TaskKindName;
 
 /// How long a kind may lack a worker before the first warning. Workers often start a little later than the master.
 const FIRST_WARNING_DELAY: Duration = Duration::from_secs(10);
@@ -15,11 +15,11 @@ const WARNING_INTERVAL: Duration = Duration::from_mins(5);
 
 /// The kinds that have ready tasks and no worker, each with the time of its next warning.
 #[derive(Debug, Default)]
-pub(super) struct TaskKindsWithoutWorker(BTreeMap<SharedKindName, Instant>);
+pub(super) struct TaskKindsWithoutWorker(BTreeMap<TaskKindName, Instant>);
 
 impl TaskKindsWithoutWorker {
     /// Returns the kinds for which a warning is due.
-    pub(super) fn due(&mut self, cluster: &MasterSchedulingState, now: Instant) -> Vec<SharedKindName> {
+    pub(super) fn due(&mut self, cluster: &MasterSchedulingState, now: Instant) -> Vec<TaskKindName> {
         let (earlier, mut due) = (std::mem::take(&mut self.0), Vec::new());
         for kind in cluster.ready.kinds() {
             let mut registrations = cluster.workers.values().filter_map(|worker| worker.registration.as_ref());
@@ -60,7 +60,7 @@ mod tests {
         let mut unhandled = TaskKindsWithoutWorker::default();
         for (seconds, is_due) in [(0, false), (9, false), (10, true), (11, false), (310, true)] {
             let due = unhandled.due(&cluster, start + Duration::from_secs(seconds));
-            assert_eq!(due, Vec::from_iter(is_due.then(|| SharedKindName::from("rezise"))), "{seconds}");
+            assert_eq!(due, Vec::from_iter(is_due.then(|| TaskKindName::from("rezise"))), "{seconds}");
         }
     }
 }

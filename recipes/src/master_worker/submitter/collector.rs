@@ -7,7 +7,7 @@ use menagerie_core::client::{self, Client, OneshotWatch};
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
-use super::receipt::UsedSubmitReceipts;
+use super::receipt::ObsoleteReceiptZnodes;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
     AdaptiveMultiSender, MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader,
@@ -45,7 +45,7 @@ pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::Unbounded
 pub(super) async fn delete_tasks(
     client: &Client,
     paths: &MasterWorkerPaths,
-    receipts: &UsedSubmitReceipts,
+    receipts: &ObsoleteReceiptZnodes,
     mut requests: mpsc::UnboundedReceiver<TaskDeleteRequest>,
 ) {
     let (mut writer, mut received) = (AdaptiveMultiSender::new(), Vec::new());
@@ -74,7 +74,7 @@ type FinishedTaskDeleteQueue = VecDeque<([MasterWorkerMultiOp; 2], TaskDeleteReq
 async fn delete_batch(
     client: &Client,
     paths: &MasterWorkerPaths,
-    receipts: &UsedSubmitReceipts,
+    receipts: &ObsoleteReceiptZnodes,
     writer: &mut AdaptiveMultiSender,
     queue: &mut FinishedTaskDeleteQueue,
 ) -> Result<(), client::Error> {

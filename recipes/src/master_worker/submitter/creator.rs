@@ -10,7 +10,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::receipt::{self, LostMultiOutcome, UsedSubmitReceipts};
+use super::receipt::{self, LostMultiOutcome, ObsoleteReceiptZnodes};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{pause_after, until_answered};
@@ -49,7 +49,7 @@ pub(super) struct TaskCreateRequest {
 pub(super) struct TaskCreator<'a> {
     client: &'a Client,
     paths: &'a MasterWorkerPaths,
-    receipts: &'a UsedSubmitReceipts,
+    receipts: &'a ObsoleteReceiptZnodes,
     queue: VecDeque<TaskCreateRequest>,
     writer: AdaptiveMultiSender,
     counter: Option<SequenceLowerBound>,
@@ -69,7 +69,7 @@ struct SequenceLowerBound {
 }
 
 impl<'a> TaskCreator<'a> {
-    pub(super) fn new(client: &'a Client, paths: &'a MasterWorkerPaths, receipts: &'a UsedSubmitReceipts) -> Self {
+    pub(super) fn new(client: &'a Client, paths: &'a MasterWorkerPaths, receipts: &'a ObsoleteReceiptZnodes) -> Self {
         let (queue, writer) = (VecDeque::new(), AdaptiveMultiSender::new());
         TaskCreator {
             client,

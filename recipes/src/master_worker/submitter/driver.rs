@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::collector::{TaskDeleteRequest, TaskOutcomeReadRequest, delete_tasks, read_statuses};
 use super::creator::{TaskCreateRequest, TaskCreator};
-use super::receipt::UsedSubmitReceipts;
+use super::receipt::ObsoleteReceiptZnodes;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::master_worker::batch::optional;
@@ -66,7 +66,7 @@ impl TaskBatcherHandle {
         client.spawn(async move { is_alive.closed().await });
         // On the session's own thread, a request needs no more thread switches than a direct call.
         driver.client.spawn_on_session_thread(async move {
-            let receipts = UsedSubmitReceipts::default();
+            let receipts = ObsoleteReceiptZnodes::default();
             let serve = futures_util::future::join3(
                 TaskCreator::new(&client, &paths, &receipts).run(create_requests),
                 read_statuses(&client, read_requests),

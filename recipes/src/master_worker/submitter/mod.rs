@@ -27,7 +27,7 @@ pub use self::submit::{SubmitAllTasksBuilder, SubmitTaskBuilder};
 use super::batch::optional;
 #[cfg(feature = "json")]
 use super::kind::{self, TaskKind};
-use super::record::{TaskHistory, TaskRecord};
+use super::record::{TaskAttemptHistory, TaskRecord};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::retry::until_answered;
@@ -213,7 +213,7 @@ impl TaskClient {
         // List before reading: if the listed ID child can still be deleted, the data belongs to the same dead letter.
         let (znodes, _) = dead_letter_znodes(&driver.client, &path).await?.ok_or_else(not_found)?;
         let (data, _) = optional(until_answered(|| driver.client.get_data(&path)).await)?.ok_or_else(not_found)?;
-        let record = TaskRecord { history: TaskHistory::default(), ..TaskRecord::decode(&data) };
+        let record = TaskRecord { history: TaskAttemptHistory::default(), ..TaskRecord::decode(&data) };
         if let Some(expected) = kind {
             dead_letter::check_kind(task, &record.kind, expected)?;
         }

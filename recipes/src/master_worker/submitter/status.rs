@@ -16,7 +16,7 @@ use crate::common::error::Error;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::master_worker::batch::{ZnodeBatchReader, optional};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths};
-use crate::master_worker::record::{TaskHistory, TaskOutcomeRecord, TaskRecord, WorkerRecord, decode_progress};
+use crate::master_worker::record::{TaskAttemptHistory, TaskOutcomeRecord, TaskRecord, WorkerRecord, decode_progress};
 use crate::master_worker::transition::is_finished;
 
 /// The status of a task. `Display` describes it in words, such as `assigned to worker1, attempt 2, 50 %`.
@@ -85,7 +85,7 @@ impl TaskStatus {
         !matches!(self, TaskStatus::Waiting { .. } | TaskStatus::Assigned { .. })
     }
 
-    fn unfinished(history: TaskHistory, placement: Option<TaskWorkerAndProgress>) -> Self {
+    fn unfinished(history: TaskAttemptHistory, placement: Option<TaskWorkerAndProgress>) -> Self {
         let attempts = history.attempts();
         match placement {
             Some((worker, progress)) => TaskStatus::Assigned { worker, attempt: attempts.saturating_add(1), progress },
@@ -212,7 +212,7 @@ struct TaskStatusWatcher {
     outcome: Arc<OnceLock<TaskOutcomeRecord>>,
     last: Option<TaskStatus>,
     /// The task's history and the `mzxid` at which it was read. This avoids reading the payload for every change.
-    history: Option<(Zxid, TaskHistory)>,
+    history: Option<(Zxid, TaskAttemptHistory)>,
     /// Watches on every znode that could change the last status.
     watches: Vec<OneshotWatch>,
 }

@@ -33,7 +33,7 @@ pub struct TaskContext(pub(super) Arc<TaskAttempt>);
 
 /// The state that all attempts share during one registration of the worker.
 #[derive(Debug)]
-pub(super) struct SharedAttemptContext {
+pub(super) struct WorkerRegistrationContext {
     /// A handle that is bound to the session that owns the registration.
     pub(super) client: Client,
     pub(super) paths: Arc<MasterWorkerPaths>,
@@ -47,7 +47,7 @@ pub(super) struct TaskAttempt {
     pub(super) assignment: TaskAssignment,
     /// The czxid of the assignment znode.
     czxid: Zxid,
-    registration: Arc<SharedAttemptContext>,
+    registration: Arc<WorkerRegistrationContext>,
     /// Set by the handler's start or by a hand-back, whichever comes first.
     is_claimed: AtomicBool,
     is_over: AtomicBool,
@@ -113,7 +113,11 @@ impl TaskContext {
 }
 
 impl TaskAttempt {
-    pub(super) fn new(assignment: TaskAssignment, czxid: Zxid, registration: Arc<SharedAttemptContext>) -> Arc<Self> {
+    pub(super) fn new(
+        assignment: TaskAssignment,
+        czxid: Zxid,
+        registration: Arc<WorkerRegistrationContext>,
+    ) -> Arc<Self> {
         let (is_claimed, is_over, progress) = (false.into(), false.into(), NO_PROGRESS.into());
         Arc::new(TaskAttempt { assignment, czxid, registration, is_claimed, is_over, progress })
     }

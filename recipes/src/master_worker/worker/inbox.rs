@@ -20,7 +20,7 @@ use tokio::time::{Instant, sleep_until};
 use tracing::{debug, warn};
 
 use super::Worker;
-use super::context::{SharedAttemptContext, TaskAttempt, TaskContext};
+use super::context::{TaskAttempt, TaskContext, WorkerRegistrationContext};
 use super::handler::{TaskHandlerResult, execute};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
@@ -42,7 +42,7 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 
 pub(super) struct AssignmentInbox<'a> {
     worker: &'a Worker,
-    registration: Arc<SharedAttemptContext>,
+    registration: Arc<WorkerRegistrationContext>,
     path: String,
     slots: &'a TaskHandlerLimiter,
     abandoned: watch::Receiver<usize>,
@@ -155,7 +155,7 @@ impl<'a> AssignmentInbox<'a> {
     /// Creates the loop for a worker that has registered with `record`.
     pub(super) fn new(
         worker: &'a Worker,
-        registration: SharedAttemptContext,
+        registration: WorkerRegistrationContext,
         record: &WorkerRecord,
         slots: &'a TaskHandlerLimiter,
     ) -> Self {
@@ -250,7 +250,7 @@ impl<'a> AssignmentInbox<'a> {
         if self.stale.is_empty() {
             return Ok(());
         }
-        let SharedAttemptContext { client, paths, .. } = &*self.registration;
+        let WorkerRegistrationContext { client, paths, .. } = &*self.registration;
         let name = &self.worker.name;
         let pairs: Vec<_> =
             self.stale.iter().flat_map(|task| [paths.assignment(name, task), paths.task(task)]).collect();

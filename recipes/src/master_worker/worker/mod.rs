@@ -16,8 +16,8 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::Zxid;
 use tracing::{info, warn};
 
-use self::context::SharedAttemptContext;
 pub use self::context::TaskContext;
+use self::context::WorkerRegistrationContext;
 use self::handler::{ErasedTaskHandler, TaskHandlerCodecs};
 use self::inbox::AssignmentInbox;
 use super::event::{MasterWorkerEventCallback, WorkerEvent};
@@ -256,7 +256,7 @@ impl Worker {
         let Some(mut held) = registered.transpose()? else { return Ok(()) };
         info!(worker = self.name, "worker registered");
         self.listener.emit(WorkerEvent::Registered);
-        let registration = SharedAttemptContext {
+        let registration = WorkerRegistrationContext {
             client: client.clone(),
             paths: Arc::clone(paths),
             czxid: Zxid(held.token().number()),

@@ -24,13 +24,13 @@ const MAX_SUBTREE_BYTES: usize = 256 << 20;
 
 /// Copies the subtree at `from` to `to`, and deletes the source if `is_move` is set.
 pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> Result<(), ShellExecutionError> {
-    let job = CopyJob { client, from, to, is_move };
+    let job = SubtreeCopyJob { client, from, to, is_move };
     job.check_paths().await?;
     let znodes = job.read().await?;
     job.write(&znodes).await
 }
 
-struct CopyJob<'a> {
+struct SubtreeCopyJob<'a> {
     client: &'a Client,
     from: &'a str,
     to: &'a str,
@@ -45,7 +45,7 @@ enum ZnodeCopyOp<'a> {
     Finish(&'a ZnodeContents),
 }
 
-impl CopyJob<'_> {
+impl SubtreeCopyJob<'_> {
     async fn check_paths(&self) -> Result<(), ShellExecutionError> {
         let Self { client, from, to, .. } = *self;
         let refusal = if path::ancestors(to).any(|ancestor| ancestor == from) {
@@ -228,7 +228,7 @@ mod tests {
 
     /// Moves `/a` to `/b`, and runs `change` after the subtree has been read. Returns the error message.
     async fn move_during(client: &Client, change: impl AsyncFnOnce()) -> String {
-        let job = CopyJob { client, from: "/a", to: "/b", is_move: true };
+        let job = SubtreeCopyJob { client, from: "/a", to: "/b", is_move: true };
         let znodes = job.read().await.ok().unwrap();
         change().await;
         match job.write(&znodes).await {

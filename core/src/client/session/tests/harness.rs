@@ -15,7 +15,7 @@ use crate::client::net::hosts::HostList;
 use crate::client::net::login::SaslExchange;
 use crate::client::session::request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand,
-    UnsentRequest, WatchId, WatchKind, WatchRequest,
+    UnsentRequest, WatchId, WatchKind, WatchRegistration,
 };
 use crate::client::{HostConnectFailure, SessionCredentials, SessionState};
 use crate::wire::jute::{Decode, Encode, JuteReader};
@@ -347,7 +347,7 @@ impl SessionHarness {
         let id = WatchId { path: path.into(), kind, serial: self.serial };
         let watched = TestWatch::default();
         let mut request = UnsentRequest::new(OpCode::GetData, false, None, &EmptyRecord);
-        request.watch = Some(WatchRequest { id: id.clone(), watcher: watched.clone() });
+        request.watch = Some(WatchRegistration { id: id.clone(), watcher: watched.clone() });
         (self.submit(request), watched, id)
     }
 

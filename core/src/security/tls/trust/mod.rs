@@ -11,7 +11,7 @@ use webpki::{
     OwnedCertRevocationList, RevocationOptionsBuilder, UnknownStatusPolicy, VerifiedPath, anchor_from_trusted_cert,
 };
 
-use super::certificate::{CertificateUsage, ParsedCertificate};
+use super::certificate::{ParsedCertificate, TlsExtendedKeyUsage};
 use super::provider::algorithms;
 
 #[cfg(test)]
@@ -62,7 +62,7 @@ impl TrustStore {
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: CertificateUsage,
+        usage: TlsExtendedKeyUsage,
         now: UnixTime,
     ) -> Result<(), CertificateError> {
         let certificate = ParsedCertificate::parse(leaf).ok_or(CertificateError::BadEncoding)?;
@@ -90,7 +90,7 @@ impl TrustStore {
         &self,
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
-        usage: CertificateUsage,
+        usage: TlsExtendedKeyUsage,
         now: UnixTime,
     ) -> Result<(), CertificateError> {
         let certificate = EndEntityCert::try_from(leaf).map_err(to_certificate_error)?;
@@ -102,8 +102,8 @@ impl TrustStore {
             .map(|options| options.with_status_policy(UnknownStatusPolicy::Allow).build())
             .ok();
         let usage = match usage {
-            CertificateUsage::Server => KeyUsage::server_auth(),
-            CertificateUsage::Client => KeyUsage::client_auth(),
+            TlsExtendedKeyUsage::Server => KeyUsage::server_auth(),
+            TlsExtendedKeyUsage::Client => KeyUsage::client_auth(),
         };
         let check_all_lists = |path: &VerifiedPath<'_>| self.check_all_lists(path);
         let chain = certificate.verify_for_usage(

@@ -42,7 +42,7 @@ fn trusting(certificates: &[&CertificateDer<'static>]) -> TrustStore {
 
 fn verify(trust: &TrustStore, leaf: &CertificateDer<'static>) -> Result<(), CertificateError> {
     let results =
-        [CertificateUsage::Server, CertificateUsage::Client].map(|usage| trust.verify(leaf, &[], usage, now()));
+        [TlsExtendedKeyUsage::Server, TlsExtendedKeyUsage::Client].map(|usage| trust.verify(leaf, &[], usage, now()));
     assert_eq!(results[0], results[1]);
     results[0].clone()
 }
@@ -108,7 +108,7 @@ fn chain_must_be_complete() {
     let leaf = signed(&intermediate, |_| {});
     let trust = trusting(&[root.der()]);
     assert_eq!(verify(&trust, &leaf), Err(CertificateError::UnknownIssuer));
-    assert_eq!(trust.verify(&leaf, &[intermediate.der().clone()], CertificateUsage::Client, now()), Ok(()));
+    assert_eq!(trust.verify(&leaf, &[intermediate.der().clone()], TlsExtendedKeyUsage::Client, now()), Ok(()));
     assert_eq!(verify(&trusting(&[intermediate.der()]), &leaf), Ok(()));
 }
 
@@ -117,11 +117,11 @@ fn key_usage_is_enforced() {
     let ca = authority("ours");
     let trust = trusting(&[ca.der()]);
     let server = signed(&ca, |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth]);
-    assert_eq!(trust.verify(&server, &[], CertificateUsage::Server, now()), Ok(()));
-    assert_eq!(trust.verify(&server, &[], CertificateUsage::Client, now()), Err(CertificateError::InvalidPurpose));
+    assert_eq!(trust.verify(&server, &[], TlsExtendedKeyUsage::Server, now()), Ok(()));
+    assert_eq!(trust.verify(&server, &[], TlsExtendedKeyUsage::Client, now()), Err(CertificateError::InvalidPurpose));
     // Key usage is also checked for a certificate that is in the trust store itself.
     assert_eq!(
-        trusting(&[&server]).verify(&server, &[], CertificateUsage::Client, now()),
+        trusting(&[&server]).verify(&server, &[], TlsExtendedKeyUsage::Client, now()),
         Err(CertificateError::InvalidPurpose)
     );
     let enciphers = signed(&ca, |params| params.key_usages = vec![KeyUsagePurpose::KeyEncipherment]);
@@ -159,11 +159,11 @@ fn v1_certificate_needs_a_trusted_issuer_and_cannot_act_as_a_ca() {
     }
     let trust = trusting(&[&file("authority.crt")]);
     assert_eq!(
-        trust.verify(&file("child.crt"), &[file("leaf.crt")], CertificateUsage::Client, now()),
+        trust.verify(&file("child.crt"), &[file("leaf.crt")], TlsExtendedKeyUsage::Client, now()),
         Err(UnknownIssuer)
     );
     let in_2198 = UnixTime::since_unix_epoch(Duration::from_hours(2_000_000));
-    assert_eq!(trust.verify(&file("leaf.crt"), &[], CertificateUsage::Client, in_2198), Err(Expired));
+    assert_eq!(trust.verify(&file("leaf.crt"), &[], TlsExtendedKeyUsage::Client, in_2198), Err(Expired));
     let revoking = TrustStore::new(vec![file("authority.crt")], &[file("revoked.crl")]).unwrap();
     assert_eq!(verify(&revoking, &file("leaf.crt")), Err(Revoked));
 }
@@ -189,7 +189,7 @@ fn rejection_of_an_unsupported_certificate_names_the_cause() {
     let mut extension = rcgen::CustomExtension::from_oid_content(&[1, 2, 3, 4], vec![0x05, 0x00]);
     extension.set_criticality(true);
     let leaf = signed(&root, |params| params.custom_extensions = vec![extension]);
-    let message = explain(trust.verify(&leaf, &[], CertificateUsage::Client, now()));
+    let message = explain(trust.verify(&leaf, &[], TlsExtendedKeyUsage::Client, now()));
     assert!(message.contains("critical extension"), "{message}");
 
     let mut params = params("servers");
@@ -197,7 +197,7 @@ fn rejection_of_an_unsupported_certificate_names_the_cause() {
     params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
     let issuer = TestCa::signed_by(params, KeyPair::generate().unwrap(), &root).unwrap();
     let leaf = signed(&issuer, |_| {});
-    let message = explain(trust.verify(&leaf, &[issuer.der().clone()], CertificateUsage::Client, now()));
+    let message = explain(trust.verify(&leaf, &[issuer.der().clone()], TlsExtendedKeyUsage::Client, now()));
     assert!(message.contains("key usage"), "{message}");
 }
 
@@ -246,7 +246,7 @@ fn revoked_ca_in_the_trust_store_is_not_trusted() {
     let trust = TrustStore::new(certificates, &[revocation_list(&root, 7)]).unwrap();
     let leaf = signed(&revoked, |_| {});
     assert_eq!(verify(&trust, &leaf), Err(CertificateError::UnknownIssuer));
-    let with_chain = trust.verify(&leaf, &[revoked.der().clone()], CertificateUsage::Client, now());
+    let with_chain = trust.verify(&leaf, &[revoked.der().clone()], TlsExtendedKeyUsage::Client, now());
     assert_eq!(with_chain, Err(CertificateError::Revoked));
     assert_eq!(verify(&trust, &signed(&valid, |_| {})), Ok(()));
     assert_eq!(verify(&trust, &signed(&root, |_| {})), Ok(()));

@@ -10,7 +10,7 @@ use super::server::server_stats;
 use crate::server::ServerContext;
 use crate::server::admin::replica_query;
 use crate::server::context::registry::ConnectionHandle;
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 use crate::server::monitor::four_letter::{self, watches};
 
 pub(super) fn stats(context: &ServerContext) -> Value {
@@ -65,9 +65,10 @@ pub(super) fn reset(context: &ServerContext) -> Value {
 /// Lists session expiry times and ephemeral znodes. A follower or observer lists expiry times only for its own local
 /// sessions, because the leader tracks the global ones.
 pub(super) fn dump(context: &ServerContext) -> AdminResult {
-    let global = block_on(replica_query::query(context, LoopEvent::GetSessionExpiries)).ok_or_else(AdminError::busy)?;
-    let local =
-        block_on(replica_query::query(context, LoopEvent::GetLocalSessionExpiries)).ok_or_else(AdminError::busy)?;
+    let global =
+        block_on(replica_query::query(context, EventLoopInput::GetSessionExpiries)).ok_or_else(AdminError::busy)?;
+    let local = block_on(replica_query::query(context, EventLoopInput::GetLocalSessionExpiries))
+        .ok_or_else(AdminError::busy)?;
     let mut expiries: BTreeMap<u64, Vec<i64>> = BTreeMap::new();
     for (due_ms, sessions) in global.into_iter().chain(local) {
         expiries.entry(due_ms).or_default().extend(sessions);

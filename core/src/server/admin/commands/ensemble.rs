@@ -5,7 +5,7 @@ use serde_json::{Value, json};
 
 use super::output::{AdminError, AdminResult, block_on};
 use crate::server::admin::replica_query;
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 use crate::server::{ServerContext, ZabRole};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{self, ConfiguredMember, PeerAddress};
@@ -27,7 +27,7 @@ pub(super) fn leader(context: &ServerContext) -> AdminResult {
 }
 
 pub(super) fn observers(context: &ServerContext) -> AdminResult {
-    let learner_stats = block_on(replica_query::query(context, LoopEvent::GetLearnerStats))
+    let learner_stats = block_on(replica_query::query(context, EventLoopInput::GetLearnerStats))
         .ok_or_else(AdminError::busy)?
         .unwrap_or_default();
     let observers = learner_stats.synced_observers.iter().map(|(id, sent)| json!({ "sid": id, "last_zxid": sent.0 }));

@@ -21,7 +21,7 @@ use super::transfers::{BackupRestoreTempDir, BackupTransferGuard, BackupTransfer
 use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 use crate::server::{EventLoopPauseGuard, ServerContext, ZabRole};
 use crate::storage::{self, Backup, BackupError, EpochFile, RestoreOptions};
 use crate::wire::{ErrorCode, Zxid};
@@ -198,7 +198,7 @@ fn halt(context: &ServerContext, peer: &HttpPeer, zxid: Zxid) {
     context.restored.store(true, Ordering::Release);
     let (release_tx, release_rx) = mpsc::channel();
     // Sending fails only if the event loop has already exited.
-    let _ = context.events.send(LoopEvent::Pause(release_rx));
-    let _ = context.events.send(LoopEvent::Stop);
+    let _ = context.events.send(EventLoopInput::Pause(release_rx));
+    let _ = context.events.send(EventLoopInput::Stop);
     peer.pause_guard.get_or_init(|| EventLoopPauseGuard { _release_tx: release_tx });
 }

@@ -11,7 +11,7 @@ use super::context::ConsoleRequest;
 use super::error::ConsoleError;
 use crate::replica::{ConnId, ReplicaRequest};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 use crate::server::telemetry::audit::{AuditRecord, AuditedRequest};
 use crate::wire::jute::Decode;
 use crate::wire::proto::{ConnectRequest, ReplyHeader};
@@ -80,7 +80,7 @@ impl<'a> InProcessConnection<'a> {
             password: None,
             read_only: None,
         };
-        match self.round_trip(LoopEvent::Connect { conn: self.conn, request }).await? {
+        match self.round_trip(EventLoopInput::Connect { conn: self.conn, request }).await? {
             ConnectionOutboxMessage::Connected(response) if response.timeout_ms > 0 => Some(response.session_id),
             _ => None,
         }
@@ -98,13 +98,13 @@ impl<'a> InProcessConnection<'a> {
             body,
         }];
         context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
-        match self.round_trip(LoopEvent::Requests { requests, sent_ms: context.clock.monotonic_ms() }).await? {
+        match self.round_trip(EventLoopInput::Requests { requests, sent_ms: context.clock.monotonic_ms() }).await? {
             ConnectionOutboxMessage::Reply { frames, .. } => Some(frames.slice(LENGTH_PREFIX_BYTES..)),
             _ => None,
         }
     }
 
-    async fn round_trip(&self, event: LoopEvent) -> Option<ConnectionOutboxMessage> {
+    async fn round_trip(&self, event: EventLoopInput) -> Option<ConnectionOutboxMessage> {
         self.console_request.context.events.send(event).ok()?;
         tokio::select! {
             biased;
@@ -118,6 +118,6 @@ impl Drop for InProcessConnection<'_> {
     fn drop(&mut self) {
         self.console_request.context.registry.remove(self.conn);
         // Sending fails only during shutdown, after the event loop has exited.
-        let _ = self.console_request.context.events.send(LoopEvent::Disconnected(self.conn));
+        let _ = self.console_request.context.events.send(EventLoopInput::Disconnected(self.conn));
     }
 }

@@ -4,7 +4,7 @@
 //! Each setting below has a value that turns its feature on. An `ssl.` key also stands for its `ssl.quorum.` variant.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
-use super::{ConfigDraft, ConfigError};
+use super::{ConfigError, ServerConfigDraft};
 
 /// Settings that the server acts on.
 const IMPLEMENTED: &str = "
@@ -102,6 +102,6 @@ fn settings(list: &str) -> impl Iterator<Item = String> {
 
 /// Applies one setting and returns its warnings.
 fn warnings(setting: &str) -> Result<Vec<String>, ConfigError> {
-    let draft = ConfigDraft::parse("zoo.cfg", setting.as_bytes(), "")?;
+    let draft = ServerConfigDraft::parse("zoo.cfg", setting.as_bytes(), "")?;
     Ok(draft.config.warnings.into_iter().map(|warning| warning.message).collect())
 }

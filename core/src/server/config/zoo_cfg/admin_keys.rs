@@ -1,6 +1,6 @@
 //! The `zoo.cfg` keys of the HTTP port, and the listen addresses derived from them.
 
-use super::ConfigDraft;
+use super::ServerConfigDraft;
 use super::values::{ConfigKeySetter, InvalidConfigValue, MAX_INT, RawConfigValue, is_secret, put, words};
 use crate::properties::PropertyEntry;
 use crate::server::config::ConfigError;
@@ -55,7 +55,7 @@ impl AdminConfigDraft {
     }
 }
 
-impl ConfigDraft {
+impl ServerConfigDraft {
     /// Derives the HTTP listen addresses. A port is opened only if configured, and the admin port defaults to loopback.
     pub(super) fn admin_addresses(&mut self) -> Result<(), ConfigError> {
         let AdminConfigDraft { enabled, host, port, provider, metrics_host, metrics_port, displayed_settings } =
@@ -116,8 +116,9 @@ mod tests {
             (&provider, ["", "0.0.0.0:7000"]),
             (&format!("{provider}\nadmin.serverAddress=0.0.0.0\nadmin.serverPort=7000"), ["0.0.0.0:7000", ""]),
         ] {
-            let admin =
-                ConfigDraft::parse("zoo.cfg", format!("dataDir=d\n{lines}").as_bytes(), "")?.finish(None, None)?.admin;
+            let admin = ServerConfigDraft::parse("zoo.cfg", format!("dataDir=d\n{lines}").as_bytes(), "")?
+                .finish(None, None)?
+                .admin;
             let found = [admin.address, admin.metrics_address]
                 .map(|address| address.map_or(String::new(), |it| it.to_string()));
             assert_eq!(found, expected, "{lines}");

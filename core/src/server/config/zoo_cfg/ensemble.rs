@@ -2,12 +2,12 @@
 
 use std::net::{IpAddr, SocketAddr};
 
-use super::{ConfigDraft, members};
+use super::{ServerConfigDraft, members};
 use crate::server::config::ConfigError;
 use crate::wire::ensemble::{EnsembleConfig, MAX_SERVER_ID};
 use crate::wire::is_wildcard_host;
 
-impl ConfigDraft {
+impl ServerConfigDraft {
     pub(super) fn take_ensemble(&self, dynamic: Option<EnsembleConfig>) -> Result<Option<EnsembleConfig>, ConfigError> {
         match (dynamic, self.members.first()) {
             (Some(_), Some(member)) => Err(self.contradiction(format!(

@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use super::ConfigDraft;
+use super::ServerConfigDraft;
 use super::admin_keys::ADMIN_KEYS;
 use super::quorum_auth_keys::QUORUM_AUTH_KEYS;
 use super::sasl_keys::SASL_KEYS;
@@ -28,7 +28,7 @@ use crate::wire::ensemble::MemberRole;
 /// # Errors
 /// The value is invalid. The error describes the allowed values.
 pub(super) fn apply(
-    draft: &mut ConfigDraft,
+    draft: &mut ServerConfigDraft,
     key: &str,
     value: RawConfigValue<'_>,
 ) -> Result<ConfigKeyOutcome, InvalidConfigValue> {

@@ -38,7 +38,7 @@ pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<EnsembleConfig, 
     build(&name, &properties, dynamic_file_version(file))
 }
 
-/// Builds an `EnsembleConfig` from the keys. `ConfigDraft::finish` validates it as a whole.
+/// Builds an `EnsembleConfig` from the keys. `ServerConfigDraft::finish` validates it as a whole.
 pub(super) fn build(file: &str, properties: &[PropertyEntry], version: i64) -> Result<EnsembleConfig, ConfigError> {
     let mut ensemble = EnsembleConfig { version, ..EnsembleConfig::default() };
     let mut seen: Vec<(String, i64, usize)> = Vec::new();

@@ -1,7 +1,7 @@
 //! Reads ZooKeeper's configuration file, `zoo.cfg`, into a [`ServerConfig`].
 //!
-//! [`crate::properties`] parses the syntax. Each key is then applied to a `ConfigDraft`, which is finally validated as
-//! a whole. Loading only reads files; it creates and starts nothing.
+//! [`crate::properties`] parses the syntax. Each key is then applied to a `ServerConfigDraft`, which is finally
+//! validated as a whole. Loading only reads files; it creates and starts nothing.
 
 #[cfg(test)]
 mod admin_guide_tests;
@@ -66,8 +66,8 @@ impl ServerConfig {
     /// Same as [`ServerConfig::from_args`].
     #[doc(hidden)]
     pub fn of_running_server(file: &Path, flags: &str) -> Result<Self, ConfigError> {
-        let draft = ConfigDraft::parse(&file.display().to_string(), &read(file)?, flags)?;
-        load_referenced_files(file, ConfigDraft { may_be_unlisted: true, ..draft })
+        let draft = ServerConfigDraft::parse(&file.display().to_string(), &read(file)?, flags)?;
+        load_referenced_files(file, ServerConfigDraft { may_be_unlisted: true, ..draft })
     }
 }
 
@@ -77,11 +77,11 @@ impl ServerConfig {
 /// # Errors
 /// A [`ConfigError`] if a file cannot be read or has invalid or conflicting settings.
 pub(super) fn load(file: &Path, flags: &str) -> Result<ServerConfig, ConfigError> {
-    load_referenced_files(file, ConfigDraft::parse(&file.display().to_string(), &read(file)?, flags)?)
+    load_referenced_files(file, ServerConfigDraft::parse(&file.display().to_string(), &read(file)?, flags)?)
 }
 
 /// Completes `draft`, which was parsed from `file`, with the dynamic configuration, the JAAS file and `myid`.
-fn load_referenced_files(file: &Path, mut draft: ConfigDraft) -> Result<ServerConfig, ConfigError> {
+fn load_referenced_files(file: &Path, mut draft: ServerConfigDraft) -> Result<ServerConfig, ConfigError> {
     let dynamic = match &draft.dynamic_config_file {
         Some(file) => Some(members::read_dynamic(file, &read(file)?)?),
         None => None,
@@ -132,7 +132,7 @@ fn from_positional(args: &[String]) -> Result<ServerConfig, ConfigError> {
 }
 
 /// A configuration being parsed. Values that must be validated together are kept separately until `finish`.
-struct ConfigDraft {
+struct ServerConfigDraft {
     /// The file name, for messages.
     file: String,
     config: ServerConfig,
@@ -163,7 +163,7 @@ struct ConfigDraft {
     may_be_unlisted: bool,
 }
 
-impl ConfigDraft {
+impl ServerConfigDraft {
     fn parse(file: &str, bytes: &[u8], flags: &str) -> Result<Self, ConfigError> {
         let blank = ServerConfig { client_address: None, data_dir: PathBuf::new(), ..ServerConfig::default() };
         let mut draft = Self {

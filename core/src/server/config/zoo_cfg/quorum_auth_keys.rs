@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::path::Path;
 
-use super::ConfigDraft;
+use super::ServerConfigDraft;
 use super::values::{ConfigKeySetter, InvalidConfigValue, RawConfigValue, put, words};
 use crate::security::sasl::JaasError;
 use crate::server::config::{ConfigError, QuorumAuthConfig, QuorumAuthMechanism};
@@ -43,7 +43,7 @@ pub(super) struct QuorumAuthDraft {
     service_principal: Option<String>,
 }
 
-impl ConfigDraft {
+impl ServerConfigDraft {
     /// Derives the settings for authentication between members. Each switch requires the previous one: `enableSasl`,
     /// then `learnerRequireSasl`, then `serverRequireSasl`.
     pub(super) fn build_quorum_auth(&self) -> Result<Option<QuorumAuthConfig>, ConfigError> {

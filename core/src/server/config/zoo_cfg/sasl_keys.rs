@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 use std::path::PathBuf;
 
-use super::ConfigDraft;
+use super::ServerConfigDraft;
 use super::values::{ConfigKeySetter, InvalidConfigValue, RawConfigValue, put, words};
 use crate::security::kerberos;
 use crate::security::sasl::{JaasConfig, JaasError, KerberosConfig, SaslUsers};
@@ -54,13 +54,13 @@ pub(super) struct SaslConfigDraft {
 }
 
 #[allow(clippy::unnecessary_wraps, reason = "every setter returns a `Result`")]
-fn super_user(draft: &mut ConfigDraft, value: RawConfigValue<'_>) -> Result<(), InvalidConfigValue> {
+fn super_user(draft: &mut ServerConfigDraft, value: RawConfigValue<'_>) -> Result<(), InvalidConfigValue> {
     draft.sasl.super_users.extend(value.optional_text());
     Ok(())
 }
 
 /// Handles an `authProvider.*` key. ZooKeeper's standard providers are built in; other Java classes cannot be loaded.
-fn provider(draft: &mut ConfigDraft, value: RawConfigValue<'_>) -> Result<(), InvalidConfigValue> {
+fn provider(draft: &mut ServerConfigDraft, value: RawConfigValue<'_>) -> Result<(), InvalidConfigValue> {
     match value.0.strip_prefix("org.apache.zookeeper.server.auth.") {
         Some("SASLAuthenticationProvider") => draft.config.auth.sasl = true,
         Some("EnsembleAuthenticationProvider") => draft.sasl.checks_ensemble = true,
@@ -78,7 +78,7 @@ fn provider(draft: &mut ConfigDraft, value: RawConfigValue<'_>) -> Result<(), In
     Ok(())
 }
 
-impl ConfigDraft {
+impl ServerConfigDraft {
     /// Derives the client SASL settings. `sessionRequireClientSASLAuth` is shorthand for enforcing only the `sasl`
     /// scheme.
     pub(super) fn configure_sasl(&mut self) -> Result<(), ConfigError> {

@@ -14,11 +14,11 @@ use crate::state::auth::DigestAlgorithm;
 use crate::storage::snapshot::Compression;
 
 fn read_text(text: &str) -> Result<ServerConfig, ConfigError> {
-    ConfigDraft::parse("zoo.cfg", text.as_bytes(), "")?.finish(None, None)
+    ServerConfigDraft::parse("zoo.cfg", text.as_bytes(), "")?.finish(None, None)
 }
 
 pub(crate) fn read_as(server_id: i64, text: &str) -> Result<ServerConfig, ConfigError> {
-    ConfigDraft::parse("zoo.cfg", text.as_bytes(), "")?.finish(None, Some(server_id))
+    ServerConfigDraft::parse("zoo.cfg", text.as_bytes(), "")?.finish(None, Some(server_id))
 }
 
 #[test]
@@ -65,9 +65,9 @@ fn reads_zookeeper_sample_config() {
     assert_eq!(config, expected);
 }
 
-type ExpectedConfigChange = fn(&mut ServerConfig);
+type ExpectedConfigEditFn = fn(&mut ServerConfig);
 
-fn assert_each_sets_only_its_field(table: &[(&str, ExpectedConfigChange)]) {
+fn assert_each_sets_only_its_field(table: &[(&str, ExpectedConfigEditFn)]) {
     let blank = read_text("dataDir=/d").unwrap();
     for (text, change) in table {
         let mut expected = blank.clone();
@@ -105,7 +105,7 @@ fn every_tls_key_sets_its_own_field() {
 /// Each row sets one supported key and expects only the corresponding field to change.
 #[test]
 fn every_key_sets_its_own_field() {
-    let table: &[(&str, ExpectedConfigChange)] = &[
+    let table: &[(&str, ExpectedConfigEditFn)] = &[
         ("dataLogDir=/logs", |c| c.data_log_dir = "/logs".into()),
         ("clientPort=2182", |c| c.client_address = Some(([0, 0, 0, 0], 2182).into())),
         ("clientPort=2182\nclientPortAddress=127.0.0.1", |c| c.client_address = Some(([127, 0, 0, 1], 2182).into())),
@@ -619,7 +619,7 @@ fn positional_arguments_match_zookeeper() {
 proptest! {
     #[test]
     fn never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
-        let _ = ConfigDraft::parse("zoo.cfg", &bytes, "").and_then(|draft| draft.finish(None, None));
+        let _ = ServerConfigDraft::parse("zoo.cfg", &bytes, "").and_then(|draft| draft.finish(None, None));
     }
 
     /// Known keys with arbitrary values are either accepted or rejected, without a panic.

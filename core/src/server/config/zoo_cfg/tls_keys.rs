@@ -1,6 +1,6 @@
 //! The `zoo.cfg` keys for TLS: the ports that use it, and the `ssl.*` certificate settings.
 
-use super::ConfigDraft;
+use super::ServerConfigDraft;
 use super::values::{ConfigKeyOutcome, ConfigKeySetter, InvalidConfigValue, RawConfigValue, optional_limit, put};
 use crate::security::tls::{TlsConfig, java};
 use crate::server::config::CertificateIdField;
@@ -26,7 +26,7 @@ const CERTIFICATE_IDS: [(&str, CertificateIdField); 2] =
 
 /// Applies an `ssl.*` key to the draft. Returns `None` if `key` is not a known `ssl.*` key.
 pub(super) fn apply(
-    draft: &mut ConfigDraft,
+    draft: &mut ServerConfigDraft,
     key: &str,
     value: RawConfigValue<'_>,
 ) -> Result<Option<ConfigKeyOutcome>, InvalidConfigValue> {
@@ -43,7 +43,7 @@ pub(super) fn is_supported(key: &str) -> bool {
     key.starts_with("ssl.")
 }
 
-fn config_of<'a, 'b>(draft: &'a mut ConfigDraft, key: &'b str) -> Option<(&'a mut TlsConfig, &'b str)> {
+fn config_of<'a, 'b>(draft: &'a mut ServerConfigDraft, key: &'b str) -> Option<(&'a mut TlsConfig, &'b str)> {
     let name = key.strip_prefix("ssl.")?;
     match name.strip_prefix("quorum.") {
         Some(name) => Some((&mut draft.config.tls.members, name)),

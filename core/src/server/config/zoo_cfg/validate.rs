@@ -2,7 +2,7 @@
 
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
-use super::ConfigDraft;
+use super::ServerConfigDraft;
 use super::values::InvalidConfigValue;
 use crate::server::config::{ConfigError, ConfigWarning, ServerConfig, bind};
 use crate::wire::HostPort;
@@ -17,7 +17,7 @@ const MIN_SNAP_COUNT: u32 = 2;
 /// A `preAllocSize` of 1 GiB or more was most likely meant in bytes instead of KiB.
 const SUSPICIOUS_PRE_ALLOC_KB: u32 = 1 << 20;
 
-impl ConfigDraft {
+impl ServerConfigDraft {
     /// Validates the draft and returns the configuration. `dynamic` is the content of `dynamicConfigFile`, and
     /// `server_id` the content of `myid`.
     pub(super) fn finish(

@@ -4,7 +4,7 @@
 use std::fmt::Display;
 use std::str::FromStr;
 
-use super::ConfigDraft;
+use super::ServerConfigDraft;
 use crate::server::config::ConfigError;
 
 /// The largest value of a Java `int`, the type in which ZooKeeper reads most numeric settings.
@@ -166,7 +166,7 @@ pub(super) enum ConfigKeyOutcome {
 }
 
 /// Parses a value and stores it in the draft.
-pub(super) type ConfigKeySetter = fn(&mut ConfigDraft, RawConfigValue<'_>) -> Result<(), InvalidConfigValue>;
+pub(super) type ConfigKeySetter = fn(&mut ServerConfigDraft, RawConfigValue<'_>) -> Result<(), InvalidConfigValue>;
 
 pub(super) fn put<T>(field: &mut T, value: Result<T, InvalidConfigValue>) -> Result<(), InvalidConfigValue> {
     *field = value?;

@@ -82,14 +82,14 @@ impl RateLimitTable {
 
 /// The limits that apply to one connection.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionRequestLimits {
+pub(crate) struct ConnectionRateLimiters {
     generation: u64,
     schedules: Vec<Arc<IdentityRateLimiter>>,
     /// The time of the slot that is reserved for the next request, in nanoseconds.
     reserved_ns: Option<u64>,
 }
 
-impl ConnectionRequestLimits {
+impl ConnectionRateLimiters {
     /// Reloads `table` from the tree if that is due, and selects this connection's limits again if they have changed.
     /// The caller must not hold the tree's lock.
     pub(crate) fn refresh(&mut self, table: &RateLimitTable, shared: &SharedReplicaState, now_ms: u64, ids: &[Id]) {
@@ -144,7 +144,7 @@ impl ConnectionRequestLimits {
     }
 }
 
-impl Drop for ConnectionRequestLimits {
+impl Drop for ConnectionRateLimiters {
     fn drop(&mut self) {
         self.release_slot();
     }
@@ -185,8 +185,8 @@ mod tests {
         table
     }
 
-    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ConnectionRequestLimits {
-        let mut limits = ConnectionRequestLimits::default();
+    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ConnectionRateLimiters {
+        let mut limits = ConnectionRateLimiters::default();
         limits.select(table, &ids.iter().map(|(scheme, id)| Id::new(*scheme, *id)).collect::<Vec<_>>());
         limits
     }

@@ -14,7 +14,7 @@ use crate::replica::{ConnId, ReplicaRequest};
 use crate::server::config::directories::disk;
 use crate::server::context::ServerContext;
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
-use crate::server::mailbox::{LogRollRequest, LoopEvent};
+use crate::server::mailbox::{EventLoopInput, LogRollRequest};
 use crate::storage;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{OperatorAction, ReplyHeader};
@@ -149,7 +149,7 @@ async fn take_snapshot(context: &Arc<ServerContext>) -> Result<String, OperatorA
     let wanted = context.shared.tree().last_zxid();
     let (done, started) = mpsc::channel();
     // A failed send means that the server is stopping. It drops `done`, which ends the wait below.
-    let _ = context.events.send(LoopEvent::Checkpoint(LogRollRequest { snapshot: true, done }));
+    let _ = context.events.send(EventLoopInput::Checkpoint(LogRollRequest { snapshot: true, done }));
     wait_until(move || started.try_recv() != Err(mpsc::TryRecvError::Empty)).await;
     wait_until(|| !context.snapshotter.is_busy()).await;
     let directory = context.snapshot_dir.clone();
@@ -224,7 +224,7 @@ async fn submit(
     let requests = vec![ReplicaRequest { conn, session: 0, ids, xid: 0, op, body }];
     context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
     // Sending fails only if the server is stopping, which cancels the action.
-    let _ = context.events.send(LoopEvent::Requests { requests, sent_ms: context.clock.monotonic_ms() });
+    let _ = context.events.send(EventLoopInput::Requests { requests, sent_ms: context.clock.monotonic_ms() });
     let reply = tokio::select! {
         biased;
         reply = timeout(STEP_TIMEOUT, handle.recv()) => reply.ok(),

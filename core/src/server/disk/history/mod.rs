@@ -7,7 +7,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
 use crate::server::config::directories::disk;
-use crate::server::mailbox::{LoopEvent, LoopEventSender};
+use crate::server::mailbox::{EventLoopInput, EventLoopInputSender};
 use crate::storage::{self, LogRangeIterator};
 use crate::wire::Zxid;
 use crate::zab::{LinkId, LogEntry, ZabInput};
@@ -39,13 +39,13 @@ pub(crate) struct LogRangeRequest {
 /// The log reader threads, one per learner link.
 pub(crate) struct LearnerLogReaders {
     location: TxnLogReadSettings,
-    events: LoopEventSender,
+    events: EventLoopInputSender,
     running: BTreeMap<LinkId, Sender<LogRangeRequest>>,
     idle_timeout: Duration,
 }
 
 impl LearnerLogReaders {
-    pub(crate) fn new(location: TxnLogReadSettings, events: LoopEventSender) -> Self {
+    pub(crate) fn new(location: TxnLogReadSettings, events: EventLoopInputSender) -> Self {
         LearnerLogReaders { location, events, running: BTreeMap::new(), idle_timeout: IDLE_TIMEOUT }
     }
 
@@ -63,7 +63,7 @@ impl LearnerLogReaders {
             Ok(_) if sender.send(request).is_ok() => {
                 self.running.insert(link, sender);
             }
-            _ => drop(self.events.send(LoopEvent::Peer(ZabInput::NoHistory { link }.into()))),
+            _ => drop(self.events.send(EventLoopInput::Peer(ZabInput::NoHistory { link }.into()))),
         }
     }
 
@@ -77,7 +77,7 @@ impl LearnerLogReaders {
 struct LogHistoryReader {
     link: LinkId,
     location: TxnLogReadSettings,
-    events: LoopEventSender,
+    events: EventLoopInputSender,
     requests: Receiver<LogRangeRequest>,
     idle_timeout: Duration,
     /// The open log range and the zxid at which it ends.
@@ -119,7 +119,7 @@ impl LogHistoryReader {
                 }
             };
             // Keep the thread alive even after a failure. Exiting here could lose a request that is already queued.
-            if self.events.send(LoopEvent::Peer(input.into())).is_err() {
+            if self.events.send(EventLoopInput::Peer(input.into())).is_err() {
                 return;
             }
         }

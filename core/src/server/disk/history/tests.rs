@@ -15,7 +15,7 @@ const RECV_TIMEOUT: Duration = Duration::from_mins(1);
 
 struct LogHistoryFixture {
     readers: LearnerLogReaders,
-    events: Receiver<LoopEvent>,
+    events: Receiver<EventLoopInput>,
     _directory: TempDir,
 }
 
@@ -59,7 +59,7 @@ impl LogHistoryFixture {
     /// Waits for the reader's next event. Returns the entries, or `None` for `NoHistory`.
     fn next_chunk(&self) -> Option<Vec<LogEntry>> {
         match self.events.recv_timeout(RECV_TIMEOUT).unwrap() {
-            LoopEvent::Peer(arrival) => match arrival.inputs.as_slice() {
+            EventLoopInput::Peer(arrival) => match arrival.inputs.as_slice() {
                 [ZabInput::History { link: LINK, entries }] => Some(entries.clone()),
                 [ZabInput::NoHistory { link: LINK }] => None,
                 other => panic!("{other:?}"),

@@ -9,7 +9,8 @@ use super::scheduler::{RequestScheduler, RequestSchedulingContext};
 use super::{LENGTH_BYTES, buffers};
 use crate::replica::fairness::InFlightWriteWindow;
 use crate::replica::pipeline::{
-    REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, UnansweredIncomingRequest, WriteAdmission,
+    REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, UnansweredIncomingRequest,
+    WriteThrottleDecision,
 };
 use crate::replica::read::ReadRequestCaller;
 use crate::replica::{ConnId, RequestRoute, route};
@@ -36,7 +37,7 @@ const REQUEST_PREFIX_BYTES: usize = LENGTH_BYTES + REQUEST_HEADER_BYTES;
 
 /// The server's state for one pending request.
 #[derive(Debug)]
-pub(super) struct PendingRequestState {
+pub(super) struct PendingRequestContext {
     /// Monotonic time at which the request was taken from the input, in milliseconds.
     received_ms: u64,
     /// The request's record, if activity tracking is enabled. Its path is read only if the request is sampled or slow.
@@ -170,7 +171,7 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn count_reply(&mut self, request: &UnansweredIncomingRequest<PendingRequestState>, frame: &[u8]) {
+    fn count_reply(&mut self, request: &UnansweredIncomingRequest<PendingRequestContext>, frame: &[u8]) {
         let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
         self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
         let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
@@ -195,7 +196,7 @@ impl ConnectionPipelineHost {
     }
 
     /// Audits a forwarded write whose reply will never arrive. The write may still have been committed.
-    pub(super) fn audit_unanswered(&self, tag: &PendingRequestState) {
+    pub(super) fn audit_unanswered(&self, tag: &PendingRequestContext) {
         let Some(write) = &tag.audit else { return };
         for record in write.request.unanswered(|operation, result| self.audit_record(&write.ids, operation, result)) {
             self.context.audit.log(|| record);
@@ -223,7 +224,7 @@ impl ConnectionPipelineHost {
 }
 
 impl RequestPipelineHost for ConnectionPipelineHost {
-    type Tag = PendingRequestState;
+    type Tag = PendingRequestContext;
 
     fn caller(&self) -> ReadRequestCaller<'_> {
         ReadRequestCaller { conn: self.conn, session: self.session, ids: &self.ids, auth: &self.context.auth }
@@ -253,7 +254,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         self.first_message.is_none() && self.handle.is_idle() && !self.handle.has_gap.load(Ordering::Relaxed)
     }
 
-    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> PendingRequestState {
+    fn tag(&mut self, write: Option<OpCode>, body: &mut Bytes) -> PendingRequestContext {
         let audit = write
             .filter(|_| self.context.audit.is_enabled())
             .and_then(|op| AuditedRequest::parse(op, body))
@@ -265,7 +266,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
             *body = arena.pack(body.len(), |out| out.extend_from_slice(body));
         }
         let large_request = self.large_request.take();
-        PendingRequestState {
+        PendingRequestContext {
             received_ms: self.now_ms,
             body: if self.context.metrics.activity.is_enabled() { body.clone() } else { Bytes::new() },
             audit,
@@ -277,19 +278,19 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         }
     }
 
-    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut PendingRequestState) -> WriteAdmission {
+    fn admit(&mut self, op: OpCode, bytes: usize, tag: &mut PendingRequestContext) -> WriteThrottleDecision {
         let (cost, was_waiting) =
             (InFlightWriteWindow::estimate(op, bytes).max(tag.min_cost), self.permits.is_waiting());
         // The scheduler is asked only until it agrees, so that a write never waits for it while holding a permit.
         let (scheduler, client) = self.scheduler_and_client();
         if !tag.is_scheduled && !scheduler.schedule_write(&client, cost, tag.received_ms) {
-            return WriteAdmission::Wait;
+            return WriteThrottleDecision::Wait;
         }
         tag.is_scheduled = true;
         let metrics = &self.context.metrics;
         let Some(permit) = self.permits.try_acquire(bytes) else {
             metrics.throttle_waits.add(u64::from(!was_waiting));
-            return WriteAdmission::Wait;
+            return WriteThrottleDecision::Wait;
         };
         let waited_ms = self.now_ms.saturating_sub(tag.received_ms);
         let timeout_ms = self.handle.timeout_ms.load(Ordering::Relaxed);
@@ -305,16 +306,16 @@ impl RequestPipelineHost for ConnectionPipelineHost {
                     waited_ms,
                     "request was throttled for longer than the session timeout; closing connection"
                 );
-                return WriteAdmission::Close;
+                return WriteThrottleDecision::Close;
             }
             QueuedWriteDecision::Refuse => {
                 metrics.throttled_ops.add(1);
-                return WriteAdmission::Throttle;
+                return WriteThrottleDecision::Throttle;
             }
         }
         (tag.permit, tag.cost) = (permit, cost);
         self.scheduler.window.add(cost, self.now_ms);
-        WriteAdmission::Dispatch
+        WriteThrottleDecision::Dispatch
     }
 
     fn admit_read(&mut self, estimated_cost: usize) -> bool {
@@ -355,7 +356,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         self.count_packet();
     }
 
-    fn on_reply(&mut self, request: UnansweredIncomingRequest<PendingRequestState>, frame: &[u8]) {
+    fn on_reply(&mut self, request: UnansweredIncomingRequest<PendingRequestContext>, frame: &[u8]) {
         self.count_reply(&request, frame);
         if let Some(write) = &request.tag.audit {
             let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());
@@ -382,7 +383,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         body: &[u8],
         zxid: Zxid,
         frames: &[u8],
-        tag: Option<&PendingRequestState>,
+        tag: Option<&PendingRequestContext>,
     ) {
         let (mut packets, mut reply_bytes) = (0, 0);
         for frame in frame::split(frames) {
@@ -404,7 +405,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         });
     }
 
-    fn on_refused(&mut self, tag: &PendingRequestState, code: ErrorCode) {
+    fn on_refused(&mut self, tag: &PendingRequestContext, code: ErrorCode) {
         if let Some(write) = &tag.audit {
             let record = |operation, result| self.audit_record(&write.ids, operation, result);
             self.context.audit.log(|| write.request.refused(code, record));

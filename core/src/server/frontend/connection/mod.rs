@@ -24,11 +24,11 @@ use crate::server::ServerContext;
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::MemoryReservation;
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
 use gate::RequestRateLimitGate;
-use host::{ConnectionPipelineHost, PendingRequestState};
+use host::{ConnectionPipelineHost, PendingRequestContext};
 use login::SaslLoginState;
 pub(super) use resume::{ResumeIdentityDecision, catch_up_for_resume, check_resume};
 use socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES};
@@ -40,7 +40,7 @@ pub(super) const MAX_UNAUTHENTICATED_FRAME_BYTES: usize = 64 << 10;
 
 /// A client connection with an established session.
 pub(super) struct ClientConnection {
-    pipeline: RequestPipeline<PendingRequestState>,
+    pipeline: RequestPipeline<PendingRequestContext>,
     host: ConnectionPipelineHost,
     login: SaslLoginState,
     gate: RequestRateLimitGate,
@@ -72,7 +72,7 @@ impl ParkedConnection {
 
 /// The side that closed a connection.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum ClosedBy {
+pub(super) enum ConnectionCloseInitiator {
     /// The client disconnected without closing its session, or the network failed.
     Client,
     /// This server closed the connection, for example because the session ended.
@@ -106,7 +106,7 @@ impl ClientConnection {
         mut self: Box<Self>,
         stream: &mut AcceptedClientSocket,
         on_disconnect: impl Fn(),
-    ) -> ClosedBy {
+    ) -> ConnectionCloseInitiator {
         loop {
             if self.is_idle() {
                 let parked = self.park();
@@ -136,7 +136,11 @@ impl ClientConnection {
     }
 
     /// Runs iterations until the connection closes. Returns `None` if it becomes idle first.
-    async fn serve(&mut self, stream: &mut AcceptedClientSocket, on_disconnect: &impl Fn()) -> Option<ClosedBy> {
+    async fn serve(
+        &mut self,
+        stream: &mut AcceptedClientSocket,
+        on_disconnect: &impl Fn(),
+    ) -> Option<ConnectionCloseInitiator> {
         let handle = Arc::clone(&self.host.handle);
         // After a disconnect, only a limited amount of further input is read. A long backlog would otherwise keep the
         // connection counted against the connection limits.
@@ -152,11 +156,11 @@ impl ClientConnection {
             if !is_disconnected {
                 match self.write_output(stream).await {
                     Ok(()) => {}
-                    Err(ClosedBy::Client) => {
+                    Err(ConnectionCloseInitiator::Client) => {
                         is_disconnected = true;
                         on_disconnect();
                     }
-                    Err(ClosedBy::Server) => return Some(ClosedBy::Server),
+                    Err(ConnectionCloseInitiator::Server) => return Some(ConnectionCloseInitiator::Server),
                 }
             }
             if is_disconnected {
@@ -164,7 +168,7 @@ impl ClientConnection {
                 handle.writing.store(false, Ordering::Relaxed);
             }
             if self.pipeline.is_closing() {
-                return Some(ClosedBy::Server);
+                return Some(ConnectionCloseInitiator::Server);
             }
             if must_yield {
                 // Other tasks may be waiting for the tree lock or for this thread.
@@ -173,7 +177,7 @@ impl ClientConnection {
                 continue;
             }
             if (self.is_eof || (is_disconnected && self.gate.is_holding())) && self.pipeline.pending_count() == 0 {
-                return Some(ClosedBy::Client);
+                return Some(ConnectionCloseInitiator::Client);
             }
             let paused = self.is_paused();
             handle.reading.store(!paused, Ordering::Relaxed);
@@ -186,7 +190,7 @@ impl ClientConnection {
                 () = handle.closed() => {
                     self.finish_action().await;
                     self.flush_before_close(stream);
-                    return Some(ClosedBy::Server);
+                    return Some(ConnectionCloseInitiator::Server);
                 }
                 received = handle.recv() => message = Some(received),
                 () = self.host.permits.ready(), if self.host.permits.is_waiting() => {}
@@ -303,7 +307,7 @@ impl ClientConnection {
             }
         }
         // Release the `largeRequestMaxBytes` reservation. A request that is still pending has already moved it into its
-        // `PendingRequestState`.
+        // `PendingRequestContext`.
         self.host.large_request = None;
     }
 
@@ -343,7 +347,7 @@ impl ClientConnection {
         let context = &self.host.context;
         context.metrics.replica_requests.add(requests.len() as u64);
         context.metrics.replica_queue.fetch_add(requests.len(), Ordering::Relaxed);
-        if context.events.send(LoopEvent::Requests { requests, sent_ms: self.host.now_ms }).is_err() {
+        if context.events.send(EventLoopInput::Requests { requests, sent_ms: self.host.now_ms }).is_err() {
             self.pipeline.close();
         }
     }

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bytes::{Buf, Bytes};
 
-use super::{ClientConnection, ClosedBy, MAX_UNAUTHENTICATED_FRAME_BYTES};
+use super::{ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
 use crate::replica::session_identity::HashedSessionIdentity;
 use crate::replica::{ReplicaRequest, accept_response};
@@ -17,7 +17,7 @@ use crate::security::tls::ClientAuth;
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionOutboxMessage;
 use crate::server::context::socket::AcceptedClientSocket;
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 use crate::wire::jute::Decode;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, RequestHeader};
 use crate::wire::{ErrorCode, Id, OpCode, frame};
@@ -50,7 +50,7 @@ enum SessionIdentityVerdict {
 pub(in crate::server::frontend) async fn catch_up_for_resume(
     context: &ServerContext,
     request: &ConnectRequest,
-) -> Result<(), ClosedBy> {
+) -> Result<(), ConnectionCloseInitiator> {
     if !may_lack_record(context, request) {
         return Ok(());
     }
@@ -58,11 +58,11 @@ pub(in crate::server::frontend) async fn catch_up_for_resume(
     // The probe asks the leader whether this member has caught up. Times are in whole milliseconds, so wait for the
     // next one: only then is the probe known to follow the request.
     tokio::time::sleep(MIN_POLL_INTERVAL).await;
-    context.events.send(LoopEvent::Probe).map_err(|_| ClosedBy::Server)?;
+    context.events.send(EventLoopInput::Probe).map_err(|_| ConnectionCloseInitiator::Server)?;
     let mut interval = MIN_POLL_INTERVAL;
     while !context.shared.has_caught_up_to(asked_ms) {
         if matches!(context.mode(), None | Some("read-only")) {
-            return Err(ClosedBy::Server);
+            return Err(ConnectionCloseInitiator::Server);
         }
         tokio::time::sleep(interval).await;
         interval = (interval * 2).min(MAX_POLL_INTERVAL);
@@ -184,11 +184,11 @@ impl ClientConnection {
         &mut self,
         stream: &mut AcceptedClientSocket,
         deferred: Option<ConnectRequest>,
-    ) -> Result<(), ClosedBy> {
+    ) -> Result<(), ConnectionCloseInitiator> {
         if let Some(request) = deferred {
             let timeout = Duration::from_millis(self.host.context.config.sessionless_cnxn_timeout_ms.into());
             let proved = tokio::time::timeout(timeout, Box::pin(self.await_identity(stream))).await;
-            proved.unwrap_or(Err(ClosedBy::Server))?;
+            proved.unwrap_or(Err(ConnectionCloseInitiator::Server))?;
             // The reply to the last login is still unsent, so a client that waits for it has its session by then.
             self.resume(request).await?;
             self.host.end_iteration();
@@ -210,12 +210,13 @@ impl ClientConnection {
         let request = ReplicaRequest { conn, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
         context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
         // The send fails only if the server is stopping.
-        let _ =
-            context.events.send(LoopEvent::Requests { requests: vec![request], sent_ms: context.clock.monotonic_ms() });
+        let _ = context
+            .events
+            .send(EventLoopInput::Requests { requests: vec![request], sent_ms: context.clock.monotonic_ms() });
     }
 
     /// Serves only authentication requests, until the client has the session's identity.
-    async fn await_identity(&mut self, stream: &mut AcceptedClientSocket) -> Result<(), ClosedBy> {
+    async fn await_identity(&mut self, stream: &mut AcceptedClientSocket) -> Result<(), ConnectionCloseInitiator> {
         loop {
             while self.login.is_waiting() {
                 self.finish_login_step().await;
@@ -224,17 +225,17 @@ impl ClientConnection {
                 SessionIdentityVerdict::Proved if !self.pipeline.is_closing() => return Ok(()),
                 SessionIdentityVerdict::Different => {
                     self.log_refused_resume();
-                    return Err(ClosedBy::Server);
+                    return Err(ConnectionCloseInitiator::Server);
                 }
                 _ => {}
             }
             if self.pipeline.is_closing() {
                 self.write_output(stream).await?;
-                return Err(ClosedBy::Server);
+                return Err(ConnectionCloseInitiator::Server);
             }
             let max_bytes = self.host.context.config.jute_maxbuffer.min(MAX_UNAUTHENTICATED_FRAME_BYTES);
             let taken = frame::take(&mut self.host.input, max_bytes);
-            if let Some(frame) = taken.map_err(|_| ClosedBy::Server)? {
+            if let Some(frame) = taken.map_err(|_| ConnectionCloseInitiator::Server)? {
                 self.handle_login_request(frame);
                 continue;
             }
@@ -245,10 +246,10 @@ impl ClientConnection {
             }
             let ready = tokio::select! {
                 ready = stream.readable() => ready,
-                () = self.host.handle.closed() => return Err(ClosedBy::Server),
+                () = self.host.handle.closed() => return Err(ConnectionCloseInitiator::Server),
             };
             if ready.is_err() || !self.read_input(stream) {
-                return Err(ClosedBy::Client);
+                return Err(ConnectionCloseInitiator::Client);
             }
         }
     }
@@ -281,17 +282,22 @@ impl ClientConnection {
     /// and the client learns of the expiry on its next attempt. It also closes if the session's password has changed
     /// since the provisional response, as when a ZooKeeper server joins, because only a new connection can deliver the
     /// new one.
-    async fn resume(&mut self, request: ConnectRequest) -> Result<(), ClosedBy> {
+    async fn resume(&mut self, request: ConnectRequest) -> Result<(), ConnectionCloseInitiator> {
         let (context, handle) = (&self.host.context, &self.host.handle);
         let issued = request.password.clone();
-        context.events.send(LoopEvent::Connect { conn: self.host.conn, request }).map_err(|_| ClosedBy::Server)?;
+        context
+            .events
+            .send(EventLoopInput::Connect { conn: self.host.conn, request })
+            .map_err(|_| ConnectionCloseInitiator::Server)?;
         let message = tokio::select! {
             message = handle.recv() => message,
-            () = handle.closed() => return Err(ClosedBy::Server),
+            () = handle.closed() => return Err(ConnectionCloseInitiator::Server),
         };
-        let ConnectionOutboxMessage::Connected(response) = message else { return Err(ClosedBy::Server) };
+        let ConnectionOutboxMessage::Connected(response) = message else {
+            return Err(ConnectionCloseInitiator::Server);
+        };
         if response.timeout_ms <= 0 || response.password != issued {
-            return Err(ClosedBy::Server);
+            return Err(ConnectionCloseInitiator::Server);
         }
         handle.session.store(self.host.session, Ordering::Relaxed);
         context.registry.record_activity(handle, context.clock.monotonic_ms());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use bytes::Buf;
 use tokio::time::Instant;
 
-use super::{ClientConnection, ClosedBy, buffers};
+use super::{ClientConnection, ConnectionCloseInitiator, buffers};
 use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::WritePermit;
 use crate::wire::frame;
@@ -59,7 +59,10 @@ impl ClientConnection {
     ///
     /// While the socket is blocked, both incoming bytes and write progress count as heartbeats. A client that shows
     /// neither for its session timeout loses its session, which closes the connection.
-    pub(super) async fn write_output(&mut self, stream: &mut AcceptedClientSocket) -> Result<(), ClosedBy> {
+    pub(super) async fn write_output(
+        &mut self,
+        stream: &mut AcceptedClientSocket,
+    ) -> Result<(), ConnectionCloseInitiator> {
         let output_bytes = self.pipeline.output().len();
         let (mut waited, mut unsent_reply, mut deadline) = (false, None, None);
         let mut release_at = None;
@@ -70,7 +73,7 @@ impl ClientConnection {
                 stream.try_write_frames(self.pipeline.output())
             };
             match written {
-                Ok(0) if !self.pipeline.output().is_empty() => return Err(ClosedBy::Client),
+                Ok(0) if !self.pipeline.output().is_empty() => return Err(ConnectionCloseInitiator::Client),
                 Ok(written) => {
                     self.pipeline.output().advance(written);
                     if waited {
@@ -80,7 +83,7 @@ impl ClientConnection {
                     continue;
                 }
                 Err(error) if error.kind() == ErrorKind::WouldBlock => {}
-                Err(_) => return Err(ClosedBy::Client),
+                Err(_) => return Err(ConnectionCloseInitiator::Client),
             }
             if !std::mem::replace(&mut waited, true) {
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
@@ -99,15 +102,15 @@ impl ClientConnection {
                     release_at = self.release_write_permits().then(|| Instant::now() + PERMIT_RELEASE_INTERVAL);
                 }
                 ready = stream.writable() => if ready.is_err() {
-                    return Err(ClosedBy::Client);
+                    return Err(ConnectionCloseInitiator::Client);
                 },
-                () = self.host.handle.closed() => return Err(ClosedBy::Server),
+                () = self.host.handle.closed() => return Err(ConnectionCloseInitiator::Server),
                 () = async { Box::pin(tokio::time::sleep_until(timeout)).await }, if unsent_reply.is_some() => {
                     if self.host.context.registry.read_gate.is_blocked_by_unsent() {
                         self.host.context.metrics.slow_readers_closed.add(1);
                         let remote = self.host.handle.remote;
                         tracing::warn!(%remote, "client is not reading a large response; closing the connection");
-                        return Err(ClosedBy::Server);
+                        return Err(ConnectionCloseInitiator::Server);
                     }
                     deadline = None;
                 }

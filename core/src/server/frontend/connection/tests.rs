@@ -27,7 +27,7 @@ use crate::wire::proto::{AuthPacket, PathWatchRequest, ReplyHeader, RequestHeade
 
 pub(in crate::server::frontend) fn context(
     throttle: &ThrottleConfig,
-) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<LoopEvent>) {
+) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<EventLoopInput>) {
     let (events, received) = crate::server::mailbox::open();
     let shared = Arc::new(SharedReplicaState::for_tests());
     let context = ServerContext {
@@ -93,7 +93,7 @@ fn connection(context: Arc<ServerContext>) -> (ClientConnection, Arc<ConnectionH
 }
 
 /// Returns a connection to a server with the default throttle settings, and the receiver of that server's events.
-fn default_connection() -> (ClientConnection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<LoopEvent>) {
+fn default_connection() -> (ClientConnection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<EventLoopInput>) {
     let (context, events) = context(&ThrottleConfig::default());
     let (connection, handle) = connection(context);
     (connection, handle, events)
@@ -129,8 +129,8 @@ fn write_request(xid: i32) -> Bytes {
 }
 
 /// Returns the xids of the requests sent to the replica since the last call.
-fn forwarded(events: &std::sync::mpsc::Receiver<LoopEvent>) -> Vec<i32> {
-    let requests = |event| if let LoopEvent::Requests { requests, .. } = event { requests } else { Vec::new() };
+fn forwarded(events: &std::sync::mpsc::Receiver<EventLoopInput>) -> Vec<i32> {
+    let requests = |event| if let EventLoopInput::Requests { requests, .. } = event { requests } else { Vec::new() };
     events.try_iter().flat_map(requests).map(|request| request.xid).collect()
 }
 
@@ -524,7 +524,7 @@ async fn queued_replies_are_flushed_before_close() {
     tokio::task::yield_now().await;
     handle.queue(reply(1));
     handle.close();
-    assert_eq!(serving.await.unwrap(), ClosedBy::Server);
+    assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Server);
     let mut sent = Vec::new();
     client.read_to_end(&mut sent).await.unwrap();
     assert_eq!(sent, reply_frame(1));
@@ -533,7 +533,7 @@ async fn queued_replies_are_flushed_before_close() {
 /// Spawns a connection task. Returns the client socket, the connection handle and the task.
 async fn spawn_connection(
     context: Arc<ServerContext>,
-) -> (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ClosedBy>) {
+) -> (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ConnectionCloseInitiator>) {
     let (connection, handle) = connection(context);
     let (client, mut stream) = socket_pair().await;
     // The kernel buffer must hold more than the read-ahead limit.
@@ -544,7 +544,7 @@ async fn spawn_connection(
 /// Spawns a connection that is paused by `globalOutstandingLimit`, with write 1 pending.
 async fn spawn_paused_connection(
     context: Arc<ServerContext>,
-) -> (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ClosedBy>) {
+) -> (TcpStream, Arc<ConnectionHandle>, tokio::task::JoinHandle<ConnectionCloseInitiator>) {
     context.outstanding.store(context.config.global_outstanding_limit as usize + 1, Ordering::Relaxed);
     let (mut client, handle, serving) = spawn_connection(context).await;
     client.write_all(&write_request(1)).await.unwrap();
@@ -604,7 +604,7 @@ async fn parked_connection_wakes_on_request_event_and_close() {
         wait_until(is_parked).await;
     }
     handle.close();
-    assert_eq!((serving.await.unwrap(), forwarded(&events)), (ClosedBy::Server, vec![]));
+    assert_eq!((serving.await.unwrap(), forwarded(&events)), (ConnectionCloseInitiator::Server, vec![]));
 }
 
 #[test]
@@ -728,7 +728,7 @@ async fn requests_sent_before_eof_are_executed_in_order() {
     }
     handle.queue(ConnectionOutboxMessage::Reply { frames: reply_frame(2), close: true });
     handle.wake();
-    assert_eq!(serving.await.unwrap(), ClosedBy::Server);
+    assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Server);
     assert_eq!(done, [1, 2]);
 }
 
@@ -761,7 +761,7 @@ async fn close_session_is_executed_after_the_client_disconnects() {
             handle.queue(ConnectionOutboxMessage::Reply { frames: reply_frame(xid), close });
             handle.wake();
         }
-        assert_eq!(serving.await.unwrap(), ClosedBy::Server);
+        assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Server);
         assert_eq!(done, [1, 3, 4], "output blocked: {is_output_blocked}");
     }
 }
@@ -794,7 +794,7 @@ async fn backlog_of_a_disconnected_client_is_truncated() {
         handle.wake();
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
-    assert_eq!(serving.await.unwrap(), ClosedBy::Client);
+    assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
     assert!(
         done > 0 && done * (LENGTH_BYTES + REQUEST_HEADER_BYTES) <= 3 * MAX_READ_AHEAD_BYTES,
         "{done} requests of {sent} bytes"
@@ -810,7 +810,7 @@ fn pending_request_does_not_retain_the_input_buffer() {
     // The start of the next frame keeps the input buffer in use.
     connection.host.input.extend_from_slice(&[0; 3]);
     connection.iterate(None);
-    let Ok(LoopEvent::Requests { requests, .. }) = events.try_recv() else { panic!("nothing was forwarded") };
+    let Ok(EventLoopInput::Requests { requests, .. }) = events.try_recv() else { panic!("nothing was forwarded") };
     assert!(requests[0].body.is_unique() && requests[0].body.len() == 100);
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::connections::address;
 use crate::server::ServerContext;
-use crate::server::mailbox::LoopEvent;
+use crate::server::mailbox::EventLoopInput;
 
 /// The output size in bytes after which the listing of ephemeral znodes yields to other tasks.
 const BYTES_PER_STEP: usize = 64 << 10;
@@ -19,13 +19,13 @@ const BYTES_PER_STEP: usize = 64 << 10;
 pub(super) async fn dump(context: &ServerContext) -> Option<String> {
     let mut text = String::from("SessionTracker dump:\n");
     if context.config.has_local_sessions() {
-        let sessions = session_expiries(context, LoopEvent::GetLocalSessionExpiries).await?;
+        let sessions = session_expiries(context, EventLoopInput::GetLocalSessionExpiries).await?;
         buckets(&mut text, context, "Local Session", sessions);
     }
     if context.mode().is_some_and(|mode| mode == "follower" || mode == "observer") {
         write_global_sessions(&mut text, context);
     } else {
-        let sessions = session_expiries(context, LoopEvent::GetSessionExpiries).await?;
+        let sessions = session_expiries(context, EventLoopInput::GetSessionExpiries).await?;
         let label = if context.config.has_local_sessions() { "Global Session" } else { "Session" };
         buckets(&mut text, context, label, sessions);
     }
@@ -38,7 +38,7 @@ pub(super) async fn dump(context: &ServerContext) -> Option<String> {
 /// Sends `request` to the event loop, and returns the formatted session ids by expiry time.
 async fn session_expiries(
     context: &ServerContext,
-    request: impl FnOnce(oneshot::Sender<Vec<(u64, Vec<i64>)>>) -> LoopEvent,
+    request: impl FnOnce(oneshot::Sender<Vec<(u64, Vec<i64>)>>) -> EventLoopInput,
 ) -> Option<BTreeMap<u64, Vec<String>>> {
     let (answer, sessions) = oneshot::channel();
     context.events.send(request(answer)).ok()?;

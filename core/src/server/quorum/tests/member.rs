@@ -8,7 +8,9 @@ use std::time::Instant;
 use bytes::Bytes;
 
 use super::*;
-use crate::zab::{Epochs, LogEntry, RecentLog, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole};
+use crate::zab::{
+    Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
+};
 
 enum TestMemberEvent {
     Inputs(PeerInputBatch),
@@ -39,7 +41,7 @@ impl TestMember {
         let view = Arc::new(Mutex::new(TestMemberView { role: ZabRole::Looking, committed: Vec::new() }));
         let config =
             ZabConfig { tick_ms: 500, init_limit: 60, sync_limit: 40, ..ZabConfig::new(server_id, members.clone()) };
-        let log = RecentLog::new(Zxid::ZERO, Vec::<LogEntry>::new(), usize::MAX, usize::MAX);
+        let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::<LogEntry>::new(), usize::MAX, usize::MAX);
         let peer =
             ZabPeer::new(config, RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO }, 0)
                 .unwrap();

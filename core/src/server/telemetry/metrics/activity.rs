@@ -11,7 +11,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::namespaces::NamespaceMetricsTable;
 use super::operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
-use super::timeline::WriteTimeline;
+use super::timeline::WriteLatencyTracker;
 use super::values::CounterMetric;
 use crate::inspect::activity::{ClientDetails, MemberReport};
 use crate::state::auth;
@@ -44,7 +44,7 @@ pub(crate) struct RequestActivityMetrics {
     latencies_ms: [CounterMetric; OPERATIONS],
     pub(crate) slow_requests: CounterMetric,
     pub(crate) namespaces: NamespaceMetricsTable,
-    pub(crate) timeline: WriteTimeline,
+    pub(crate) timeline: WriteLatencyTracker,
     /// The parts of the report that are computed once per second, without any restriction by ACLs.
     published: Mutex<Arc<MemberReport>>,
 }

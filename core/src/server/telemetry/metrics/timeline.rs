@@ -20,14 +20,14 @@ use crate::zab::{LearnerProgress, ServerId, ZabPeer, ZabRole};
 const MAX_MARKS: usize = 8192;
 
 #[derive(Debug, Default)]
-pub(crate) struct WriteTimeline {
-    state: Mutex<WriteTimelineState>,
+pub(crate) struct WriteLatencyTracker {
+    state: Mutex<WriteLatencyTrackerState>,
     /// Wall-clock time from the leader's proposal until this member has applied it, in milliseconds.
     pub(crate) propagation_latency: Histogram,
 }
 
 #[derive(Debug, Default)]
-struct WriteTimelineState {
+struct WriteLatencyTrackerState {
     /// The role to which the records belong.
     role: Option<ZabRole>,
     proposed: StageZxidTimeline,
@@ -92,7 +92,7 @@ impl StageZxidTimeline {
     }
 }
 
-impl WriteTimeline {
+impl WriteLatencyTracker {
     /// Records the progress of an event-loop iteration that ran from `began_ms` to `ended_ms`.
     ///
     /// Commits get the time `began_ms`, because an iteration handles them first. Proposals get `ended_ms`, because they
@@ -109,8 +109,13 @@ impl WriteTimeline {
             // syncing with the leader can be old enough to distort the latencies.
             let (proposed, committed) =
                 (StageZxidTimeline::after(log.last()), StageZxidTimeline::after(log.committed()));
-            *state =
-                WriteTimelineState { role: Some(role), proposed, committed, applied, ..WriteTimelineState::default() };
+            *state = WriteLatencyTrackerState {
+                role: Some(role),
+                proposed,
+                committed,
+                applied,
+                ..WriteLatencyTrackerState::default()
+            };
         }
         let previous = state.proposed.last();
         if state.proposed.advance(log.last(), ended_ms)
@@ -188,12 +193,12 @@ impl WriteTimeline {
         self.lock().learners.iter().for_each(|learner| learner.ack_latency.reset());
     }
 
-    fn lock(&self) -> MutexGuard<'_, WriteTimelineState> {
+    fn lock(&self) -> MutexGuard<'_, WriteLatencyTrackerState> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
-impl WriteTimelineState {
+impl WriteLatencyTrackerState {
     fn record_learners(&mut self, learners: impl Iterator<Item = LearnerProgress>, now_ms: u64) {
         for mut progress in learners {
             let index = self.index_of(progress.id).unwrap_or_else(|index| {
@@ -225,7 +230,7 @@ mod tests {
     use super::*;
 
     fn split(stages: [Option<u64>; 3], is_standalone: bool) -> Option<[u64; 4]> {
-        let timeline = WriteTimeline::default();
+        let timeline = WriteLatencyTracker::default();
         {
             let state = &mut *timeline.lock();
             for (marks, at_ms) in
@@ -267,7 +272,7 @@ mod tests {
 
     #[test]
     fn lag_counts_from_the_oldest_unacknowledged_proposal() {
-        let timeline = WriteTimeline::default();
+        let timeline = WriteLatencyTracker::default();
         let follower =
             |id, acked| LearnerProgress { id, is_observer: false, is_synced: true, acked: Zxid(acked), sent: Zxid(9) };
         let lags = |now_ms| -> Vec<_> {

@@ -3,7 +3,7 @@
 
 use std::sync::Arc;
 
-use super::effect::{self, NewNode, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget};
+use super::effect::{self, NewZnodeContents, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget};
 use super::{DataTree, NodeRef, TreeChange, TxnOutcome};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{Acl, ErrorCode, Stat, StatPersisted, Zxid};
@@ -124,7 +124,7 @@ impl TxnApplyTarget for DataTree {
         self.arena.find(path)
     }
 
-    fn insert(&mut self, new: NewNode<'_>) -> u32 {
+    fn insert(&mut self, new: NewZnodeContents<'_>) -> u32 {
         self.insert(new)
     }
 

@@ -14,7 +14,7 @@ use hashbrown::HashTable;
 use slab::Slab;
 
 use super::acl_table::AclTableIndex;
-use super::effect::{self, NewNode, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget, internal_path};
+use super::effect::{self, NewZnodeContents, NodeHandleWithPath, TreeOpEffect, TxnApplyTarget, internal_path};
 use super::node::{NodeKind, StoredNode};
 use super::{DataTree, digest};
 use crate::wire::txn::{Txn, TxnHeader};
@@ -385,8 +385,8 @@ impl TxnApplyTarget for PendingTreeWriter<'_> {
         }
     }
 
-    fn insert(&mut self, new: NewNode<'_, OverlayOrTreeNodeRef>) -> OverlayOrTreeNodeRef {
-        let NewNode { path, parent, data, acl, stat } = new;
+    fn insert(&mut self, new: NewZnodeContents<'_, OverlayOrTreeNodeRef>) -> OverlayOrTreeNodeRef {
+        let NewZnodeContents { path, parent, data, acl, stat } = new;
         let parent_path = path::split(path).map_or("", |(parent, _)| parent);
         self.count_children(NodeHandleWithPath { handle: parent, path: parent_path }, |children| children + 1);
         let key = match self.pending.find(path) {

@@ -15,7 +15,7 @@ use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNode};
 #[derive(Debug, Default)]
 pub(super) struct PendingQuotas {
     /// Each subject's state after each pending change, oldest first. No queue is empty.
-    states: BTreeMap<Arc<str>, VecDeque<QuotaState>>,
+    states: BTreeMap<Arc<str>, VecDeque<ParsedQuotaZnodes>>,
     /// The zxid and subject of each entry in `states`, in zxid order.
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
     /// The number of entries that the write being validated has added.
@@ -24,14 +24,14 @@ pub(super) struct PendingQuotas {
 
 /// The parsed contents of a quota's two znodes.
 #[derive(Debug, Clone)]
-struct QuotaState {
+struct ParsedQuotaZnodes {
     /// `None` if the limits znode does not exist.
     limits: Option<Arc<Result<Quota, ParseQuotaError>>>,
-    stats: QuotaStats,
+    stats: QuotaStatsZnodeState,
 }
 
 #[derive(Debug, Clone, Copy)]
-enum QuotaStats {
+enum QuotaStatsZnodeState {
     Missing,
     /// A client has overwritten the stats znode with data that cannot be parsed.
     Invalid,
@@ -41,7 +41,7 @@ enum QuotaStats {
     },
 }
 
-impl QuotaStats {
+impl QuotaStatsZnodeState {
     fn parse(data: Option<&[u8]>) -> Self {
         Quota::from_data(data).map_or(Self::Invalid, |used| Self::Used { znodes: used.count(), bytes: used.bytes() })
     }
@@ -66,7 +66,11 @@ impl PendingQuotas {
         }
     }
 
-    fn drop_state(&mut self, subject: &str, pop: impl FnOnce(&mut VecDeque<QuotaState>) -> Option<QuotaState>) {
+    fn drop_state(
+        &mut self,
+        subject: &str,
+        pop: impl FnOnce(&mut VecDeque<ParsedQuotaZnodes>) -> Option<ParsedQuotaZnodes>,
+    ) {
         let Some(states) = self.states.get_mut(subject) else { return };
         pop(states);
         if states.is_empty() {
@@ -74,24 +78,24 @@ impl PendingQuotas {
         }
     }
 
-    fn push(&mut self, zxid: Zxid, subject: &str, state: QuotaState) {
+    fn push(&mut self, zxid: Zxid, subject: &str, state: ParsedQuotaZnodes) {
         let subject: Arc<str> = subject.into();
         self.states.entry(Arc::clone(&subject)).or_default().push_back(state);
         self.by_zxid.push_back((zxid, subject));
         self.new_states += 1;
     }
 
-    fn newest(&self, subject: &str) -> Option<&QuotaState> {
+    fn newest(&self, subject: &str) -> Option<&ParsedQuotaZnodes> {
         self.states.get(subject)?.back()
     }
 
-    fn state(&self, tree: &DataTree, subject: &str) -> QuotaState {
+    fn state(&self, tree: &DataTree, subject: &str) -> ParsedQuotaZnodes {
         self.newest(subject).cloned().unwrap_or_else(|| {
             let limits = tree.node(&QuotaNode::Limits.path(subject));
             let stats = tree.node(&QuotaNode::Stats.path(subject));
-            QuotaState {
+            ParsedQuotaZnodes {
                 limits: limits.map(|node| Arc::new(Quota::from_data(node.data()))),
-                stats: stats.map_or(QuotaStats::Missing, |node| QuotaStats::parse(node.data())),
+                stats: stats.map_or(QuotaStatsZnodeState::Missing, |node| QuotaStatsZnodeState::parse(node.data())),
             }
         })
     }
@@ -117,8 +121,8 @@ impl PendingTree {
         let state = self.quotas.state(tree, subject);
         let Some(limits) = state.limits.map(Arc::unwrap_or_clone).transpose()? else { return Ok(None) };
         let used = match state.stats {
-            QuotaStats::Used { znodes, bytes } => Some(Quota::used(znodes, bytes)),
-            QuotaStats::Missing | QuotaStats::Invalid => None,
+            QuotaStatsZnodeState::Used { znodes, bytes } => Some(Quota::used(znodes, bytes)),
+            QuotaStatsZnodeState::Missing | QuotaStatsZnodeState::Invalid => None,
         };
         Ok(Some(QuotaLimitsAndUsage { path: subject.to_owned(), limits, used }))
     }
@@ -145,7 +149,7 @@ impl PendingTreeWriter<'_> {
             let mut state = self.pending.quotas.state(self.tree, subject);
             match kind {
                 QuotaNode::Limits => state.limits = Some(Arc::new(Quota::from_data(data))),
-                QuotaNode::Stats => state.stats = QuotaStats::parse(data),
+                QuotaNode::Stats => state.stats = QuotaStatsZnodeState::parse(data),
             }
             self.pending.quotas.push(self.zxid, subject, state);
         }
@@ -160,7 +164,7 @@ impl PendingTreeWriter<'_> {
             let mut state = self.pending.quotas.state(self.tree, subject);
             match kind {
                 QuotaNode::Limits => state.limits = None,
-                QuotaNode::Stats => state.stats = QuotaStats::Missing,
+                QuotaNode::Stats => state.stats = QuotaStatsZnodeState::Missing,
             }
             self.pending.quotas.push(self.zxid, subject, state);
         }
@@ -171,17 +175,18 @@ impl PendingTreeWriter<'_> {
         let Some(subject) = self.pending.quotas.nearest(self.tree, path) else { return };
         let mut state = self.pending.quotas.state(self.tree, subject);
         state.stats = match state.stats {
-            QuotaStats::Missing => return,
-            QuotaStats::Invalid => self.recount(subject),
-            QuotaStats::Used { znodes, bytes } => {
-                QuotaStats::Used { znodes: znodes.saturating_add(more_znodes), bytes: bytes.saturating_add(more_bytes) }
-            }
+            QuotaStatsZnodeState::Missing => return,
+            QuotaStatsZnodeState::Invalid => self.recount(subject),
+            QuotaStatsZnodeState::Used { znodes, bytes } => QuotaStatsZnodeState::Used {
+                znodes: znodes.saturating_add(more_znodes),
+                bytes: bytes.saturating_add(more_bytes),
+            },
         };
         self.pending.quotas.push(self.zxid, subject, state);
     }
 
     /// Returns the usage that the subtree at `subject` will have. Visits the subtree and the whole overlay.
-    fn recount(&self, subject: &str) -> QuotaStats {
+    fn recount(&self, subject: &str) -> QuotaStatsZnodeState {
         let (mut znodes, mut bytes) = self.tree.subtree_usage(subject);
         for (_, entry) in &self.pending.entries {
             if !entry.path.strip_prefix(subject).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
@@ -196,6 +201,6 @@ impl PendingTreeWriter<'_> {
                 bytes += node.state.data_length as i64;
             }
         }
-        QuotaStats::Used { znodes, bytes }
+        QuotaStatsZnodeState::Used { znodes, bytes }
     }
 }

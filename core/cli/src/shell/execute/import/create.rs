@@ -24,10 +24,10 @@ struct PendingZnodeImport {
     index: usize,
     path: String,
     data: Vec<u8>,
-    request: InFlightZnodeImport,
+    request: ZnodeImportCall,
 }
 
-enum InFlightZnodeImport {
+enum ZnodeImportCall {
     Create(Call<CreatedNode>),
     /// Reads a znode that may already exist. Holds the error of the failed create, if one was attempted.
     Compare(Call<(Bytes, Stat)>, Option<Error>),
@@ -52,9 +52,9 @@ impl ImportJob<'_> {
             let data = record.data().map_err(ShellError::refused)?;
             bytes += data.len();
             let request = if record.acl().is_ok_and(|acl| has_masked_digest(&acl)) {
-                InFlightZnodeImport::CompareMasked(self.client.get_data(&path))
+                ZnodeImportCall::CompareMasked(self.client.get_data(&path))
             } else if self.options.dry_run {
-                InFlightZnodeImport::Compare(self.client.get_data(&path), None)
+                ZnodeImportCall::Compare(self.client.get_data(&path), None)
             } else {
                 self.create(&record, &path, &data)?
             };
@@ -68,7 +68,7 @@ impl ImportJob<'_> {
         Ok(())
     }
 
-    fn create(&self, record: &ExportedZnode, path: &str, data: &[u8]) -> Result<InFlightZnodeImport, ShellError> {
+    fn create(&self, record: &ExportedZnode, path: &str, data: &[u8]) -> Result<ZnodeImportCall, ShellError> {
         let acl = record.acl().map_err(ShellError::refused)?;
         let mut options = CreateOptions::new(record.mode());
         if let Some(ttl) = record.ttl {
@@ -77,7 +77,7 @@ impl ImportJob<'_> {
         if acl != menagerie_core::wire::Acl::open() {
             options = options.acl(self.interim_acl.clone().unwrap_or(acl));
         }
-        Ok(InFlightZnodeImport::Create(self.client.create(path, data.to_vec(), options)))
+        Ok(ZnodeImportCall::Create(self.client.create(path, data.to_vec(), options)))
     }
 
     /// Waits for the oldest request in flight. Returns the znode's data length, or 0 if a follow-up request was queued.
@@ -88,17 +88,17 @@ impl ImportJob<'_> {
         let Some(PendingZnodeImport { index, path, data, request }) = inflight.pop_front() else { return Ok(0) };
         let length = data.len();
         match request {
-            InFlightZnodeImport::Create(call) => match call.await {
+            ZnodeImportCall::Create(call) => match call.await {
                 Ok(_) => self.count_created(index, length),
                 // The server checks the parent's ACL before existence, so `NOAUTH` can also mean that the znode exists.
                 Err(error) if error.is_node_exists() || error.code() == Some(ErrorCode::NoAuth) => {
-                    let request = InFlightZnodeImport::Compare(self.client.get_data(&path), Some(error));
+                    let request = ZnodeImportCall::Compare(self.client.get_data(&path), Some(error));
                     inflight.push_back(PendingZnodeImport { index, path, data, request });
                     return Ok(0);
                 }
                 Err(error) => self.record_failure(index, &path, error)?,
             },
-            InFlightZnodeImport::Compare(call, create_error) => match (call.await, create_error) {
+            ZnodeImportCall::Compare(call, create_error) => match (call.await, create_error) {
                 (Ok((existing, stat)), _) => self.compare(index, &path, data, &existing, &stat).await?,
                 // A dry run completes its requests in file order, so the parent's outcome is already known.
                 (Err(error), None) if error.is_no_node() && self.uncreatable.contains(parent(&path)) => {
@@ -110,7 +110,7 @@ impl ImportJob<'_> {
                 }
                 (Err(error), _) => self.record_failure(index, &path, error)?,
             },
-            InFlightZnodeImport::CompareMasked(call) => match call.await {
+            ZnodeImportCall::CompareMasked(call) => match call.await {
                 Ok((existing, stat)) => self.compare(index, &path, data, &existing, &stat).await?,
                 Err(error) if error.is_no_node() => {
                     self.record_masked_digest(index, &path);
