@@ -59,7 +59,7 @@ async fn with_releases_the_guard_on_error_and_reports_a_loss() -> TestResult {
     Ok(())
 }
 
-/// Regression test: after a pause of the process, `run` and `with` could poll the work before the task that detects a
+/// Regression test: after a pause of the process, guarded work could be polled before the task that detects a
 /// loss had run. The work then continued to its next await point, although another client could hold the lock.
 #[tokio::test]
 async fn work_is_not_polled_after_the_deadline() -> TestResult {
@@ -68,7 +68,6 @@ async fn work_is_not_polled_after_the_deadline() -> TestResult {
     let (clock, mut was_polled) = (PausedClockGuard::stop()?, false);
     // The first poll advances the clock. No other task runs, because this one does not yield.
     let _ = clock.advance(LONG_SESSION_TIMEOUT).now_or_never();
-    assert!(!guard.is_valid() && guard.lost().loss().is_none());
     let work = async {
         was_polled = true;
         Ok::<_, Error>(())

@@ -3,9 +3,7 @@
 //! A *hold* is the ownership of a resource through a znode, usually an ephemeral one. It lasts until it is released or
 //! lost.
 
-use std::future::poll_fn;
 use std::iter;
-use std::pin::pin;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -274,15 +272,7 @@ impl HeldResource {
     /// If the guard is already lost, `work` is never polled. If `work` returns after the guard was lost, its result is
     /// discarded and the loss is reported.
     pub async fn run<T, E>(&self, work: impl Future<Output = Result<T, E>>) -> Result<T, GuardedWorkError<E>> {
-        until_lost(&self.path, || self.check_deadline(), || self.lost(), work).await
-    }
-
-    /// Reports the loss if `valid_until` has passed. After a pause of the process or a suspend of the machine, the
-    /// holder can run before the monitor task does.
-    pub(crate) fn check_deadline(&self) {
-        if self.valid_until().is_some_and(|deadline| deadline <= Instant::now()) {
-            self.monitor.notifier().notify(LossReason::DeadlinePassed);
-        }
+        until_lost(&self.path, || self.lost(), work).await
     }
 
     /// Starts a multi that is applied only if all znodes of this hold exist.
@@ -384,24 +374,16 @@ fn hold_span(node: &OwnedZnode) -> Span {
 }
 
 /// Runs `work` until it completes or the guard is lost. `lost` creates a future that resolves on the loss.
-/// `check_deadline` is called before each poll of `work`.
 pub(crate) async fn until_lost<T, E, L: Future<Output = LossReason>>(
     path: impl Into<String>,
-    check_deadline: impl Fn(),
     lost: impl Fn() -> L,
     work: impl Future<Output = Result<T, E>>,
 ) -> Result<T, GuardedWorkError<E>> {
-    let mut signal = pin!(lost());
-    let checked_signal = poll_fn(|context| {
-        check_deadline();
-        signal.as_mut().poll(context)
-    });
     let outcome = tokio::select! {
         biased;
-        loss = checked_signal => Err(loss),
+        loss = lost() => Err(loss),
         outcome = work => Ok(outcome),
     };
-    check_deadline();
     // Check again: another thread can record the loss after it was polled above, and the work may have returned because
     // of that loss. `unconstrained` keeps an exhausted task budget from hiding the loss.
     match (outcome, unconstrained(lost()).now_or_never()) {
@@ -444,8 +426,7 @@ macro_rules! with {
             work: impl AsyncFnOnce(&$guard) -> Result<R, E>,
         ) -> Result<R, E> {
             let guard = self.await?;
-            let (check_deadline, lost) = (|| guard.check_deadline(), || guard.lost());
-            let outcome = $crate::guard::held::until_lost(guard.path(), check_deadline, lost, work(&guard)).await;
+            let outcome = $crate::guard::held::until_lost(guard.path(), || guard.lost(), work(&guard)).await;
             $crate::guard::held::combine_results(outcome, $release(guard).await)
         }
     };

@@ -58,6 +58,9 @@ pub(crate) fn valid_until(client: &Client) -> Option<Instant> {
 ///
 /// It also resolves when the guard is released, with [`LossReason::Released`]. All clones resolve with the same reason.
 ///
+/// Each poll compares the clock with the guard's [deadline](crate::HeldResource::valid_until). If a `biased` `select!`
+/// polls this future first, its other branches do not run after a pause of the process has outlasted that deadline.
+///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_recipes::{Lock, LossReason};
@@ -70,23 +73,14 @@ pub(crate) fn valid_until(client: &Client) -> Option<Instant> {
 /// ```
 #[must_use = "a future does nothing unless it is awaited"]
 pub struct LossSignal {
-    reason: watch::Receiver<Option<LossReason>>,
+    notifier: GuardLossNotifier,
     waiting: Pin<Box<dyn Future<Output = LossReason> + Send + Sync>>,
 }
 
 impl LossSignal {
-    fn new(reason: watch::Receiver<Option<LossReason>>) -> Self {
-        let mut waiter = reason.clone();
-        let waiting = Box::pin(async move {
-            // The sender lives as long as the guard, so a closed channel means that the guard was released.
-            waiter.wait_for(Option::is_some).await.ok().and_then(|loss| *loss).unwrap_or(LossReason::Released)
-        });
-        LossSignal { reason, waiting }
-    }
-
     /// Returns the reason for the loss, or `None` if no loss has been detected.
     pub fn loss(&self) -> Option<LossReason> {
-        *self.reason.borrow()
+        self.notifier.loss()
     }
 }
 
@@ -94,13 +88,16 @@ impl Future for LossSignal {
     type Output = LossReason;
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<LossReason> {
-        self.waiting.as_mut().poll(context)
+        match self.loss() {
+            Some(loss) => Poll::Ready(loss),
+            None => self.waiting.as_mut().poll(context),
+        }
     }
 }
 
 impl Clone for LossSignal {
     fn clone(&self) -> Self {
-        LossSignal::new(self.reason.clone())
+        self.notifier.lost()
     }
 }
 
@@ -210,7 +207,8 @@ impl GuardLossMonitor {
         removed: impl Future<Output = T> + Send + 'static,
         span: Span,
     ) -> Self {
-        let notifier = GuardLossNotifier { reason: Arc::new(watch::Sender::new(None)), recipe };
+        let notifier =
+            GuardLossNotifier { reason: Arc::new(watch::Sender::new(None)), client: client.downgrade(), recipe };
         let on_drop = NotifyLossOnDrop(notifier.clone());
         let watching = monitor(client.downgrade(), client.states(), node_loss, policy, on_drop, removed);
         client.spawn_on_session_thread(watching.instrument(span));
@@ -222,7 +220,7 @@ impl GuardLossMonitor {
     }
 
     pub(crate) fn loss(&self) -> Option<LossReason> {
-        *self.0.reason.borrow()
+        self.0.loss()
     }
 
     /// Returns a notifier for another task that may end the hold.
@@ -240,6 +238,7 @@ impl Drop for GuardLossMonitor {
 #[derive(Debug, Clone)]
 pub(crate) struct GuardLossNotifier {
     reason: Arc<watch::Sender<Option<LossReason>>>,
+    client: WeakClient,
     recipe: &'static str,
 }
 
@@ -257,7 +256,23 @@ impl GuardLossNotifier {
     }
 
     pub(crate) fn lost(&self) -> LossSignal {
-        LossSignal::new(self.reason.subscribe())
+        LossSignal { notifier: self.clone(), waiting: Box::pin(self.reported()) }
+    }
+
+    /// Returns the reason for the loss, if any. Checks the deadline too, because after a pause of the process or a
+    /// suspend of the machine, the holder can run before the monitor task does.
+    fn loss(&self) -> Option<LossReason> {
+        let deadline = self.client.upgrade().and_then(|client| valid_until(&client));
+        if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
+            self.notify(LossReason::DeadlinePassed);
+        }
+        *self.reason.borrow()
+    }
+
+    /// Resolves when a loss has been reported.
+    fn reported(&self) -> impl Future<Output = LossReason> + Send + Sync + use<> {
+        let mut reason = self.reason.subscribe();
+        async move { reason.wait_for(Option::is_some).await.ok().and_then(|loss| *loss).unwrap_or(LossReason::Released) }
     }
 }
 
@@ -280,13 +295,13 @@ async fn monitor<T>(
     removed: impl Future<Output = T>,
 ) {
     let notifier = &on_drop.0;
-    let (released, changes) = (notifier.lost(), states.clone());
+    let (reported, changes) = (notifier.reported(), states.clone());
     tokio::select! {
         biased;
-        // The guard was released or revoked, so its znode is about to be deleted. Keep the watch until then: letting it
+        // If the guard was released or revoked, its znode is about to be deleted. Keep the watch until then: letting it
         // fire saves a `removeWatches` request, and the event arrives before the delete's reply. If the delete fails,
         // the watch is removed here.
-        _released = released => drop(removed.await),
+        loss = reported => if loss != LossReason::DeadlinePassed { drop(removed.await) },
         loss = &mut node_loss => notifier.notify(loss),
         loss = state_loss(&mut states, policy) => notifier.notify(loss),
         loss = deadline_loss(&client, changes) => notifier.notify(loss),

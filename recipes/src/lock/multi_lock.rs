@@ -185,13 +185,6 @@ impl MultiLockGuard {
         self.guards.iter().all(|guard| guard.is_valid())
     }
 
-    /// Reports the loss of each lock whose deadline has passed.
-    fn check_deadline(&self) {
-        for guard in &self.guards {
-            guard.check_deadline();
-        }
-    }
-
     /// Returns the guards' znode paths as one string, for error messages.
     fn path(&self) -> String {
         self.guards.iter().map(|guard| guard.path()).collect::<Vec<_>>().join(", ")
