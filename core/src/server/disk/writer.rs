@@ -578,13 +578,17 @@ mod tests {
     fn member_restarts_if_its_snapshot_waits_for_entries_that_do_not_fit() {
         let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
         let mut worker = new_worker(home.path(), None, events);
+        if worker.space.fits_in_reserve(100_000 * (64 << 20)) {
+            eprintln!("skipped: the temporary directory has over 6 TiB of free space");
+            return;
+        }
         let restart_requested = Arc::new(AtomicBool::new(false));
         worker.restart_requested = Some(Arc::clone(&restart_requested));
         // The empty tree is at zxid 0, so this puts the log behind the tree.
         worker.snapshotter.set_durable(Zxid(-1));
         worker.snapshotter.start();
-        // About 100 TiB of entries. They share one buffer, which is never read.
-        let payload = Bytes::from(vec![0_u8; 1 << 30]);
+        // About 6 TiB of entries. They share one buffer, which is never read.
+        let payload = Bytes::from(vec![0_u8; 64 << 20]);
         let sender = queue_batch(&worker, (0..100_000).map(|zxid| (Zxid(zxid), payload.clone())).collect());
         let (done, finished) = std::sync::mpsc::channel::<()>();
         let close_queue_if_stuck = move || {
