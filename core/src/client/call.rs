@@ -23,7 +23,7 @@ use crate::wire::{ErrorCode, OpCode};
 ///
 /// The request is queued when the method is called, even if this future is never polled, and requests are sent in call
 /// order. Dropping a `Call` cancels the request if it has not been written to the connection yet. After that, dropping
-/// only discards the reply, and a write may still be applied.
+/// only discards the reply, and a write may still be applied. An `add_auth` request is never cancelled.
 #[must_use = "a call that is dropped may not be sent"]
 pub struct Call<T> {
     state: CallState,

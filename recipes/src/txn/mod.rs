@@ -28,7 +28,8 @@
 //! read.
 //!
 //! Transactions on one client that conflicted on the same znode retry one at a time, so they do not keep conflicting
-//! with each other. A retry that takes longer than a second no longer delays the next one.
+//! with each other. A retry that takes longer than a second no longer delays the next one. A nested transaction
+//! that conflicts on the same znode as its retrying parent waits for that whole second.
 //!
 //! Nothing is written until the closure returns `Ok`. An error from the closure is returned only if its reads formed a
 //! consistent snapshot. If the server rejects a write, the reads are checked too, and the closure runs again if one of
