@@ -18,7 +18,8 @@ pub(super) const OPERATION_COST: usize = 256;
 pub(super) const ZNODE_COST: usize = 64;
 /// The cost of building one full path or copying one ACL entry.
 pub(super) const ENTRY_COST: usize = 512;
-/// The cost of each byte of a `setWatches` or `multiRead` request.
+/// The cost of processing each byte of a `setWatches` or `multiRead` request, as a multiple of the time to copy and
+/// send one byte of a reply.
 pub(super) const SET_WATCHES_BYTE_COST: usize = 32;
 pub(super) const MULTI_READ_BYTE_COST: usize = 8;
 

@@ -101,7 +101,9 @@ impl ZabPeer {
             .then(|| self.superseded_ms.unwrap_or(self.role_started_ms + self.election.join_timeout_ms() / 2))
     }
 
-    /// Tracks the quorum of a leader that is not established, and starts or ends a history transfer.
+    /// Records since when a leader that is not yet established has lacked a quorum, for the join timeout. If a learner
+    /// has a more recent log than that leader, the two swap roles so that the leader can copy the log. The sender
+    /// starts a new election once their connection has closed.
     pub(super) fn advance_join(&mut self, now_ms: u64) {
         match &mut self.state {
             ZabRoleState::Looking => {}

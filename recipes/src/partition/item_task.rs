@@ -1,4 +1,5 @@
-//! The life cycle of one item assigned to this member: acquire its lock, offer a share, and release the lock.
+//! The life cycle of one item assigned to this member: acquire the item's lock, pass it to the application as a
+//! `PartitionShareGuard`, and release the lock when the application gives it up.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;

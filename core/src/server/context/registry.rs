@@ -67,8 +67,8 @@ pub(crate) struct ConnectionHandle {
     pub(crate) activity_ms: AtomicU64,
     /// True while backpressure leaves the client's input unread. Its session is kept alive meanwhile.
     read_paused: AtomicBool,
-    /// Whether the connection takes new requests. False while backpressure, a rate limit or an operator action pauses
-    /// it, and after a four-letter word.
+    /// Whether the connection takes new requests. False while backpressure, a rate limit, an operator action or a
+    /// pending SASL login step pauses it, and after a four-letter word.
     pub(crate) reading: AtomicBool,
     /// Whether the connection is blocked until the client reads its output.
     pub(crate) writing: AtomicBool,

@@ -155,7 +155,7 @@ impl DiskWorker {
         let found = self.snapshotter.missing.found.fetch_add(1, Ordering::AcqRel) + 1;
         let Some(last) = self.snapshotter.write_final()? else {
             tracing::error!(
-                "cannot replace the missing or damaged data files, because the tree in memory may be wrong"
+                "stopping without repairing the missing or damaged data files, because the tree in memory may be wrong"
             );
             return Ok(());
         };
@@ -168,7 +168,7 @@ impl DiskWorker {
             // Recovery reads the last log even if the snapshot covers it, and would refuse a damaged copy.
             let name = format!("damaged.{:x}", last.0);
             if let Some(directory) = self.snapshotter.with_files(|| self.store.move_logs_aside(&name))? {
-                tracing::warn!(?directory, "wrote a final snapshot; the old logs were moved aside");
+                tracing::warn!(?directory, "data files were damaged or missing; wrote a final snapshot and moved the old logs aside");
             }
         }
         self.snapshotter.missing.scrubbed.store(found, Ordering::Release);
