@@ -4,7 +4,7 @@ use super::{ConnId, ReplicaRequest};
 use crate::wire::Zxid;
 use crate::wire::jute::DecodeError;
 use crate::wire::proto::{ConnectRequest, ConnectResponse};
-use crate::zab::{self, WriteSeq, ZabRole};
+use crate::zab::{self, DiskWriteSeq, ZabRole};
 
 /// An event for the replica to handle.
 #[derive(Debug)]
@@ -39,13 +39,13 @@ pub enum ReplicaInput {
     /// Every [`ReplicaOutput::Persist`] up to and including `through` is durable.
     Persisted {
         /// The sequence number of the last durable write.
-        through: WriteSeq,
+        through: DiskWriteSeq,
     },
     /// The state was reloaded from disk, as requested by [`ReplicaOutput::ReplaceState`], and passed to
     /// [`super::SharedReplicaState::replace`].
     StateReplaced {
         /// The sequence number from that [`ReplicaOutput::ReplaceState`].
-        through: WriteSeq,
+        through: DiskWriteSeq,
     },
     /// An input that is passed on to Zab, such as a packet, a link event or a request to resign. Completed disk writes,
     /// ticks and client events use the other variants.
@@ -65,7 +65,7 @@ pub enum ReplicaOutput {
     /// standalone server only appends transactions (header, record and digest).
     Persist {
         /// The write's sequence number, one higher than that of the previous write.
-        seq: WriteSeq,
+        seq: DiskWriteSeq,
         /// The write to perform.
         write: zab::DiskWrite,
     },
@@ -73,7 +73,7 @@ pub enum ReplicaOutput {
     /// then send [`ReplicaInput::StateReplaced`]. No client is served in the meantime.
     ReplaceState {
         /// The sequence number of the preceding write.
-        seq: WriteSeq,
+        seq: DiskWriteSeq,
     },
     /// Perform a Zab action that the replica does not handle itself, such as sending a packet or a snapshot to another
     /// member, or saving a new configuration.

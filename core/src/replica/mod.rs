@@ -55,7 +55,7 @@ use crate::state::session::SessionIdGenerator;
 use crate::state::tree::PendingTree;
 use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Secret, Zxid};
-use crate::zab::{self, EpochError, LinkId, RecoveredZabState, ServerId, WriteSeq, ZabPeer, ZabRole};
+use crate::zab::{self, DiskWriteSeq, EpochError, LinkId, RecoveredZabState, ServerId, ZabPeer, ZabRole};
 use backlog::ZabOutputBacklog;
 use digests::TreeDigestCheckState;
 use extension_writes::MultiOpResultKind;
@@ -244,7 +244,7 @@ pub struct Replica {
     failed: bool,
     work: ReplicaCpuCostCounter,
     /// While the state is being reloaded, the sequence number of the disk write that the reload must reflect.
-    pending_reload: Option<WriteSeq>,
+    pending_reload: Option<DiskWriteSeq>,
     /// Zab outputs that have not been processed yet.
     backlog: ZabOutputBacklog,
     /// Whether the backlog is paused so that the caller can take a snapshot of the current state for a learner.

@@ -11,7 +11,7 @@ use crate::server::quorum::PeerInputBatch;
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
 use crate::wire::proto::ConnectRequest;
-use crate::zab::{self, WriteSeq};
+use crate::zab::{self, DiskWriteSeq};
 
 /// Error indicating that the event loop has stopped or must stop.
 #[derive(Debug)]
@@ -68,9 +68,9 @@ pub(crate) enum EventLoopInput {
     /// Zab inputs from the quorum transport, a log reader thread or the store of received snapshots.
     Peer(PeerInputBatch),
     /// All disk writes up to this sequence number are durable.
-    Persisted(WriteSeq),
+    Persisted(DiskWriteSeq),
     /// The tree and session timeouts (in milliseconds), reloaded from disk after the write `through`.
-    Reloaded { through: WriteSeq, tree: Box<DataTree>, sessions: BTreeMap<i64, i32> },
+    Reloaded { through: DiskWriteSeq, tree: Box<DataTree>, sessions: BTreeMap<i64, i32> },
     /// Requests the session IDs, grouped by expiry time in monotonic milliseconds.
     GetSessionExpiries(oneshot::Sender<Vec<(u64, Vec<i64>)>>),
     /// Requests the IDs of this member's local sessions, grouped by expiry time in monotonic milliseconds.

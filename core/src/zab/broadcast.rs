@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
 use super::quorum::RequiredQuorums;
-use super::{ServerId, WriteSeq};
+use super::{DiskWriteSeq, ServerId};
 use crate::wire::Zxid;
 
 /// An uncommitted proposal.
@@ -24,7 +24,7 @@ pub(super) struct ProposalTracker {
     outstanding: VecDeque<OutstandingProposal>,
     acked: BTreeMap<ServerId, Zxid>,
     /// Proposals that are not yet durable on the leader's own disk, oldest first.
-    unpersisted: VecDeque<(WriteSeq, Zxid)>,
+    unpersisted: VecDeque<(DiskWriteSeq, Zxid)>,
 }
 
 impl ProposalTracker {
@@ -47,7 +47,7 @@ impl ProposalTracker {
     }
 
     /// Records the next proposal. `seq` identifies its write to the leader's own log.
-    pub(super) fn propose(&mut self, zxid: Zxid, seq: WriteSeq, quorums: Arc<RequiredQuorums>) {
+    pub(super) fn propose(&mut self, zxid: Zxid, seq: DiskWriteSeq, quorums: Arc<RequiredQuorums>) {
         debug_assert_eq!(zxid, self.last_proposed.next());
         self.last_proposed = zxid;
         self.outstanding.push_back(OutstandingProposal { zxid, quorums });
@@ -55,7 +55,7 @@ impl ProposalTracker {
     }
 
     /// Returns the newest proposal that is durable on the leader's disk, or `None` if unchanged since the last call.
-    pub(super) fn persisted(&mut self, is_persisted: impl Fn(WriteSeq) -> bool) -> Option<Zxid> {
+    pub(super) fn persisted(&mut self, is_persisted: impl Fn(DiskWriteSeq) -> bool) -> Option<Zxid> {
         let mut newest = None;
         while let Some((_, zxid)) = self.unpersisted.pop_front_if(|(seq, _)| is_persisted(*seq)) {
             newest = Some(zxid);

@@ -10,7 +10,7 @@ use super::epoch::{Epochs, NO_HISTORY};
 use super::members::MembershipState;
 use super::pending_writes::PendingDiskWrites;
 use super::recent_log::{InMemoryTxnLogTail, LogEntry};
-use super::{DiskWrite, LinkId, WriteSeq, ZabConfig, ZabOutput};
+use super::{DiskWrite, DiskWriteSeq, LinkId, ZabConfig, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{SessionTouch, TreeDigestVerdict, ZabPacket};
@@ -68,7 +68,7 @@ impl ZabPeerCore {
         self.outputs.push_back(ZabOutput::Send { link, packet });
     }
 
-    fn persist(&mut self, write: DiskWrite) -> WriteSeq {
+    fn persist(&mut self, write: DiskWrite) -> DiskWriteSeq {
         let bytes = if let DiskWrite::Append { payload, .. } = &write { payload.len() } else { 0 };
         let seq = self.disk.issue(self.now_ms, bytes);
         self.outputs.push_back(ZabOutput::Persist { seq, write });
@@ -76,13 +76,13 @@ impl ZabPeerCore {
     }
 
     /// Raises `acceptedEpoch` to `epoch`. It must not be sent to other members until the returned write is durable.
-    pub(super) fn accept_epoch(&mut self, epoch: u32) -> WriteSeq {
+    pub(super) fn accept_epoch(&mut self, epoch: u32) -> DiskWriteSeq {
         self.epochs.accept(epoch);
         self.persist(DiskWrite::AcceptedEpoch(epoch))
     }
 
     /// Sets `currentEpoch` to `epoch`, recording that the log now holds the initial history of that epoch's leader.
-    pub(super) fn set_current_epoch(&mut self, epoch: u32) -> WriteSeq {
+    pub(super) fn set_current_epoch(&mut self, epoch: u32) -> DiskWriteSeq {
         if epoch == self.epochs.current() && self.epochs.has_history() {
             return self.disk.last_seq();
         }
@@ -96,7 +96,7 @@ impl ZabPeerCore {
         self.persist(DiskWrite::HistoryLost { reason });
     }
 
-    pub(super) fn append(&mut self, zxid: Zxid, payload: Bytes) -> WriteSeq {
+    pub(super) fn append(&mut self, zxid: Zxid, payload: Bytes) -> DiskWriteSeq {
         self.log.push(LogEntry { zxid, payload: payload.clone() });
         if let Some(members) = self.members_in(zxid, &payload) {
             self.propose_members(members);

@@ -1,6 +1,6 @@
 //! The events that drive the Zab state machine. Independent of the transport.
 
-use super::{LinkId, LogEntry, ServerId, WriteSeq};
+use super::{DiskWriteSeq, LinkId, LogEntry, ServerId};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, VoteNotification, ZabPacket};
@@ -14,7 +14,7 @@ pub enum ZabInput {
     /// renamed into place. Never report a write early; all of Zab's safety guarantees depend on it.
     Persisted {
         /// The sequence number of the last durable write.
-        through: WriteSeq,
+        through: DiskWriteSeq,
     },
 
     /// Starts an irreversible graceful shutdown. A leader stops proposing, waits up to half a tick for its outstanding

@@ -70,4 +70,4 @@ pub type ServerId = i64;
 pub type LinkId = u64;
 
 /// The sequence number of a disk write, counted from 1 since startup.
-pub type WriteSeq = u64;
+pub type DiskWriteSeq = u64;

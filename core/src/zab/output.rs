@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::{LinkId, ServerId, WriteSeq};
+use super::{DiskWriteSeq, LinkId, ServerId};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, TreeDigestVerdict, VoteNotification, ZabPacket};
@@ -82,7 +82,7 @@ pub enum ZabOutput {
     /// several writes may share one fsync. A disk error is fatal: the caller must not reply, and must stop the member.
     Persist {
         /// The write's sequence number, one higher than that of the previous write.
-        seq: WriteSeq,
+        seq: DiskWriteSeq,
         /// The write to perform.
         write: DiskWrite,
     },

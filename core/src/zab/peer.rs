@@ -13,7 +13,7 @@ use super::learner::Learner;
 use super::members::MembershipState;
 use super::recent_log::InMemoryTxnLogTail;
 use super::{
-    LearnerProgress, LearnerStats, LinkId, ProposeError, RoleExitReason, ServerId, WriteSeq, ZabConfig, ZabInput,
+    DiskWriteSeq, LearnerProgress, LearnerStats, LinkId, ProposeError, RoleExitReason, ServerId, ZabConfig, ZabInput,
     ZabOutput, ZabRole, invariants,
 };
 use crate::wire::Zxid;
@@ -464,7 +464,7 @@ impl ZabPeer {
         Ok(())
     }
 
-    fn on_persisted(&mut self, now_ms: u64, through: WriteSeq) {
+    fn on_persisted(&mut self, now_ms: u64, through: DiskWriteSeq) {
         self.core.disk.persisted(now_ms, through);
         if self.suspended && !self.core.is_disk_stalled() {
             tracing::info!("disk recovered; rejoining leader election");

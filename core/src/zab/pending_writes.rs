@@ -3,22 +3,22 @@
 
 use std::collections::VecDeque;
 
-use super::WriteSeq;
+use super::DiskWriteSeq;
 
 /// The writes that were issued to the local disk and are not yet durable.
 #[derive(Debug, Default)]
 pub(super) struct PendingDiskWrites {
-    issued: WriteSeq,
-    persisted: WriteSeq,
+    issued: DiskWriteSeq,
+    persisted: DiskWriteSeq,
     /// The pending writes that have a payload, with their sizes in bytes, oldest first.
-    waiting: VecDeque<(WriteSeq, usize)>,
+    waiting: VecDeque<(DiskWriteSeq, usize)>,
     waiting_bytes: usize,
     no_progress_since_ms: Option<u64>,
 }
 
 impl PendingDiskWrites {
     /// Records a new write of `bytes` bytes and returns its sequence number.
-    pub(super) fn issue(&mut self, now_ms: u64, bytes: usize) -> WriteSeq {
+    pub(super) fn issue(&mut self, now_ms: u64, bytes: usize) -> DiskWriteSeq {
         self.issued += 1;
         self.no_progress_since_ms.get_or_insert(now_ms);
         if bytes > 0 {
@@ -29,16 +29,16 @@ impl PendingDiskWrites {
     }
 
     /// Returns the sequence number of the newest write.
-    pub(super) fn last_seq(&self) -> WriteSeq {
+    pub(super) fn last_seq(&self) -> DiskWriteSeq {
         self.issued
     }
 
-    pub(super) fn is_persisted(&self, seq: WriteSeq) -> bool {
+    pub(super) fn is_persisted(&self, seq: DiskWriteSeq) -> bool {
         seq <= self.persisted
     }
 
     /// Records that all writes up to `through` are durable.
-    pub(super) fn persisted(&mut self, now_ms: u64, through: WriteSeq) {
+    pub(super) fn persisted(&mut self, now_ms: u64, through: DiskWriteSeq) {
         let through = through.min(self.issued);
         if through <= self.persisted {
             return;

@@ -19,7 +19,7 @@ use super::history::{
 
 /// The kind of frame that a [`SansIoRecordingClient`] received, with its decoded content.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum ReceivedModelFrame {
+pub enum DecodedServerFrame {
     /// The handshake succeeded, and the session is open on this connection.
     Connected,
     /// The session has expired. The next handshake opens a new one.
@@ -156,7 +156,7 @@ impl SansIoRecordingClient {
     ///
     /// # Errors
     /// The frame is malformed, or its xid matches no outstanding request.
-    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<ReceivedModelFrame, DecodeError> {
+    pub fn on_frame(&mut self, at: u64, frame: &Bytes) -> Result<DecodedServerFrame, DecodeError> {
         if !self.open {
             return self.on_connect_response(at, frame);
         }
@@ -166,28 +166,28 @@ impl SansIoRecordingClient {
             xid::NOTIFICATION => {
                 let WatcherEvent { kind, path, .. } = WatcherEvent::decode(&mut reader)?;
                 self.on_watch_event(at, zxid, WatchEventType::from_i32(kind).unwrap_or(WatchEventType::None), path);
-                Ok(ReceivedModelFrame::Other)
+                Ok(DecodedServerFrame::Other)
             }
             xid::PING => {
                 self.last_zxid = self.last_zxid.max(zxid);
                 self.record(at, ClientHistoryEvent::PingReply { zxid });
-                Ok(ReceivedModelFrame::Other)
+                Ok(DecodedServerFrame::Other)
             }
             _ => self.on_reply(at, xid, zxid, ErrorCode::from_i32(err), &mut reader),
         }
     }
 
-    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<ReceivedModelFrame, DecodeError> {
+    fn on_connect_response(&mut self, at: u64, frame: &Bytes) -> Result<DecodedServerFrame, DecodeError> {
         let response = ConnectResponse::from_bytes(frame)?;
         if response.timeout_ms <= 0 {
             self.record(at, ClientHistoryEvent::SessionExpired);
             self.reset_session();
-            return Ok(ReceivedModelFrame::SessionExpired);
+            return Ok(DecodedServerFrame::SessionExpired);
         }
         self.open = true;
         (self.session, self.password) = (response.session_id, response.password);
         self.record(at, ClientHistoryEvent::Connected { session: self.session });
-        Ok(ReceivedModelFrame::Connected)
+        Ok(DecodedServerFrame::Connected)
     }
 
     fn on_watch_event(&mut self, at: u64, zxid: Zxid, kind: WatchEventType, path: String) {
@@ -212,7 +212,7 @@ impl SansIoRecordingClient {
         zxid: Zxid,
         code: ErrorCode,
         reader: &mut JuteReader<'_>,
-    ) -> Result<ReceivedModelFrame, DecodeError> {
+    ) -> Result<DecodedServerFrame, DecodeError> {
         // Out-of-order replies are accepted here. The checker detects them in the log.
         let index = self.in_flight.iter().position(|(sent_xid, _)| *sent_xid == xid);
         let Some((_, request)) = index.and_then(|index| self.in_flight.remove(index)) else {
@@ -223,7 +223,7 @@ impl SansIoRecordingClient {
         self.last_zxid = self.last_zxid.max(zxid);
         self.remember_watch(&request, &response);
         self.record(at, ClientHistoryEvent::Response { xid, zxid, response: response.clone() });
-        Ok(ReceivedModelFrame::Response(request, response))
+        Ok(DecodedServerFrame::Response(request, response))
     }
 
     fn decode_response(

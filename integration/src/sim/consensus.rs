@@ -6,7 +6,7 @@ use bytes::Bytes;
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 use menagerie_core::wire::quorum::{ServerState, ZabPacket};
 use menagerie_core::zab::{
-    DiskWrite, LinkId, QuorumVerifier, WriteSeq, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
+    DiskWrite, DiskWriteSeq, LinkId, QuorumVerifier, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
 };
 
 use super::command::RunnableSimulation;
@@ -214,7 +214,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
         self.process_outputs(at)
     }
 
-    fn sync_disk(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
+    fn sync_disk(&mut self, at: SimMemberIndex, through: DiskWriteSeq) -> Result<bool, SimViolation> {
         let SimMember { running: Some(process), disk, .. } = &mut self.members[at] else { return Ok(true) };
         disk.sync(through);
         process.disk_stalled_ms = None;
@@ -222,7 +222,7 @@ impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
             .map_or(Ok(true), |error| violated(self.now_ms, "no fatal errors", format!("member {at}: {error}")))
     }
 
-    fn on_persisted(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
+    fn on_persisted(&mut self, at: SimMemberIndex, through: DiskWriteSeq) -> Result<(), SimViolation> {
         self.zab_input(at, ZabInput::Persisted { through })
     }
 
@@ -372,7 +372,7 @@ impl SimWorld<ConsensusSimState> {
     }
 
     /// Queues a disk write. Its effect on the applied state is immediate.
-    fn persist(&mut self, at: SimMemberIndex, seq: WriteSeq, write: DiskWrite) -> Result<(), SimViolation> {
+    fn persist(&mut self, at: SimMemberIndex, seq: DiskWriteSeq, write: DiskWrite) -> Result<(), SimViolation> {
         let bug = self.options.planted_bug;
         let Some(process) = &mut self.members[at].running else { return Ok(()) };
         let is_elected = process.peer.server_state() == ServerState::Leading;

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{DiskWrite, Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, WriteSeq};
+use menagerie_core::zab::{DiskWrite, DiskWriteSeq, Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState};
 
 use super::consensus_bugs::ConsensusBug;
 
@@ -58,7 +58,7 @@ pub struct RecoveredEpochsAndZxid {
 /// A write that is not durable yet.
 #[derive(Debug)]
 struct SimUnsyncedDiskWrite {
-    seq: WriteSeq,
+    seq: DiskWriteSeq,
     /// The write, or `None` if a planted bug dropped it.
     write: Option<DiskWrite>,
     /// The snapshot's transactions, for `DiskWrite::InstallSnapshot`.
@@ -88,17 +88,17 @@ impl SimDisk {
     }
 
     /// Queues a write. `state` holds the snapshot's transactions if the write installs a snapshot.
-    pub fn write(&mut self, seq: WriteSeq, write: Option<DiskWrite>, state: Vec<EncodedTxn>) {
+    pub fn write(&mut self, seq: DiskWriteSeq, write: Option<DiskWrite>, state: Vec<EncodedTxn>) {
         self.queue.push_back(SimUnsyncedDiskWrite { seq, write, state });
     }
 
     /// Returns the sequence number of the newest unsynced write.
-    pub fn newest_unsynced(&self) -> Option<WriteSeq> {
+    pub fn newest_unsynced(&self) -> Option<DiskWriteSeq> {
         self.queue.back().map(|queued| queued.seq)
     }
 
     /// Makes all writes up to and including `through` durable.
-    pub fn sync(&mut self, through: WriteSeq) {
+    pub fn sync(&mut self, through: DiskWriteSeq) {
         while let Some(queued) = self.queue.pop_front_if(|queued| queued.seq <= through) {
             self.apply(queued);
         }
@@ -124,7 +124,7 @@ impl SimDisk {
     }
 
     /// Returns the unsynced writes up to and including `through`, each with the snapshot that it installs, if any.
-    pub fn unsynced_writes(&self, through: WriteSeq) -> Vec<(DiskWrite, Vec<EncodedTxn>)> {
+    pub fn unsynced_writes(&self, through: DiskWriteSeq) -> Vec<(DiskWrite, Vec<EncodedTxn>)> {
         let due = self.queue.iter().take_while(|queued| queued.seq <= through);
         due.filter_map(|queued| Some((queued.write.clone()?, queued.state.clone()))).collect()
     }

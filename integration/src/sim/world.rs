@@ -8,7 +8,7 @@ use std::fmt::Debug;
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::{VoteNotification, ZabPacket};
-use menagerie_core::zab::{LinkId, WriteSeq, ZabConfig, ZabInput, ZabOutput};
+use menagerie_core::zab::{DiskWriteSeq, LinkId, ZabConfig, ZabInput, ZabOutput};
 
 use super::disk::{EncodedTxn, SimDisk};
 use super::event_queue::SimEventQueue;
@@ -82,10 +82,10 @@ pub trait SimDriver<M: SimulationModel> {
 
     /// Makes a member's writes up to `through` durable. Returns false if the disk failed or files are damaged, which
     /// stops the member.
-    fn sync_disk(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<bool, SimViolation>;
+    fn sync_disk(&mut self, at: SimMemberIndex, through: DiskWriteSeq) -> Result<bool, SimViolation>;
 
     /// Reports to a member that its writes up to `through` are durable.
-    fn on_persisted(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<(), SimViolation>;
+    fn on_persisted(&mut self, at: SimMemberIndex, through: DiskWriteSeq) -> Result<(), SimViolation>;
 
     /// Returns true if the running member `to` accepts a link from the running member `from`.
     fn accepts(&self, from: SimMemberIndex, to: SimMemberIndex) -> bool;
@@ -122,9 +122,9 @@ pub enum SimEvent<E> {
     /// The member's timer fires.
     Timer(SimMemberIndex),
     /// An fsync completes.
-    Synced(SimMemberIndex, u64, WriteSeq),
+    Synced(SimMemberIndex, u64, DiskWriteSeq),
     /// A planted bug reports writes as durable without an fsync.
-    FalselySynced(SimMemberIndex, u64, WriteSeq),
+    FalselySynced(SimMemberIndex, u64, DiskWriteSeq),
     /// An election notification arrives. The fields are the recipient, the sender and the notification.
     Vote(SimMemberIndex, SimMemberIndex, VoteNotification),
     /// A learner's attempt to connect to a leader completes. The fields are the learner and the leader.

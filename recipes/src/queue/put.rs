@@ -16,7 +16,7 @@ use super::item_name::QueueItemAttributes;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
-use crate::reliable_write::sequential::SequenceOverflowAppendState;
+use crate::reliable_write::sequential::OverflowedSequenceParent;
 use crate::session::binding::across_sessions;
 use crate::session::combiner::{self, CallCombinerReceiver};
 use crate::session::timeout::RecipeWaitTimeout;
@@ -147,14 +147,13 @@ impl PreparedQueuePut {
         let description = format!("putting {} item(s) into {}", items.len(), config.root);
         let series = config.series(client, &directory);
         let mut once = ExactlyOnceWrite::new(client, &config.receipts());
-        let mut tail: Option<SequenceOverflowAppendState> = None;
+        let mut tail: Option<OverflowedSequenceParent> = None;
         loop {
             let seen = match config.limit {
                 Some(limit) => Some(wait_for_space(config, client, items.len(), limit).await?),
                 None => None,
             };
-            if let (Some((_, version)), Some(SequenceOverflowAppendState { version: tail_version, .. })) =
-                (&seen, &tail)
+            if let (Some((_, version)), Some(OverflowedSequenceParent { version: tail_version, .. })) = (&seen, &tail)
                 && tail_version != version
             {
                 tail = series.tail().await?;

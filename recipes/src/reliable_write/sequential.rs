@@ -27,7 +27,7 @@ pub(crate) struct SequentialZnodeSeries<'a, F> {
 /// The end of a series whose sequence counter has overflowed.
 ///
 /// Appends are then serialized by a version check on the parent znode, so numbers still increase in commit order.
-pub(crate) struct SequenceOverflowAppendState {
+pub(crate) struct OverflowedSequenceParent {
     pub(crate) version: i32,
     data: Bytes,
     /// The parent's `mzxid`, from which the next numbers are derived. Each append of synthetic numbers advances it.
@@ -44,7 +44,7 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         multi: MultiBuilder,
         stem: &str,
         data: impl IntoIterator<Item = &'d Bytes>,
-        tail: Option<&SequenceOverflowAppendState>,
+        tail: Option<&OverflowedSequenceParent>,
     ) -> MultiBuilder {
         let creates = data.into_iter().enumerate();
         let Some(tail) = tail else {
@@ -58,17 +58,17 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     }
 
     /// Reads the end of the series. Returns `None` if the parent znode does not exist.
-    pub(crate) async fn tail(&self) -> Result<Option<SequenceOverflowAppendState>, client::Error> {
+    pub(crate) async fn tail(&self) -> Result<Option<OverflowedSequenceParent>, client::Error> {
         match until_answered(|| self.client.get_data(self.directory)).await {
             Ok((data, stat)) => {
-                Ok(Some(SequenceOverflowAppendState { version: stat.version, data, last_zxid: stat.mzxid }))
+                Ok(Some(OverflowedSequenceParent { version: stat.version, data, last_zxid: stat.mzxid }))
             }
             Err(error) if error.is_no_node() => Ok(None),
             Err(error) => Err(error),
         }
     }
 
-    fn claim_tail(&self, multi: MultiBuilder, tail: &SequenceOverflowAppendState) -> MultiBuilder {
+    fn claim_tail(&self, multi: MultiBuilder, tail: &OverflowedSequenceParent) -> MultiBuilder {
         multi.set_data(self.directory, tail.data.clone(), Version::Is(tail.version))
     }
 

@@ -31,7 +31,7 @@ impl TestEnsemble {
         let text = "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2";
         let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let member = |id: i64| {
-            let recorded = RecordingSink::default();
+            let recorded = RecordingReplyAndEventSink::default();
             let shared =
                 Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(recorded.clone())));
             let mut config = config(u8::try_from(id).unwrap());

@@ -38,13 +38,17 @@ use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
 impl SharedReplicaState {
     /// Returns an empty state, for tests that do not inspect the sink's replies and watch events.
     pub(crate) fn for_tests() -> Self {
-        Self::new(DataTree::new(), BTreeMap::new(), Box::new(RecordingSink::default()))
+        Self::new(DataTree::new(), BTreeMap::new(), Box::new(RecordingReplyAndEventSink::default()))
     }
 }
 
 /// A `ReplyAndWatchEventSink` that records events, replies and the sessions of removed ephemeral znodes, in order.
 #[derive(Default, Clone)]
-struct RecordingSink(Arc<Mutex<Vec<RecordedWatchEvent>>>, Arc<Mutex<Vec<RecordedReply>>>, Arc<Mutex<Vec<i64>>>);
+struct RecordingReplyAndEventSink(
+    Arc<Mutex<Vec<RecordedWatchEvent>>>,
+    Arc<Mutex<Vec<RecordedReply>>>,
+    Arc<Mutex<Vec<i64>>>,
+);
 
 /// A recorded reply: its frame, whether it closes the connection, and the number of events delivered before it.
 struct RecordedReply {
@@ -56,7 +60,7 @@ struct RecordedReply {
 /// A recorded watch event: the recipients and the frame.
 type RecordedWatchEvent = (Vec<ConnId>, Bytes);
 
-impl ReplyAndWatchEventSink for RecordingSink {
+impl ReplyAndWatchEventSink for RecordingReplyAndEventSink {
     fn deliver(
         &self,
         _: WatchEventType,
@@ -87,7 +91,7 @@ impl ReplyAndWatchEventSink for RecordingSink {
 struct TestReplica {
     replica: Replica,
     shared: Arc<SharedReplicaState>,
-    recorded: RecordingSink,
+    recorded: RecordingReplyAndEventSink,
     now: MonotonicAndWallTime,
     xid: i32,
 }
@@ -111,7 +115,7 @@ impl TestReplica {
     }
 
     fn with_tree(tree: DataTree) -> Self {
-        let recorded = RecordingSink::default();
+        let recorded = RecordingReplyAndEventSink::default();
         let shared = Arc::new(SharedReplicaState::new(tree, BTreeMap::new(), Box::new(recorded.clone())));
         let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let config = config(1);
@@ -140,7 +144,7 @@ impl TestReplica {
     }
 
     /// Discards all outputs without acknowledging any disk write. Returns the sequence number of the last write.
-    fn drain_writes(&mut self) -> Option<WriteSeq> {
+    fn drain_writes(&mut self) -> Option<DiskWriteSeq> {
         let mut last = None;
         while let Some(output) = self.replica.poll_output() {
             if let ReplicaOutput::Persist { seq, .. } = output {

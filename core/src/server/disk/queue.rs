@@ -14,7 +14,7 @@ use crate::server::mailbox::{EventLoopStoppedError, LogRollRequest};
 use crate::state::tree::SnapshotLineageCheckResult;
 use crate::storage::ReceivedSnapshot;
 use crate::wire::Zxid;
-use crate::zab::WriteSeq;
+use crate::zab::DiskWriteSeq;
 
 /// A disk write. Tasks run in the order of their write sequence numbers.
 #[derive(Debug)]
@@ -24,7 +24,7 @@ pub(crate) enum DiskTask {
     /// A disk operation other than a log append. Such operations are never batched.
     Operation {
         /// The write sequence number of the operation.
-        seq: WriteSeq,
+        seq: DiskWriteSeq,
         operation: DiskWorkerOperation,
         /// Whether to reload the tree and sessions after the operation.
         reload: bool,
@@ -38,7 +38,7 @@ pub(crate) enum DiskTask {
 pub(crate) struct TxnLogBatch {
     pub(crate) entries: Vec<(Zxid, Bytes)>,
     /// The write sequence number of the last entry.
-    pub(crate) through: WriteSeq,
+    pub(crate) through: DiskWriteSeq,
     /// Monotonic time at which the batch was queued, in milliseconds.
     pub(crate) sent_ms: u64,
 }

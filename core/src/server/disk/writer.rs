@@ -168,7 +168,10 @@ impl DiskWorker {
             // Recovery reads the last log even if the snapshot covers it, and would refuse a damaged copy.
             let name = format!("damaged.{:x}", last.0);
             if let Some(directory) = self.snapshotter.with_files(|| self.store.move_logs_aside(&name))? {
-                tracing::warn!(?directory, "data files were damaged or missing; wrote a final snapshot and moved the old logs aside");
+                tracing::warn!(
+                    ?directory,
+                    "data files were damaged or missing; wrote a final snapshot and moved the old logs aside"
+                );
             }
         }
         self.snapshotter.missing.scrubbed.store(found, Ordering::Release);

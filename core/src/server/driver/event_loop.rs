@@ -21,7 +21,7 @@ use crate::server::mailbox::{EventLoopInput, EventLoopStoppedError};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::{ServerMetrics, ZabMetricsRecorder, ZabProgress};
 use crate::wire::quorum::ZabPacket;
-use crate::zab::{self, DiskWrite, WriteSeq, ZabRole};
+use crate::zab::{self, DiskWrite, DiskWriteSeq, ZabRole};
 
 /// The state of the event loop.
 pub(crate) struct EventLoop {
@@ -288,7 +288,7 @@ impl EventLoop {
         }
     }
 
-    fn persist(&mut self, seq: WriteSeq, write: DiskWrite) -> Result<(), EventLoopStoppedError> {
+    fn persist(&mut self, seq: DiskWriteSeq, write: DiskWrite) -> Result<(), EventLoopStoppedError> {
         let DiskWrite::Append { zxid, payload } = write else {
             if let DiskWrite::HistoryLost { reason } = &write {
                 self.damage.reason.clone_from(reason);
@@ -317,7 +317,7 @@ impl EventLoop {
     }
 
     /// Requests a state reload after the given disk operation, which must be the most recently queued task.
-    fn reload_after(&mut self, expected: WriteSeq) -> Result<(), EventLoopStoppedError> {
+    fn reload_after(&mut self, expected: DiskWriteSeq) -> Result<(), EventLoopStoppedError> {
         match self.tasks.last_mut() {
             Some(DiskTask::Operation { seq, reload, .. }) if *seq == expected => {
                 *reload = true;

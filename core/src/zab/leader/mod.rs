@@ -24,10 +24,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::broadcast::ProposalTracker;
 use super::core::ZabPeerCore;
-use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput};
+use super::{DiskWriteSeq, LinkId, RoleExitReason, ServerId, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
-use digests::LeaderDigestComparisonState;
+use digests::DigestRoundScheduler;
 use feed::LearnerSendState;
 use read_index::{LearnerPingTracker, ReadIndexQueue};
 use transfer::LeadershipTransfer;
@@ -132,14 +132,14 @@ enum LeaderPhase {
         highest: u32,
     },
     PersistingAcceptedEpoch {
-        seq: WriteSeq,
+        seq: DiskWriteSeq,
     },
     /// Waiting for ACKEPOCH from a quorum. `accepted_by` maps each member that accepted the epoch to its last zxid.
     AwaitingEpochAcks {
         accepted_by: BTreeMap<ServerId, Zxid>,
     },
     PersistingCurrentEpoch {
-        seq: WriteSeq,
+        seq: DiskWriteSeq,
     },
     Synchronization,
     Broadcast,
@@ -163,7 +163,7 @@ pub(super) struct Leader {
     /// Learners that could not be synced from the on-disk log and need a snapshot.
     needs_snapshot: BTreeSet<ServerId>,
     broadcast: ProposalTracker,
-    digests: LeaderDigestComparisonState,
+    digests: DigestRoundScheduler,
     /// The leader designated by each reconfiguration of this epoch, keyed by the reconfiguration's zxid.
     designated: BTreeMap<Zxid, ServerId>,
     /// The last time at which a quorum was synced.
@@ -207,7 +207,7 @@ impl Leader {
             defectors: BTreeSet::new(),
             needs_snapshot: BTreeSet::new(),
             broadcast: ProposalTracker::new(core.log.last()),
-            digests: LeaderDigestComparisonState::default(),
+            digests: DigestRoundScheduler::default(),
             designated: BTreeMap::new(),
             had_quorum_ms: now_ms,
             handover: None,

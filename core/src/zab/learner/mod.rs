@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 
 use super::core::ZabPeerCore;
 use super::election::{ElectionVote, epoch_in_vote};
-use super::{LinkId, RoleExitReason, ServerId, WriteSeq, ZabOutput, ZabRole};
+use super::{DiskWriteSeq, LinkId, RoleExitReason, ServerId, ZabOutput, ZabRole};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{ForwardedRequest, PROBE_SESSION, TreeDigestMessage, ZabPacket};
@@ -33,7 +33,7 @@ enum LearnerStage {
     Registered,
     /// Waiting for `acceptedEpoch` to be durable. Only if `newly_accepted` does the ACKEPOCH count towards the leader's
     /// quorum.
-    PersistingAcceptedEpoch { seq: WriteSeq, newly_accepted: bool },
+    PersistingAcceptedEpoch { seq: DiskWriteSeq, newly_accepted: bool },
     /// ACKEPOCH was sent; waiting for DIFF, TRUNC or SNAP.
     EpochAcked,
     /// Receiving a snapshot.
@@ -41,7 +41,7 @@ enum LearnerStage {
     /// Receiving the leader's history; waiting for NEWLEADER.
     Syncing,
     /// NEWLEADER was received; waiting for the history and `currentEpoch` to be durable.
-    PersistingCurrentEpoch { seq: WriteSeq },
+    PersistingCurrentEpoch { seq: DiskWriteSeq },
     /// NEWLEADER was acknowledged; waiting for UPTODATE.
     NewLeaderAcked,
     /// UPTODATE was received, so the leader's history is committed.
@@ -68,7 +68,7 @@ enum HistoryTransferState {
 #[derive(Debug, Clone, Copy)]
 struct PendingAck {
     zxid: Zxid,
-    seq: WriteSeq,
+    seq: DiskWriteSeq,
 }
 
 #[derive(Debug)]

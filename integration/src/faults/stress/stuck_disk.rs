@@ -51,14 +51,14 @@ impl EnsembleWithDisks {
     }
 
     /// Freezes the leader's disk, and measures the time to a new leader and the old leader's memory.
-    fn freeze_leader(&mut self) -> std::io::Result<StuckDiskStats> {
+    fn freeze_leader(&mut self) -> std::io::Result<StuckDiskFailoverResult> {
         let leader = self.ensemble.wait_for_leader()?;
         let at = self.ensemble.ids().iter().position(|id| *id == leader).unwrap_or(0);
         let pid = self.ensemble.member(leader).pid().unwrap_or(0);
         let initial_mib = process::rss_kib(pid)? / 1024;
         let frozen = self.disks[at].freeze(2 * HANG_DURATION)?;
         let (began, mut measured) =
-            (Instant::now(), StuckDiskStats { failover_time: None, initial_mib, peak_mib: initial_mib });
+            (Instant::now(), StuckDiskFailoverResult { failover_time: None, initial_mib, peak_mib: initial_mib });
         let others: Vec<&MemberProcess> = self.ensemble.members().iter().filter(|it| it.spec().id != leader).collect();
         while began.elapsed() < HANG_DURATION {
             measured.peak_mib = measured.peak_mib.max(process::rss_kib(pid)? / 1024);
@@ -73,7 +73,7 @@ impl EnsembleWithDisks {
     }
 }
 
-struct StuckDiskStats {
+struct StuckDiskFailoverResult {
     failover_time: Option<Duration>,
     /// The old leader's resident memory before the hang and at its peak, in MiB.
     initial_mib: u64,

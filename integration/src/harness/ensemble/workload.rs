@@ -13,7 +13,7 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use menagerie_core::wire::CreateMode;
 
-use crate::check::model_client::ReceivedModelFrame;
+use crate::check::model_client::DecodedServerFrame;
 use crate::check::{ClientHistory, ModelRequest, ModelResponse, SansIoRecordingClient};
 use crate::harness::raw::RawConnection;
 
@@ -121,7 +121,7 @@ impl WorkloadClient {
         let server = self.shared.servers[self.rng.usize(..self.shared.servers.len())];
         let mut connection = RawConnection::connect(server, IO_TIMEOUT)?;
         connection.send_frame(&self.model.connect_request())?;
-        if !matches!(self.receive(&mut connection)?, ReceivedModelFrame::Connected) {
+        if !matches!(self.receive(&mut connection)?, DecodedServerFrame::Connected) {
             return Ok(None);
         }
         if let Some(watches) = self.model.restore_watches() {
@@ -142,14 +142,14 @@ impl WorkloadClient {
         }
         while self.model.in_flight() > 0 {
             match self.receive(connection)? {
-                ReceivedModelFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
+                DecodedServerFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
                     self.model.reset_session();
                     return Err(io::ErrorKind::UnexpectedEof.into());
                 }
-                ReceivedModelFrame::Response(request, _) if request.is_write() => {
+                DecodedServerFrame::Response(request, _) if request.is_write() => {
                     self.shared.write_replies.fetch_add(1, Ordering::Relaxed);
                 }
-                ReceivedModelFrame::Response(
+                DecodedServerFrame::Response(
                     ModelRequest::GetChildren { path, .. },
                     ModelResponse::Children(names),
                 ) => {
@@ -168,7 +168,7 @@ impl WorkloadClient {
         connection.send_frame(&frame)
     }
 
-    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<ReceivedModelFrame> {
+    fn receive(&mut self, connection: &mut RawConnection) -> io::Result<DecodedServerFrame> {
         let content = connection.receive()?;
         let now = self.now();
         let decode_error =

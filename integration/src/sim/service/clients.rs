@@ -14,7 +14,7 @@ use menagerie_core::zab::ZabRole;
 use super::host::SimConnection;
 use super::oracle::violated;
 use super::{QUIET_MS, ServerSimBug, ServerSimEvent, ServerSimWorld, SimConnectionMessage, SimViolation};
-use crate::check::model_client::ReceivedModelFrame;
+use crate::check::model_client::DecodedServerFrame;
 use crate::check::{ClientHistory, ModelRequest, ModelResponse, SansIoRecordingClient};
 use crate::sim::network::SimMemberIndex;
 use crate::sim::world::SimEvent;
@@ -429,27 +429,27 @@ impl ServerSimWorld {
         }
         let received = client.protocol.on_frame(now_ms, &frame);
         let received = received.or_else(|error| violated(now_ms, "replies are valid", error.to_string()))?;
-        if let (ReceivedModelFrame::Response(request, _), Some(header)) = (&received, header) {
+        if let (DecodedServerFrame::Response(request, _), Some(header)) = (&received, header) {
             client.check_reply_order(now_ms, request, header.zxid)?;
         }
         match received {
-            ReceivedModelFrame::Connected => {
+            DecodedServerFrame::Connected => {
                 client.since_ms = now_ms;
                 if let Some(watches) = client.protocol.restore_watches() {
                     self.send_request(index, watches);
                 }
             }
-            ReceivedModelFrame::SessionExpired => client.conn = None,
-            ReceivedModelFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
+            DecodedServerFrame::SessionExpired => client.conn = None,
+            DecodedServerFrame::Response(ModelRequest::Close, ModelResponse::Done) => {
                 client.conn = None;
                 client.protocol.on_disconnect(now_ms);
                 client.protocol.reset_session();
             }
-            ReceivedModelFrame::Response(request, response) => {
+            DecodedServerFrame::Response(request, response) => {
                 client.wrote_after_faults |=
                     now_ms > self.options.faults_ms && request.is_write() && !is_failure(&response);
             }
-            ReceivedModelFrame::Other => {}
+            DecodedServerFrame::Other => {}
         }
         Ok(())
     }

@@ -7,7 +7,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::{PROBE_SESSION, ServerState, ZabPacket};
 use menagerie_core::wire::txn::Txn;
-use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
+use menagerie_core::zab::{self, DiskWrite, DiskWriteSeq, LinkId, ZabRole};
 
 use super::damage::StorageFaultStep;
 use super::member::SimMemberVolatileState;
@@ -113,7 +113,7 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
         self.process_outputs(at)
     }
 
-    fn sync_disk(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<bool, SimViolation> {
+    fn sync_disk(&mut self, at: SimMemberIndex, through: DiskWriteSeq) -> Result<bool, SimViolation> {
         let may_fail = !self.faults_have_ended();
         let is_synced = self.members[at]
             .sync(through, may_fail)
@@ -125,7 +125,7 @@ impl SimDriver<ServerSimState> for ServerSimWorld {
         Ok(is_synced)
     }
 
-    fn on_persisted(&mut self, at: SimMemberIndex, through: WriteSeq) -> Result<(), SimViolation> {
+    fn on_persisted(&mut self, at: SimMemberIndex, through: DiskWriteSeq) -> Result<(), SimViolation> {
         self.input(at, ReplicaInput::Persisted { through })
     }
 
@@ -410,7 +410,7 @@ impl ServerSimWorld {
         &mut self,
         at: SimMemberIndex,
         incarnation: u64,
-        through: WriteSeq,
+        through: DiskWriteSeq,
     ) -> Result<(), SimViolation> {
         loop {
             let planted_bug = self.options.planted_bug;

@@ -7,7 +7,7 @@ use menagerie_core::replica::{
     self, ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, SharedReplicaState, TreeIntegrityStatus,
 };
 use menagerie_core::state::auth::AuthConfig;
-use menagerie_core::zab::{self, DiskWrite, LinkId, WriteSeq, ZabRole};
+use menagerie_core::zab::{self, DiskWrite, DiskWriteSeq, LinkId, ZabRole};
 
 use super::ServerSimState;
 use super::file_damage::FileDamage;
@@ -59,7 +59,7 @@ pub struct SimMemberVolatileState {
     /// Snapshots that have been received and not yet installed.
     pub received_snapshots: BTreeMap<LinkId, Vec<EncodedTxn>>,
     /// Pending state rebuilds: the log to replay, by the sequence number of the write that it reflects.
-    pub pending_rebuilds: BTreeMap<WriteSeq, Vec<EncodedTxn>>,
+    pub pending_rebuilds: BTreeMap<DiskWriteSeq, Vec<EncodedTxn>>,
     /// The open client connections.
     pub connections: BTreeMap<ConnId, SimConnection>,
     /// The sessions that were active since the last report to the replica, each with its last activity in monotonic
@@ -165,9 +165,9 @@ impl ServerSimMember {
         let writes =
             [DiskWrite::Truncate { to }, DiskWrite::CurrentEpoch(to.epoch()), DiskWrite::AcceptedEpoch(to.epoch())];
         for write in writes {
-            self.disk.write(WriteSeq::MAX, Some(write), Vec::new());
+            self.disk.write(DiskWriteSeq::MAX, Some(write), Vec::new());
         }
-        self.disk.sync(WriteSeq::MAX);
+        self.disk.sync(DiskWriteSeq::MAX);
         Ok(())
     }
 
@@ -176,7 +176,7 @@ impl ServerSimMember {
     pub fn crash(&mut self, kept: usize) {
         if let Some(storage) = &mut self.machine.storage {
             let shared = self.running.as_ref().map(|running| running.shared.as_ref());
-            let writes = self.disk.unsynced_writes(WriteSeq::MAX);
+            let writes = self.disk.unsynced_writes(DiskWriteSeq::MAX);
             let outcome = storage.crash(&writes, shared, self.machine.next_damage.take());
             let is_explained = outcome.and_then(|outcome| match outcome {
                 CrashRecoveryOutcome::Lost(reason) if !storage.is_damaged() && !self.disk.may_be_marked_lost() => {
@@ -198,7 +198,7 @@ impl ServerSimMember {
 
     /// Makes all writes up to and including `through` durable. Returns false if the member must stop, because it
     /// found damaged files or the disk failed. The latter happens only if `may_fail` is true.
-    pub fn sync(&mut self, through: WriteSeq, may_fail: bool) -> Result<bool, String> {
+    pub fn sync(&mut self, through: DiskWriteSeq, may_fail: bool) -> Result<bool, String> {
         let (Some(storage), Some(running)) = (&mut self.machine.storage, &self.running) else {
             self.disk.sync(through);
             return Ok(true);
@@ -222,7 +222,7 @@ impl ServerSimMember {
     }
 
     /// Applies a write to the in-memory log, and queues it for the disk.
-    pub fn persist(&mut self, seq: WriteSeq, write: DiskWrite) {
+    pub fn persist(&mut self, seq: DiskWriteSeq, write: DiskWrite) {
         let Some(running) = &mut self.running else { return };
         let mut installed = Vec::new();
         match &write {

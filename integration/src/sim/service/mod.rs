@@ -36,7 +36,7 @@ use bytes::Bytes;
 use menagerie_core::replica::ConnId;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::ZabPacket;
-use menagerie_core::zab::{LinkId, QuorumVerifier, WriteSeq, ZabConfig, ZabRole};
+use menagerie_core::zab::{DiskWriteSeq, LinkId, QuorumVerifier, ZabConfig, ZabRole};
 
 use crate::check::{self, ConsistencyCheckHistory};
 use crate::sim::command::RunnableSimulation;
@@ -99,7 +99,7 @@ pub enum SimConnectionMessage {
 #[derive(Debug)]
 pub enum ServerSimEvent {
     /// A member finishes rebuilding its state from disk.
-    StateRebuilt(SimMemberIndex, u64, WriteSeq),
+    StateRebuilt(SimMemberIndex, u64, DiskWriteSeq),
     /// A member runs the request pipeline of a connection.
     RunConnection(SimMemberIndex, u64, ConnId),
     /// A message from a client arrives.
