@@ -5,10 +5,10 @@
 # released if the acquisition fails.
 #
 # The loop over the locks stops after a timeout, but not after an exception. Here the locks are /a, /b and /c. Locking
-# /b fails because that znode is ephemeral, and another client holds /c. Observed on 2026-12-30:
+# /b fails because that znode is read-only, and another client holds /c. Observed on 2026-12-30:
 #
 #     curator 5.4.0: while /c is taken: contenders for /c: 2; acquire has ended: false; /a is free: false
-#     curator 5.4.0: after /c is released: NoChildrenForEphemeralsException; /a is free: true
+#     curator 5.4.0: after /c is released: NoAuthException; /a is free: true
 #
 # Needs Debian 12 and a JDK, version 17. Fails if the behaviour changes.
 set -euo pipefail
@@ -33,8 +33,8 @@ import org.apache.curator.framework.CuratorFrameworkFactory;
 import org.apache.curator.framework.recipes.locks.InterProcessMultiLock;
 import org.apache.curator.framework.recipes.locks.InterProcessMutex;
 import org.apache.curator.retry.RetryForever;
-import org.apache.zookeeper.CreateMode;
 import org.apache.zookeeper.KeeperException;
+import org.apache.zookeeper.ZooDefs;
 import org.apache.zookeeper.server.NIOServerCnxnFactory;
 import org.apache.zookeeper.server.ZooKeeperServer;
 
@@ -62,7 +62,7 @@ public class Finding {
 
     static void run() throws Exception {
         CuratorFramework client = connect(), other = connect();
-        other.create().withMode(CreateMode.EPHEMERAL).forPath("/b");
+        other.create().withACL(ZooDefs.Ids.READ_ACL_UNSAFE).forPath("/b");
         InterProcessMutex first = new InterProcessMutex(other, "/a"), last = new InterProcessMutex(other, "/c");
         last.acquire();
         FutureTask<String> call = new FutureTask<>(() -> {
@@ -86,6 +86,6 @@ public class Finding {
 JAVA
 seen=$(timeout --foreground --signal INT 600 java -Xmx256m Finding.java 2>log | grep '^curator') || { cat log; exit 1; }
 expected='curator 5.4.0: while /c is taken: contenders for /c: 2; acquire has ended: false; /a is free: false
-curator 5.4.0: after /c is released: NoChildrenForEphemeralsException; /a is free: true'
+curator 5.4.0: after /c is released: NoAuthException; /a is free: true'
 echo "$seen"
 [ "$seen" = "$expected" ] || { echo "the behaviour has changed; expected:"; echo "$expected"; exit 1; }

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # etcd 3.4.23 (Debian): `etcdctl elect --listen db` names a process that never campaigned for `db` as its leader, if
-# that process leads the election `db/backup`. The only candidate for `db` is not elected until that process resigns.
+# that process leads the election `db/backup`. It names the real candidate only after that process resigns.
 # The command takes an election name, and its help text does not restrict the names.
 #
 # An election treats every key under `NAME/` as a candidate, at any depth. ZooKeeper's recipe only lists direct

@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
 # samuel/go-zookeeper c4fab1a (Debian) on ZooKeeper 3.8.0 (Debian): if the reply to its create is lost and no server is
-# reachable at once, `Lock` returns an error but leaves its znode in the queue. The session survives, so that znode
+# reachable again immediately, `Lock` returns an error but leaves its znode in the queue. The session survives, so that znode
 # holds the lock, and `Unlock` refuses to delete it. The protected create that `Lock` uses is documented to handle this
 # case by looking for its znode after the reconnect.
 #

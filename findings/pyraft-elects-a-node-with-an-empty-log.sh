@@ -3,8 +3,8 @@
 # fails. The new leader does not have a write that the other two nodes committed. In Raft, the surviving follower
 # refuses to vote for it.
 #
-# A vote request only contains a term, so the voter cannot compare the logs. The script lengthens the election timeout
-# of the first two nodes, so that the third node is the only candidate. Observed on 2026-12-30:
+# A vote request only contains a term, so the voter cannot compare the logs. The script lengthens the followers' election
+# timeout, so that the newly started third node is the only candidate. Observed on 2026-12-30:
 #
 #     two nodes commit a write; the follower reads: stored
 #     the leader stops and the third node is elected; it reads: None

@@ -4,8 +4,7 @@
 # prevent this.
 #
 # The vote request contains the term of the candidate's last entry, but the voter only compares the lengths of the logs.
-# Version 3.0.0 has the same comparison, but raises `AttributeError` when it sends an entry. The script calls the
-# timeout handlers of three nodes itself, in place of their threads. Observed on 2026-12-30:
+# The script calls the timeout handlers of three nodes itself, in place of their threads. Observed on 2026-12-30:
 #
 #     b leads while a is partitioned; c has commit index 1 and the log [committed]
 #     b stops and a is elected by c; c has commit index 1 and the log []

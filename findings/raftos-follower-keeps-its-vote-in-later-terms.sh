@@ -4,8 +4,8 @@
 # one term.
 #
 # The follower adopts each new term, but only clears `voted_for` when it enters the follower state: at startup, or after
-# it has been a candidate itself. Failover therefore has to wait for that follower's own election timeout. The script
-# gives the follower a long timeout to make the interval visible. Observed on 2026-12-30:
+# it has been a candidate itself. The script gives the follower a long election timeout, and then restarts it to clear
+# the vote. Observed on 2026-12-30:
 #
 #     node 0 is elected with the vote of node 2, and stops
 #     node 2 has advanced by 3 terms; its vote is still for node 0; node 1 is the leader: False

@@ -1,8 +1,7 @@
 #!/usr/bin/env bash
 # TaskFlow 6.5.0 (PyPI) with its etcd jobboard, on etcd 3.4.23 (Debian): on a newly connected board, `wait` times out
-# although an unclaimed job is on the board. A worker that starts with `wait` therefore leaves the backlog alone until
-# another job is posted. The method is documented to return an iterator when jobs are found, and it does so for the same
-# job after one call of `iterjobs`.
+# although an unclaimed job is on the board. The method is documented to return an iterator when jobs are found, and it
+# does so for the same job after one call of `iterjobs`.
 #
 # `connect` starts a watch for later changes but does not list the existing jobs. `wait` only lists them if the local
 # cache is not empty. Observed on 2026-12-30:

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # twitter.common.zookeeper 0.3.11 with Kazoo 2.2.1 (PyPI) on ZooKeeper 3.8.0 (Debian): the `expire_callback` of
 # `ServerSet.join` is documented to run if the membership ends for any reason. It does not run for a deleted member if
-# the member's data was written before, for example to change its status. The service is not told that it must join
+# the member's data was written before, for example to change its status. The service is not notified that it must join
 # again.
 #
 # The library sets one `exists` watch on the member's znode. A data change consumes that watch, and the library ignores
