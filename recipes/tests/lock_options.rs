@@ -165,6 +165,17 @@ async fn acquire_all_is_all_or_nothing() -> TestResult {
     Ok(())
 }
 
+/// Regression test: with a zero lease, the first lock was lost before the last one was held. `acquire_all` started over
+/// until its timeout, or forever.
+#[tokio::test]
+async fn acquire_all_rejects_a_zero_lease() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let all = Lock::acquire_all(["a", "b"].map(|name| service.path(name))).on(&client);
+    let refused = all.lease(Duration::ZERO).timeout(Duration::from_secs(1)).await;
+    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    Ok(())
+}
+
 /// Regression test: while `acquire_all` waited for the last lock, an operator deleted the first lock's znode and
 /// another client acquired that lock. `acquire_all` still returned guards for all locks.
 #[tokio::test]

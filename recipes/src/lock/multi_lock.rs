@@ -68,6 +68,9 @@ impl MultiLockBuilder {
         if self.paths.is_empty() {
             return Err(Error::Invalid("`acquire_all` needs at least one path".to_owned()));
         }
+        if self.options.hold_options.lease.is_some_and(|lease| lease.is_zero()) {
+            return Err(Error::Invalid(format!("{}: `acquire_all` needs a lease longer than zero", self.options.path)));
+        }
         for path in &self.paths {
             check_path(path)?;
         }
@@ -129,6 +132,9 @@ impl IntoFuture for MultiLockBuilder {
     ///
     /// If a lock is lost before all are held, releases the others and starts over. On the first error, releases the
     /// locks acquired so far in reverse order. If the server rejects a release, fails instead of starting over.
+    ///
+    /// Each lock's [lease](MultiLockBuilder::lease) starts when that lock is acquired. A lease that is shorter than the
+    /// time to acquire the remaining locks makes every attempt start over. A zero lease fails with [`Error::Invalid`].
     ///
     /// # Cancel safety
     /// Dropping the future releases the locks acquired so far, in reverse order.
