@@ -222,7 +222,8 @@ impl RunningCommand {
     }
 
     /// Forwards signals until the command exits. Stops the command if `doubt` resolves first, which means that the
-    /// session may be about to expire or the lock is lost.
+    /// session may be about to expire or the lock is lost. A command that has already exited keeps its status if its
+    /// remaining processes end before the session can expire.
     pub(crate) async fn supervise(
         &mut self,
         signals: &mut ForwardedSignals,
@@ -233,6 +234,13 @@ impl RunningCommand {
             doubt = doubt => doubt,
             status = self.forward_signals(signals) => return status.map(ChildCommandOutcome::Exited),
         };
+        // The session cannot expire before `kill_at`. If this process was paused beyond that time, the command may have
+        // exited after another holder had started.
+        if let Some(status) = self.status_if_finished(doubt.kill_at).await
+            && Instant::now() < doubt.kill_at
+        {
+            return Ok(ChildCommandOutcome::Exited(status));
+        }
         let was_shutting_down = self.is_shutting_down;
         self.stop(doubt.kill_at).await;
         Ok(ChildCommandOutcome::Stopped { reason: doubt.reason, was_shutting_down })

@@ -209,6 +209,27 @@ fn worker_does_not_repeat_a_finished_command() -> TestResult {
     check_finished_command_is_not_repeated(start)
 }
 
+/// Regression test: if the session was in doubt when `lock` or `leader` noticed that its command had exited, `lock`
+/// exited with 123 and `leader` ran the command again, although the session could not have expired yet.
+#[test]
+fn lock_and_leader_keep_the_exit_code_of_a_finished_command() -> TestResult {
+    // Each runner is paused for half of the session timeout. If a slow machine takes 65% of it, the lock may be lost,
+    // so any exit code is correct.
+    let script = r#"
+        echo '[ -e $1 ] && exit 8; kill -STOP $PPID; echo $$ >$1.new; mv $1.new $1; exit 7' >job
+        for mode in lock leader; do (
+            start=$(date +%s%3N)
+            menagerie-run $mode /$mode --session-timeout 3s -- sh job $mode &
+            until [ -e $mode ] || ! kill -0 $!; do sleep 0.01; done
+            gone $(cat $mode); sleep 1.5; kill -CONT $!
+            wait $!; code=$?
+            if [ $(($(date +%s%3N) - start)) -ge 1950 ]; then code=7; fi
+            echo "$code"
+        ) & done
+        wait"#;
+    check(script, "7\n7\n")
+}
+
 /// Regression test: `cron` and `leader` noticed a mistyped command only at the first tick or after a failover.
 #[test]
 fn cron_and_leader_check_their_command_at_startup() -> TestResult {
