@@ -93,6 +93,9 @@ pub enum Error {
     },
     /// The parent znode has children from another recipe, or from the same recipe with another naming scheme. The two
     /// would not exclude each other.
+    ///
+    /// Locks, semaphores and elections treat every child whose name ends in ten digits as a sequential znode. That
+    /// includes the parent znode of a nested lock, such as `/orders/1234567890` under the lock `/orders`.
     #[error("{path} has children from another recipe or naming scheme: {}", names.join(", "))]
     ForeignNames {
         /// The path of the parent znode.

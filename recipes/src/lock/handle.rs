@@ -24,7 +24,8 @@ use crate::wait_queue::ticket::WaitQueueTicket;
 /// * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. The exception is a
 ///   durable lock, whose znode stays if its session has ended or a `reclaim` is cancelled.
 /// * **Layout.** Contenders are named `<path>/_c_<uuid>-lock-<sequence>`, as in Apache Curator's `InterProcessMutex`.
-///   To share a lock with Kazoo's `Lock`, use [`LockBuilder::naming`].
+///   To share a lock with Kazoo's `Lock`, use [`LockBuilder::naming`]. Any other child whose name ends in ten digits,
+///   even the path of a nested lock, causes [`Error::ForeignNames`].
 /// * **Testing.** See [the module](super).
 ///
 /// Uses the [ambient client](crate::ambient) by default. To use another client, add `.on(&client)`, as in
