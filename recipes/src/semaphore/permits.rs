@@ -26,6 +26,10 @@ pub enum SemaphoreLimit {
     /// The first client stores it in the semaphore's znode, and clients with a different limit are rejected. The server
     /// deletes that znode when there are no holders or waiters, unless it is [persistent](crate::ParentPolicy). A
     /// different limit can be used after that.
+    ///
+    /// A cancelled request can leave a child container that never had a child. By default the server keeps such a
+    /// container, and so the old limit, until the semaphore is used again. Writing the new limit to the semaphore's
+    /// znode, in decimal, always works.
     Fixed(u32),
     /// A limit that is read from the znode at this path, and can change at run time.
     ///
