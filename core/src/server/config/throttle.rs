@@ -59,11 +59,11 @@ pub struct NewSessionThrottleConfig {
     /// `weight_enabled`: a session costs its weight rather than one token. `tokens` and `fill_count` are then
     /// multiplied by `global_session_weight`.
     pub weight_enabled: bool,
-    /// `global_session_weight`: the token cost of creating a session.
+    /// `global_session_weight`: the token cost of creating a session. Raised to `local_session_weight` if lower.
     pub global_session_weight: u32,
     /// `local_session_weight`: the token cost of creating a local session.
     pub local_session_weight: u32,
-    /// `renew_session_weight`: the token cost of resuming a session.
+    /// `renew_session_weight`: the token cost of resuming a session. Raised to `local_session_weight` if lower.
     pub renew_session_weight: u32,
 }
 

@@ -35,7 +35,10 @@ impl NewSessionThrottle {
     /// Creates a throttle with a full bucket.
     pub(crate) fn new(mut config: NewSessionThrottleConfig) -> Self {
         if config.weight_enabled {
-            // As in ZooKeeper, the configured size and refill count global sessions.
+            // As in ZooKeeper, no session costs less than a local one, and the configured size and refill count global
+            // sessions.
+            config.global_session_weight = config.global_session_weight.max(config.local_session_weight);
+            config.renew_session_weight = config.renew_session_weight.max(config.local_session_weight);
             config.tokens = config.tokens.map(|tokens| tokens.saturating_mul(config.global_session_weight));
             config.fill_count = config.fill_count.saturating_mul(config.global_session_weight);
         }
@@ -155,6 +158,23 @@ mod tests {
         let bucket = NewSessionThrottle::new(config);
         assert_eq!((admitted(&bucket, 9, 0), bucket.deficit()), (2, 6));
         assert_eq!(admitted(&bucket, 9, 1), 1);
+    }
+
+    /// Regression test: the global and renew weights could be below the local weight, whereas ZooKeeper raises them to
+    /// it. The bucket could then be too small for even one local session.
+    #[test]
+    fn no_session_weighs_less_than_a_local_session() {
+        let config = NewSessionThrottleConfig {
+            tokens: Some(1),
+            weight_enabled: true,
+            local_session_weight: 4,
+            ..Default::default()
+        };
+        for kind in [ConnectRequestKind::OpenLocal, ConnectRequestKind::Open, ConnectRequestKind::Renew] {
+            let bucket = NewSessionThrottle::new(config.clone());
+            assert!(bucket.admit(kind, 0, 0.5), "{kind:?}");
+            assert_eq!(bucket.deficit(), 4, "{kind:?}");
+        }
     }
 
     #[test]
