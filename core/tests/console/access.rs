@@ -181,6 +181,17 @@ async fn console_rejects_unknown_hosts_and_enforces_required_auth() {
     console.server.stop().await;
 }
 
+/// Regression test: with `ip` as the only enforced scheme, the console refused every user, because console users have
+/// no `ip` identity.
+#[tokio::test(flavor = "multi_thread")]
+async fn console_needs_no_login_if_only_ip_is_enforced() {
+    let console = ConsoleTestServer::start("enforce.auth.enabled=true\nenforce.auth.schemes=ip").await;
+    assert_response(&console.send("GET", "tree", SAME_ORIGIN, ""), "200", "");
+    let (ann, _) = log_in(&console, ANN_LOGIN);
+    assert_response(&console.send("GET", "tree", &ann, ""), "200", "");
+    console.server.stop().await;
+}
+
 #[tokio::test(flavor = "multi_thread")]
 async fn actions_need_the_super_user_a_token_and_a_writable_console() {
     for is_writable in [false, true] {

@@ -75,8 +75,10 @@ impl ConsoleRequest {
     pub(super) fn check_identities(&self, ids: &[Id]) -> Result<(), ConsoleError> {
         let is_verified = ids.iter().any(|id| id.scheme != "digest");
         let config = &self.context.config;
-        let may_be_client =
-            self.context.auth.has_required_auth(ids) && (is_verified || self.context.client_port_is_as_open_as_http());
+        // A console user has no `ip` identity, so no login could satisfy that scheme. Every client satisfies it.
+        let auth = &self.context.auth;
+        let has_auth = auth.has_required_auth(ids) || auth.enforced_schemes.iter().all(|scheme| scheme == "ip");
+        let may_be_client = has_auth && (is_verified || self.context.client_port_is_as_open_as_http());
         if !may_be_client {
             return Err(ConsoleError::LoginRequired);
         }
