@@ -69,7 +69,8 @@ fn addresses_without_client_auth(config: &ServerConfig, plain: Option<SocketAddr
 
 fn is_open(config: &ServerConfig, address: SocketAddr, tree: &DataTree) -> bool {
     let auth = &config.auth;
-    let requires_auth = auth.enforced_schemes.iter().any(|scheme| scheme != "ip");
+    // One of the schemes is enough, and every client has an `ip` identity.
+    let requires_auth = !auth.enforced_schemes.is_empty() && auth.enforced_schemes.iter().all(|scheme| scheme != "ip");
     !address.ip().is_loopback()
         && !requires_auth
         && tree.node("/").is_some_and(|root| auth::permits(auth, root.acl(), &[], MODIFY_PERMS))
@@ -106,6 +107,15 @@ mod tests {
         let txn = Txn::SetAcl { path: "/".to_owned(), acl, version: 1 };
         tree.apply(&TxnHeader { zxid: Zxid(1), ..TxnHeader::default() }, &txn, &mut Vec::new());
         assert!(!is_open(&config, everywhere, &tree));
+    }
+
+    /// Regression test: `enforce.auth.schemes=digest,ip` suppressed the warning about an open port, although a client
+    /// needs only one of the schemes and every client has an `ip` identity.
+    #[test]
+    fn port_is_open_if_ip_is_among_the_enforced_schemes() {
+        let mut config = ServerConfig::default();
+        config.auth.enforced_schemes = vec!["digest".to_owned(), "ip".to_owned()];
+        assert!(is_open(&config, SocketAddr::from(([0, 0, 0, 0], 1)), &DataTree::new()));
     }
 
     /// Regression test: the warning advised setting an ACL on `/`, which has no effect with `skipACL=yes`.
