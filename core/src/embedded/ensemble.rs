@@ -159,8 +159,8 @@ impl Ensemble {
         }
     }
 
-    /// Resumes a paused member and unblocks its links, including links that `partition` or `mute` blocked. Links to
-    /// other paused members stay blocked.
+    /// Resumes a paused member and unblocks its links, including links that `partition`, `mute` or `set_reachable`
+    /// blocked. Links to other paused members stay blocked.
     pub fn resume(&mut self, id: ServerId) {
         if let Some(member) = self.members.get_mut(&id) {
             member.is_paused = false;
@@ -196,9 +196,10 @@ impl Ensemble {
         self.set_links(|from, to| !self.is_paused(from) && !self.is_paused(to), ProxyLinkState::OPEN);
     }
 
-    /// Blocks or unblocks client traffic to a member, without closing connections.
+    /// Blocks or unblocks client traffic to a member, without closing connections. Does nothing if the member is
+    /// paused: its client traffic stays blocked until `resume` unblocks it.
     pub fn set_reachable(&self, id: ServerId, reachable: bool) {
-        if let Some(member) = self.members.get(&id) {
+        if let Some(member) = self.members.get(&id).filter(|member| !member.is_paused) {
             member.proxy.set(if reachable { ProxyLinkState::OPEN } else { ProxyLinkState::BLOCKED });
         }
     }
@@ -417,6 +418,19 @@ mod tests {
         ensemble.resume(2);
         assert!(ensemble.proxies.values().flatten().all(|proxy| proxy.link_state() == ProxyLinkState::OPEN));
         ensemble.stop().await;
+    }
+
+    /// Regression test: `set_reachable` opened the client port of a paused member, which then answered reads.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn paused_member_stays_unreachable_until_resumed() {
+        let mut ensemble = Ensemble::start(2).await.unwrap();
+        ensemble.pause(1);
+        ensemble.set_reachable(1, true);
+        let while_paused = ensemble.members[&1].proxy.link_state();
+        ensemble.resume(1);
+        let after_resume = ensemble.members[&1].proxy.link_state();
+        ensemble.stop().await;
+        assert_eq!((while_paused, after_resume), (ProxyLinkState::BLOCKED, ProxyLinkState::OPEN));
     }
 
     /// Regression test: after `pause` and `kill`, `heal` opened the member's links before `resume` was called.
