@@ -107,6 +107,22 @@ fn resume_with_credentials_is_valid_only_after_the_auth_reply() {
     assert_eq!(harness.valid_until(), Some(TIMEOUT));
 }
 
+/// Regression test: a client with credentials kept its old `valid_until` when a new server granted a shorter timeout.
+/// ZooKeeper applies the shorter timeout at once, so a lock holder could outlast its session.
+#[test]
+fn shorter_timeout_on_a_reconnect_shortens_validity() {
+    let mut harness = SessionHarness::with(2, |config| config.auths = vec![("digest".into(), "bob:secret".into())]);
+    harness.accept();
+    assert_eq!(harness.valid_until(), Some(TIMEOUT));
+    harness.fail_connection();
+    harness.open();
+    harness.grant(TIMEOUT / 3, false);
+    assert_eq!(harness.valid_until(), Some(TIMEOUT / 3));
+    assert_eq!(harness.ops(), [OpCode::Auth]);
+    harness.reply(xid::AUTH, 0, 0);
+    assert_eq!(harness.valid_until(), Some(TIMEOUT / 3));
+}
+
 /// Regression test: a response with a different session ID was accepted as the old session, so a lock holder stayed
 /// `Connected` after losing its ephemeral znode.
 #[test]
