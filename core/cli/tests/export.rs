@@ -436,3 +436,20 @@ async fn import_works_if_the_server_rejects_the_temporary_acl() {
     assert!(output.status.success(), "{output:?}");
     assert_exit_code(&server, home.path(), "diff /a /b", 0);
 }
+
+/// Regression test: `mv` left the quotas of a subtree at the old paths without a warning.
+#[tokio::test(flavor = "multi_thread")]
+async fn move_warns_about_quotas_that_stay_behind() {
+    let server = Server::start().await.unwrap();
+    let run = |args: &str| {
+        let mut command = menagerie();
+        command.args(["cli", "--server", &server.connect_string()]).args(args.split(' '));
+        let output = command.output().unwrap();
+        assert!(output.status.success(), "{args}: {output:?}");
+        stderr(&output).contains("the quota of /a/x was not moved")
+    };
+    for args in ["create /a", "create /a/x", "setquota -n 5 /a/x", "cp /a /copy", "mv /copy /moved"] {
+        assert!(!run(args), "{args}");
+    }
+    assert!(run("mv /a /b"));
+}

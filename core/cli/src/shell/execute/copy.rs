@@ -6,11 +6,13 @@
 //! before the copy is complete, nor after its data has changed or it has got a new child.
 
 use menagerie_core::client::{Client, CreateOptions, Error, MultiBuilder, Version};
+use menagerie_core::wire::quota::LIMITS_NODE;
 use menagerie_core::wire::{ErrorCode, Stat, path};
 
 use super::super::contents::{
     ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest, is_denied, is_system,
 };
+use super::super::quota::quota_path;
 use super::ShellExecutionError;
 use crate::shell::error::{PERMISSION_HINT, ShellError, describe, is_session_gone};
 
@@ -26,8 +28,28 @@ const MAX_SUBTREE_BYTES: usize = 256 << 20;
 pub(super) async fn run(client: &Client, from: &str, to: &str, is_move: bool) -> Result<(), ShellExecutionError> {
     let job = SubtreeCopyJob { client, from, to, is_move };
     job.check_paths().await?;
+    let quotas = if is_move { paths_with_quotas(client, from).await } else { Vec::new() };
     let znodes = job.read().await?;
-    job.write(&znodes).await
+    job.write(&znodes).await?;
+    for path in quotas {
+        note!("warning: the quota of {path} was not moved; use `setquota` on the new path, and `delquota {path}`");
+    }
+    Ok(())
+}
+
+/// Returns the paths at or below `root` that have a quota. Stops at the first error, because a session that may not
+/// read the quotas can still move znodes.
+async fn paths_with_quotas(client: &Client, root: &str) -> Vec<String> {
+    let quota_root = quota_path(&client.complete_path(root));
+    let (mut walk, mut paths) = (client.whole_tree().walk(&quota_root), Vec::new());
+    while let Some(Ok(node)) = walk.next().await {
+        if path::name(&node.path) == LIMITS_NODE
+            && let Some(below) = path::parent(&node.path).strip_prefix(quota_root.as_str())
+        {
+            paths.push(format!("{root}{below}"));
+        }
+    }
+    paths
 }
 
 struct SubtreeCopyJob<'a> {
