@@ -366,6 +366,26 @@ fn query(command: &str, servers: &str) -> Output {
     menagerie().args([command, "--timeout", "60000", "--server", servers]).output().unwrap()
 }
 
+/// Regression test: if only a discovered member listed a new member, `status` did not query the new member, and said
+/// that its client address was not configured.
+#[test]
+fn status_queries_a_member_that_only_a_discovered_member_lists() {
+    let ports = [(); 3].map(|()| port::free().unwrap());
+    let lines = [1_u8, 2, 3].map(|id| member_line(id, ports[usize::from(id - 1)]));
+    let settings = |lines: &[String]| format!("initLimit=10\nsyncLimit=5\n{}", lines.concat());
+    let _running = [2, 3].map(|id| SystemdServiceProcess::start_as(id, &settings(&lines), Stdio::null()));
+    let second = format!("127.0.0.1:{}", ports[1]);
+    let output = menagerie().args(["health", "--wait", "60", "--server", &second]).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    // Member 1 is stopped, and its file does not list member 3.
+    let home = tempfile::tempdir().unwrap();
+    let file = home.path().join("zoo.cfg");
+    fs::write(&file, format!("dataDir={}\n{}", home.path().display(), settings(&lines[..2]))).unwrap();
+    fs::write(home.path().join("myid"), "1").unwrap();
+    let output = menagerie().args(["status", "--timeout", "60000"]).arg(&file).output().unwrap();
+    assert!(String::from_utf8_lossy(&output.stdout).contains(&format!("127.0.0.1:{}", ports[2])), "{output:?}");
+}
+
 /// Regression test: a timeout of 0 was accepted, and made every server look unreachable.
 #[test]
 fn options_reject_a_meaningless_zero() {

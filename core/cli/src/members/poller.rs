@@ -94,8 +94,8 @@ impl EnsemblePoller {
         self.history_due = Some(Instant::now());
     }
 
-    /// Returns the state of every member, by ascending id. Takes up to `limit` for the known members, and as long again
-    /// if they list new ones, and again if they disagree about their leader or their voters.
+    /// Returns the state of every member, by ascending id. Takes up to `limit` for the known members, as long again for
+    /// each of two rounds of new members, and again if they disagree about their leader or their voters.
     ///
     /// # Cancel safety
     /// This method is cancel safe.
@@ -107,6 +107,10 @@ impl EnsemblePoller {
         self.membership_rank = None;
         self.query_from(0, limit, with_history).await;
         let known = self.apply_membership();
+        self.query_from(known, limit, self.history_due.is_some()).await;
+        // A discovered member may have a newer list. Keep the endpoints that have just answered, because that list may
+        // name the same members by addresses that are unreachable from this host.
+        let known = self.add_new_members();
         self.query_from(known, limit, self.history_due.is_some()).await;
         let mut members = self.statuses();
         let suspected = split::suspected(&members);
@@ -173,27 +177,38 @@ impl EnsemblePoller {
     /// Drops the discovered endpoints of members that left or moved, and appends an endpoint for each new member.
     /// Returns the index of the first new endpoint.
     fn apply_membership(&mut self) -> usize {
-        let listed = self.membership.iter().filter_map(|member| {
-            Some((member.id, if self.uses_tls { &member.secure_client } else { &member.client }.as_ref()?))
-        });
-        let listed: Vec<(i64, &String)> = listed.collect();
+        let listed = self.listed_addresses();
         // A member may list its own host as a wildcard address, which does not mean that it has moved.
         let is_wildcard = |address: &str| address.parse::<SocketAddr>().is_ok_and(|at| at.ip().is_unspecified());
         self.endpoints.retain(|it| {
             it.is_named
                 || listed
                     .iter()
-                    .any(|(id, address)| **address == it.address || (it.id == Some(*id) && is_wildcard(address)))
+                    .any(|(id, address)| *address == it.address || (it.id == Some(*id) && is_wildcard(address)))
         });
+        self.add_new_members()
+    }
+
+    /// Appends an endpoint for each listed member that has none. Returns the index of the first new endpoint.
+    fn add_new_members(&mut self) -> usize {
         let known = self.endpoints.len();
-        for (id, address) in listed {
-            if let Some(endpoint) = self.endpoints.iter_mut().find(|endpoint| endpoint.address == *address) {
+        for (id, address) in self.listed_addresses() {
+            if let Some(endpoint) = self.endpoints.iter_mut().find(|endpoint| endpoint.address == address) {
                 endpoint.id.get_or_insert(id);
             } else if self.endpoints.iter().all(|endpoint| endpoint.id != Some(id)) {
-                self.endpoints.push(PolledServer::connect(&self.builder, address.clone(), Some(id)));
+                self.endpoints.push(PolledServer::connect(&self.builder, address, Some(id)));
             }
         }
         known
+    }
+
+    /// Returns the id and the client address of each listed member whose address is known.
+    fn listed_addresses(&self) -> Vec<(i64, String)> {
+        let listed = self.membership.iter().filter_map(|member| {
+            let address = if self.uses_tls { &member.secure_client } else { &member.client };
+            Some((member.id, address.clone()?))
+        });
+        listed.collect()
     }
 
     fn statuses(&self) -> Vec<MemberStatus> {
