@@ -1,6 +1,7 @@
 //! A minimal client for the admin commands, over HTTP or HTTPS. Each request uses its own connection.
 
 use std::path::{Path, PathBuf};
+use std::sync::OnceLock;
 use std::{fs, io};
 
 use bytes::Bytes;
@@ -28,6 +29,9 @@ pub(super) struct AdminHttpClientOptions {
     /// Java client properties file with the zookeeper.ssl.* settings, for https
     #[arg(long, value_name = "FILE")]
     client_configuration: Option<PathBuf>,
+    /// The header from the first request. `auth_file` may be a pipe, which can be read only once.
+    #[arg(skip)]
+    digest_header: OnceLock<HeaderValue>,
 }
 
 /// A handle that keeps a connection open after its response has been read.
@@ -46,6 +50,9 @@ impl AdminHttpClientOptions {
     }
 
     fn authorization(&self) -> Result<Option<HeaderValue>, BackupCommandError> {
+        if let Some(header) = self.digest_header.get() {
+            return Ok(Some(header.clone()));
+        }
         let credentials = match &self.auth_file {
             Some(file) => Some(fs::read_to_string(file).map_err(BackupCommandError::file(file))?),
             None => std::env::var("MENAGERIE_AUTH").ok(),
@@ -56,7 +63,10 @@ impl AdminHttpClientOptions {
         let value = HeaderValue::try_from(format!("digest {}", credentials.trim_end_matches(['\r', '\n']))).ok();
         value
             .filter(|_| credentials.contains(':'))
-            .map(Some)
+            .map(|mut header| {
+                header.set_sensitive(true);
+                Some(self.digest_header.get_or_init(|| header).clone())
+            })
             .ok_or(BackupCommandError::Usage("the credentials must be a single line of the form user:password"))
     }
 }
@@ -115,4 +125,26 @@ where
     // surface through the response.
     tokio::spawn(connection);
     Ok((sender.send_request(request).await.map_err(io::Error::other)?, sender))
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "tests")]
+    use clap::{Args, FromArgMatches};
+
+    use super::*;
+
+    /// Regression test: `--auth-file` was read for each request. If it was a pipe, such as `/dev/stdin`, the second
+    /// request of `restore --server` found it empty and failed.
+    #[test]
+    fn auth_file_is_read_once() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let command = AdminHttpClientOptions::augment_args(clap::Command::new("restore"));
+        let matches = command.try_get_matches_from(["restore", "--auth-file", file.path().to_str().unwrap()]).unwrap();
+        let options = AdminHttpClientOptions::from_arg_matches(&matches).unwrap();
+        for contents in ["super:secret\n", ""] {
+            fs::write(file.path(), contents).unwrap();
+            assert_eq!(options.authorization().unwrap().unwrap(), "digest super:secret");
+        }
+    }
 }
