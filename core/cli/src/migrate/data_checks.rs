@@ -21,8 +21,8 @@ struct AclSchemeUsage {
     path: String,
 }
 
-/// Returns a blocker for each ACL scheme that is in use but would be unavailable, and warnings for missing ACLs and
-/// for settings that the data needs.
+/// Returns a blocker for each ACL scheme that is in use but would be unavailable and for a log gap, and warnings for
+/// missing ACLs and for settings that the data needs.
 ///
 /// All members have the same tree, so the first local member with readable files is enough. If no local member's files
 /// are readable, returns a blocker for each of them instead, because such a member could not be restarted.
@@ -32,6 +32,7 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
         match files::recover(&local.config) {
             Ok(recovered) => {
                 let mut findings = schemes(&local.config, &recovered.tree);
+                findings.extend(files::describe_gap(&recovered).map(|gap| unrecoverable_finding(*id, &gap)));
                 findings.extend(missing_acls_finding(*id, recovered.report.missing_acls));
                 findings.extend(data_settings::find(*id, &local.config, &recovered.tree));
                 return findings;

@@ -36,10 +36,13 @@ pub(super) fn recover(config: &ServerConfig) -> Result<RecoveredData, String> {
 /// Fails if recovery fails or the log has a gap after the snapshot.
 pub(super) fn check(config: &ServerConfig) -> Result<DataTree, String> {
     let recovered = recover(config)?;
-    match recovered.report.gaps.first() {
-        None => Ok(recovered.tree),
-        Some(gap) => Err(format!("the log has a gap between {} and {}", gap.after, gap.before)),
-    }
+    describe_gap(&recovered).map_or(Ok(recovered.tree), Err)
+}
+
+/// Describes the first gap in the log after the snapshot, if there is one.
+pub(super) fn describe_gap(recovered: &RecoveredData) -> Option<String> {
+    let gap = recovered.report.gaps.first()?;
+    Some(format!("the log has a gap between {} and {}", gap.after, gap.before))
 }
 
 #[cfg(test)]

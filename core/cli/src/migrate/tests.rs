@@ -378,3 +378,21 @@ fn order_and_spelling_of_addresses_are_not_a_difference() {
         assert_eq!(survey.has_same_members(1, &list(in_file)), expected, "{in_file}");
     }
 }
+
+/// Regression test: without `--apply`, a log gap after the snapshot was not reported. The check found no blockers, but
+/// `--apply` then refused to replace the member.
+#[test]
+fn log_gap_after_the_snapshot_is_a_blocker() {
+    let (home, mut survey) = (tempfile::tempdir().unwrap(), healthy());
+    let directory = home.path().join("version-2");
+    std::fs::create_dir(&directory).unwrap();
+    let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linked/storage_vectors");
+    for file in ["log.1", "log.4d", "snapshot.4b"] {
+        std::fs::copy(vectors.join(file), directory.join(file)).unwrap();
+    }
+    let config = &mut survey.local.get_mut(&1).unwrap().config;
+    (config.data_dir, config.data_log_dir) = (home.path().to_owned(), home.path().to_owned());
+    let found = super::data_checks::find(&survey);
+    let gap = found.iter().find(|finding| finding.description.contains("gap between 0x4b and 0x4d"));
+    assert_eq!(gap.map(|finding| finding.severity), Some(FindingSeverity::Blocker), "{found:?}");
+}
