@@ -104,6 +104,16 @@ fn signal_during_a_step_prints_rollback_instructions() {
     }
 }
 
+/// Regression test: a very large `--timeout` overflowed the deadline, so `--apply` panicked when it began to wait for
+/// a member. In a step, that left the member stopped without rollback instructions.
+#[test]
+fn apply_accepts_the_largest_timeout() {
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", |_, text| text);
+    let (code, output) = run_migrate(&file, &["--apply", "--without-digests", "--timeout", &u64::MAX.to_string()]);
+    assert_eq!(code, Some(0), "{output}");
+}
+
 /// Regression test: if the file was unreadable or described a standalone server, the plan had no step, so `--apply`
 /// printed "All members run Menagerie." and exited with 0.
 #[test]

@@ -212,9 +212,9 @@ impl MemberReplacementRunner<'_> {
 
     async fn wait_until_stopped(&self) -> Result<(), String> {
         let Some(address) = &self.step.address else { return Ok(()) };
-        let deadline = Instant::now() + self.timeout();
+        let started = Instant::now();
         while is_listening(address).await {
-            if Instant::now() > deadline {
+            if started.elapsed() > self.timeout() {
                 return Err(format!(
                     "{address} still accepts connections {} s after `{}`: does that command stop this member?",
                     self.options.timeout, self.step.stop
@@ -237,13 +237,13 @@ impl MemberReplacementRunner<'_> {
     /// Waits until the restarted member is healthy, and returns its state and how its tree was verified. For the
     /// error message, `since` names the event with which the wait began.
     async fn wait_until_healthy(&self, since: &str) -> Result<ReplacedMemberStatus, String> {
-        let deadline = Instant::now() + self.timeout();
+        let started = Instant::now();
         let mut catch_up = RestartedMemberProgress::default();
         loop {
             let survey = collect_survey(self.targets).await;
             match self.check_health(&survey, &mut catch_up) {
                 Ok(result) => return Ok(result),
-                Err(reason) if Instant::now() > deadline => {
+                Err(reason) if started.elapsed() > self.timeout() => {
                     return Err(format!("{} s after {since}: {reason}", self.options.timeout));
                 }
                 Err(_) => tokio::time::sleep(POLL_INTERVAL).await,
