@@ -273,5 +273,7 @@ fn cas_with_the_same_name_can_have_revocation_lists() {
 fn revocation_list_with_a_wrong_signature_is_an_error() {
     let (trusted, other) = (authority("ours"), authority("ours"));
     let trust = TrustStore::new(vec![trusted.der().clone()], &[revocation_list(&other, 6)]).unwrap();
-    assert!(verify(&trust, &signed(&trusted, |params| params.serial_number = Some(8_u64.into()))).is_err());
+    let leaf = signed(&trusted, |params| params.serial_number = Some(8_u64.into()));
+    let verified = trust.verify(&leaf, &[], TlsExtendedKeyUsage::Server, now());
+    assert!(format!("{verified:?}").contains("InvalidCrlSignatureForPublicKey"), "{verified:?}");
 }
