@@ -27,7 +27,10 @@ type StubResponseEditFn = fn(usize, String) -> String;
 /// Answers one four-letter word as a healthy member would, with the changes of `edit`.
 fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str, edit: StubResponseEditFn) {
     let mut word = [0; 4];
-    stream.read_exact(&mut word).unwrap();
+    // A client that has timed out must not end the stub's thread.
+    if stream.read_exact(&mut word).is_err() {
+        return;
+    }
     let version = "3.9.5-menagerie-0.1.0";
     let (mode, leader_metrics) = if id == 3 { ("leader", "zk_synced_followers\t2\n") } else { ("follower", "") };
     let text = match &word {
@@ -38,7 +41,7 @@ fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str, edit: S
         b"conf" => format!("serverId={id}\nmembership: \n{list}version=0"),
         _ => String::new(),
     };
-    stream.write_all(edit(id, text).as_bytes()).unwrap();
+    drop(stream.write_all(edit(id, text).as_bytes()));
 }
 
 /// Writes a snapshot, because a member cannot start from a data directory without one.

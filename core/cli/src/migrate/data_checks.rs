@@ -24,23 +24,24 @@ struct AclSchemeUsage {
 /// Returns a blocker for each ACL scheme that is in use but would be unavailable and for a log gap, and warnings for
 /// missing ACLs and for settings that the data needs.
 ///
-/// All members have the same tree, so the first local member with readable files is enough. If no local member's files
-/// are readable, returns a blocker for each of them instead, because such a member could not be restarted.
+/// All members have the same tree, so only the first readable one is checked. Each member can have its own log gap. If
+/// no local member's files are readable, returns a blocker for each of them, because such a member could not restart.
 pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
-    let mut unreadable = Vec::new();
+    let (mut findings, mut unreadable, mut is_tree_checked) = (Vec::new(), Vec::new(), false);
     for (id, local) in &survey.local {
         match files::recover(&local.config) {
             Ok(recovered) => {
-                let mut findings = schemes(&local.config, &recovered.tree);
                 findings.extend(files::describe_gap(&recovered).map(|gap| unrecoverable_finding(*id, &gap)));
-                findings.extend(missing_acls_finding(*id, recovered.report.missing_acls));
-                findings.extend(data_settings::find(*id, &local.config, &recovered.tree));
-                return findings;
+                if !std::mem::replace(&mut is_tree_checked, true) {
+                    findings.extend(schemes(&local.config, &recovered.tree));
+                    findings.extend(missing_acls_finding(*id, recovered.report.missing_acls));
+                    findings.extend(data_settings::find(*id, &local.config, &recovered.tree));
+                }
             }
             Err(reason) => unreadable.push(unrecoverable_finding(*id, &reason)),
         }
     }
-    unreadable
+    if is_tree_checked { findings } else { unreadable }
 }
 
 /// Checks the files of a member that is about to be stopped. Returns a blocker if it could not restart or would lose

@@ -392,7 +392,10 @@ fn log_gap_after_the_snapshot_is_a_blocker() {
     }
     let config = &mut survey.local.get_mut(&1).unwrap().config;
     (config.data_dir, config.data_log_dir) = (home.path().to_owned(), home.path().to_owned());
+    let mut second = healthy().local.remove(&1).unwrap();
+    second.config = config.clone();
+    survey.local.insert(2, second);
     let found = super::data_checks::find(&survey);
-    let gap = found.iter().find(|finding| finding.description.contains("gap between 0x4b and 0x4d"));
-    assert_eq!(gap.map(|finding| finding.severity), Some(FindingSeverity::Blocker), "{found:?}");
+    let gaps = found.iter().filter(|finding| finding.description.contains("gap between 0x4b and 0x4d"));
+    assert_eq!(gaps.map(|finding| finding.severity).collect::<Vec<_>>(), [FindingSeverity::Blocker; 2], "{found:?}");
 }
