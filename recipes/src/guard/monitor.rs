@@ -58,8 +58,8 @@ pub(crate) fn valid_until(client: &Client) -> Option<Instant> {
 ///
 /// It also resolves when the guard is released, with [`LossReason::Released`]. All clones resolve with the same reason.
 ///
-/// Each poll compares the clock with the guard's [deadline](crate::HeldResource::valid_until). If a `biased` `select!`
-/// polls this future first, its other branches do not run after a pause of the process has outlasted that deadline.
+/// Each poll checks whether the guard's [deadline](crate::HeldResource::valid_until) has passed. Put this future first
+/// in a `biased` `select!`, so that the other branches do not resume if the process was paused beyond the deadline.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -300,7 +300,7 @@ async fn monitor<T>(
         biased;
         // If the guard was released or revoked, its znode is about to be deleted. Keep the watch until then: letting it
         // fire saves a `removeWatches` request, and the event arrives before the delete's reply. If the delete fails,
-        // the watch is removed here.
+        // the watch is removed here. A passed deadline starts no delete, so the task ends at once in that case.
         loss = reported => if loss != LossReason::DeadlinePassed { drop(removed.await) },
         loss = &mut node_loss => notifier.notify(loss),
         loss = state_loss(&mut states, policy) => notifier.notify(loss),
