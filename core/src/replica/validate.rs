@@ -320,7 +320,7 @@ impl WriteValidator<'_> {
         let quota = match self.pending.quota(self.tree, path) {
             Ok(Some(quota)) => quota,
             Err(error) if self.config.enforce_quota => {
-                tracing::warn!(path, %error, "cannot parse quota limits; rejecting write");
+                tracing::warn!(path, %error, "invalid zookeeper_limits znode; rejecting writes under this quota");
                 return Err(ErrorCode::MarshallingError);
             }
             Ok(None) | Err(_) => return Ok(()),

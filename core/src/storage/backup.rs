@@ -6,7 +6,7 @@ use std::path::Path;
 use super::disk::Disk;
 use super::error::Error;
 use super::file_names::SnapshotFile;
-use super::snapshot::{self, SnapshotImage, SnapshotOptions, WrittenSnapshot};
+use super::snapshot::{self, LoadedSnapshotImage, SnapshotOptions, WrittenSnapshot};
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{OpCode, Zxid};
@@ -82,7 +82,8 @@ impl Backup {
             path: path.to_owned(),
             compression: snapshot::detect_compression(disk, path)?,
         };
-        let SnapshotImage { tree, sessions, digest, max_node_zxid } = snapshot::read(disk, &file, max_length, seed)?;
+        let LoadedSnapshotImage { tree, sessions, digest, max_node_zxid } =
+            snapshot::read(disk, &file, max_length, seed)?;
         // A snapshot of a tree without any transactions has no recorded digest.
         let expected = digest.map_or_else(|| DataTree::new().digest(), |recorded| recorded.digest);
         if expected != tree.digest() && !allow_fuzzy {

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::file_names::snapshot_files;
-use super::snapshot::{self, SnapshotImage, SnapshotItem, SnapshotReader};
+use super::snapshot::{self, LoadedSnapshotImage, SnapshotItem, SnapshotReader};
 use super::{Disk, Error, LogIterator, SnapshotFile};
 use crate::state::tree::CONFIG_PATH;
 use crate::wire::Zxid;
@@ -57,7 +57,7 @@ pub fn base_snapshot(
 fn has_later_changes(
     disk: &dyn Disk,
     file: &SnapshotFile,
-    image: &SnapshotImage,
+    image: &LoadedSnapshotImage,
     to: Zxid,
     limit: usize,
 ) -> Result<bool, Error> {

@@ -15,7 +15,7 @@ use std::sync::Arc;
 use super::discarded::{DiscardedHistoryDir, DiscardedHistoryRetention, REPLACED};
 use super::disk::{TEMPORARY_PREFIX, sync_dir};
 use super::file_names::{install_files, install_name, log_files, snapshot_files, snapshot_name};
-use super::snapshot::{self, SnapshotImage};
+use super::snapshot::{self, LoadedSnapshotImage};
 use super::{Disk, Error, StorageRecoveryOptions, commit_marker, damage};
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
@@ -89,7 +89,7 @@ pub fn receive_snapshot(
     let received_image =
         snapshot::save_stream(disk.as_ref(), &path, image, zxid, options.max_entry_bytes, options.seed);
     match received_image {
-        Ok(SnapshotImage { tree, sessions, .. }) => {
+        Ok(LoadedSnapshotImage { tree, sessions, .. }) => {
             Ok(ReceivedSnapshot { disk: Arc::clone(disk), path, zxid, tree, sessions })
         }
         Err(error) => {

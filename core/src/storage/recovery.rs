@@ -15,7 +15,7 @@ use super::log_iterator::{LogGap, LogIterator};
 use super::log_reader::LogFileEndState;
 use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
-use super::snapshot::{self, SnapshotDigest, SnapshotImage};
+use super::snapshot::{self, LoadedSnapshotImage, SnapshotDigest};
 use super::watermarks::DurableZxidWatermarks;
 use super::{Disk, Error, SnapshotFile, StorageRecoveryOptions, install};
 use crate::state::tree::{DataTree, TreeChange, TxnOutcome};
@@ -196,15 +196,15 @@ pub fn state_at(
 
 type LogFileEndStates = Vec<(PathBuf, LogFileEndState)>;
 
-fn empty_image(options: &StorageRecoveryOptions) -> SnapshotImage {
+fn empty_image(options: &StorageRecoveryOptions) -> LoadedSnapshotImage {
     let tree = DataTree::with_seed(options.seed);
-    SnapshotImage { tree, sessions: BTreeMap::new(), digest: None, max_node_zxid: Zxid::ZERO }
+    LoadedSnapshotImage { tree, sessions: BTreeMap::new(), digest: None, max_node_zxid: Zxid::ZERO }
 }
 
 /// Opens the log at the first transaction after `image`.
 fn open_log(
     disk: &Arc<dyn Disk>,
-    image: &SnapshotImage,
+    image: &LoadedSnapshotImage,
     log_dir: &Path,
     options: &StorageRecoveryOptions,
 ) -> Result<LogIterator, Error> {
@@ -231,7 +231,7 @@ fn check_no_gap(dir: &Path, gaps: &[LogGap]) -> Result<(), Error> {
 /// Replays the transactions after the snapshot and records the statistics in `report`. Also returns how each log file
 /// ended.
 fn replay_log(
-    image: SnapshotImage,
+    image: LoadedSnapshotImage,
     mut log: LogIterator,
     report: &mut RecoveryReport,
 ) -> Result<(LogReplay, LogFileEndStates), Error> {
@@ -264,7 +264,7 @@ fn replay_log(
     Ok((replay, log.ends().to_vec()))
 }
 
-fn snapshot_report(file: &SnapshotFile, image: &SnapshotImage) -> RecoveredSnapshotSummary {
+fn snapshot_report(file: &SnapshotFile, image: &LoadedSnapshotImage) -> RecoveredSnapshotSummary {
     RecoveredSnapshotSummary {
         znodes: image.tree.len(),
         path: file.path.clone(),
@@ -310,7 +310,7 @@ fn load_snapshot(
     dir: &Path,
     options: &StorageRecoveryOptions,
     report: &mut RecoveryReport,
-) -> Result<Option<SnapshotImage>, Error> {
+) -> Result<Option<LoadedSnapshotImage>, Error> {
     let mut newest_failure = None;
     let mut tried = 0;
     for file in snapshot_files(disk, dir)?.into_iter().rev().take(MAX_SNAPSHOTS_TRIED) {
@@ -337,7 +337,7 @@ fn try_snapshot(
     disk: &dyn Disk,
     file: &SnapshotFile,
     options: &StorageRecoveryOptions,
-) -> Result<SnapshotImage, Error> {
+) -> Result<LoadedSnapshotImage, Error> {
     if !snapshot::appears_complete(disk, file)? {
         let length = disk.len(&file.path).map_err(Error::io("read", &file.path))?;
         return Err(Error::corrupt(&file.path, length, "it was not written to its end"));
@@ -393,7 +393,7 @@ struct LogReplay {
 }
 
 impl LogReplay {
-    fn new(image: SnapshotImage) -> Self {
+    fn new(image: LoadedSnapshotImage) -> Self {
         let mut replay = LogReplay {
             is_exact: image.tree.last_zxid() == Zxid::ZERO && image.digest.is_none(),
             tree: image.tree,
@@ -410,7 +410,7 @@ impl LogReplay {
 
     /// Starts from a snapshot without a log. If the snapshot contains changes after its digest's zxid, a mismatch is
     /// expected and is not reported.
-    fn without_log(image: SnapshotImage) -> Self {
+    fn without_log(image: LoadedSnapshotImage) -> Self {
         let max_node_zxid = image.max_node_zxid;
         let mut replay = LogReplay::new(image);
         replay.pending_mismatch.take_if(|(since, _)| *since < max_node_zxid);
@@ -549,14 +549,14 @@ mod tests {
     }
 
     /// Returns a fuzzy snapshot at zxid 1 with the given digest, in which `/p` already contains `data`.
-    fn image(digest: u64, data: &'static str) -> SnapshotImage {
+    fn image(digest: u64, data: &'static str) -> LoadedSnapshotImage {
         let mut tree = DataTree::with_seed(1);
         for txn in [create("/p"), set(data, 1)] {
             // Apply both at zxid 1, because a loaded tree's last zxid comes from the snapshot's file name.
             tree.apply(&header(1, &txn), &txn, &mut Vec::new());
         }
         let digest = Some(SnapshotDigest { zxid: Zxid(1), digest });
-        SnapshotImage { tree, sessions: BTreeMap::new(), digest, max_node_zxid: Zxid(1) }
+        LoadedSnapshotImage { tree, sessions: BTreeMap::new(), digest, max_node_zxid: Zxid(1) }
     }
 
     /// ZooKeeper reads a snapshot's digest while it applies the next transaction, so a znode may reflect that
@@ -577,7 +577,7 @@ mod tests {
     fn wrong_digest_in_the_log_is_cleared_by_a_later_match() {
         let (mut entries, _) = history();
         entries[1].digest = Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 7 });
-        let mut replay = LogReplay::new(SnapshotImage { tree: DataTree::new(), digest: None, ..image(0, "") });
+        let mut replay = LogReplay::new(LoadedSnapshotImage { tree: DataTree::new(), digest: None, ..image(0, "") });
         let mismatched = entries.iter().map(|entry| {
             replay.apply(entry);
             replay.digests().mismatched
@@ -599,7 +599,8 @@ mod tests {
             let (mut entries, _) = history();
             let (txn, digest) = (Txn::Multi(txns), Some(TxnDigest { version: DIGEST_VERSION, tree_digest: 7 }));
             entries.push(TxnRecord { header: header(4, &txn), txn, digest });
-            let mut replay = LogReplay::new(SnapshotImage { tree: DataTree::new(), digest: None, ..image(0, "") });
+            let mut replay =
+                LogReplay::new(LoadedSnapshotImage { tree: DataTree::new(), digest: None, ..image(0, "") });
             for entry in &entries {
                 replay.apply(entry);
             }
@@ -613,7 +614,7 @@ mod tests {
     fn fuzzy_snapshot_without_a_log_is_not_checked_against_its_digest() {
         let (_, digests) = history();
         let found = |max_node_zxid| {
-            let report = LogReplay::without_log(SnapshotImage {
+            let report = LogReplay::without_log(LoadedSnapshotImage {
                 max_node_zxid: Zxid(max_node_zxid),
                 ..image(digests[0], "two")
             })
@@ -658,7 +659,7 @@ mod tests {
         for txn in [create("/p"), create("/q")] {
             ahead.apply(&header(1, &txn), &txn, &mut Vec::new());
         }
-        let replay = |image: SnapshotImage| {
+        let replay = |image: LoadedSnapshotImage| {
             let mut replay = LogReplay::new(image);
             for entry in &entries[1..] {
                 replay.apply(entry);
@@ -666,10 +667,10 @@ mod tests {
             let recovered = replay.finish(RecoveryReport::default());
             recovered.tree.digest_log().map(|(zxid, digest)| (zxid.0, digest)).collect::<Vec<_>>()
         };
-        assert_eq!(replay(SnapshotImage { tree: ahead, digest: None, ..image(0, "") }), []);
+        assert_eq!(replay(LoadedSnapshotImage { tree: ahead, digest: None, ..image(0, "") }), []);
         // A snapshot whose znode is merely ahead matches after the next transaction, and digests are recorded from then
         // on.
-        let image = SnapshotImage { digest: None, ..image(0, "ahead") };
+        let image = LoadedSnapshotImage { digest: None, ..image(0, "ahead") };
         assert_eq!(replay(image), [(128, digests[127]), (256, digests[255])]);
     }
 }

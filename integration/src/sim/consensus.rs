@@ -18,7 +18,9 @@ use super::options::SimOptions;
 use super::oracle::ConsensusOracle;
 use super::reconfig;
 use super::violation::{SimViolation, violated};
-use super::world::{SYNC_LIMIT, SimDriver, SimEvent, SimLinkMessage, SimMember, SimWorld, SimulationModel, TICK_MS};
+use super::world::{
+    SYNC_LIMIT, SimEvent, SimLinkMessage, SimMember, SimWorld, SimWorldCallbacks, SimulationModel, TICK_MS,
+};
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
 const RECENT_LOG_ENTRIES: usize = 8;
@@ -119,7 +121,7 @@ impl SimulationModel for ConsensusSimState {
     }
 }
 
-impl SimDriver<ConsensusSimState> for SimWorld<ConsensusSimState> {
+impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
     fn start_workload(&mut self) {
         self.schedule(60, SimEvent::Model(ConsensusSimEvent::Propose));
     }

@@ -10,7 +10,7 @@ use super::consensus_bugs::ConsensusBug;
 use super::nemesis::SimFault;
 use super::network::{DialFailure, SimMemberIndex};
 use super::violation::{SimViolation, violated};
-use super::world::{SimDriver, SimWorld};
+use super::world::{SimWorld, SimWorldCallbacks};
 use menagerie_core::zab::{ZabConfig, ZabInput};
 
 /// The number of graphs of three members. Seeds from 1 to this number name them; later seeds draw graphs of five.

@@ -1,6 +1,6 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimulationModel`] and its own behaviour through [`SimDriver`].
+//! A simulation adds its own state through [`SimulationModel`] and its own behaviour through [`SimWorldCallbacks`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -52,7 +52,7 @@ pub trait SimulationModel: Sized {
 }
 
 /// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
-pub trait SimDriver<M: SimulationModel> {
+pub trait SimWorldCallbacks<M: SimulationModel> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
@@ -235,7 +235,7 @@ pub struct SimWorld<M: SimulationModel> {
 
 impl<M: SimulationModel> SimWorld<M>
 where
-    Self: SimDriver<M>,
+    Self: SimWorldCallbacks<M>,
 {
     /// Creates a world at time 0, with all members down.
     pub fn new(options: SimOptions<M::Bug>) -> Self {

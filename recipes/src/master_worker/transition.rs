@@ -265,10 +265,14 @@ pub(super) async fn repair_id(
     if id == record.id || current.mzxid != stat.mzxid || is_being_deleted {
         return read;
     }
-    warn!(
-        task,
-        "task's id field does not match its ID znode, and a task with a wrong id fails; omit id when copying a task"
-    );
+    if record.id.is_some() {
+        warn!(
+            task,
+            "task has an id that it was not submitted with, and will fail; omit id= when creating a task by hand"
+        );
+    } else {
+        warn!(task, "the id field was removed from a task's data; restoring it");
+    }
     record.invalid_fields.extend(record.id.map(|wrong| format!("id={wrong}:no-matching-child-znode")));
     record.id = id;
     let checked = id.map_or_else(|| path.clone(), |id| paths.task_id(task, id));

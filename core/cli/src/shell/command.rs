@@ -7,7 +7,7 @@ use menagerie_core::wire::proto::OperatorAction;
 use menagerie_core::wire::{Acl, CreateMode, Secret};
 
 use super::find::FindFilter;
-use super::quota::{QuotaLimitKind, QuotaLimits};
+use super::quota::{QuotaLimitField, QuotaLimits};
 
 /// A parsed shell command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -35,7 +35,7 @@ pub(super) enum ShellCommand {
     Import(ImportArgs),
     ListQuota { path: String },
     SetQuota { path: String, limits: QuotaLimits },
-    DelQuota { path: String, only: Vec<QuotaLimitKind> },
+    DelQuota { path: String, only: Vec<QuotaLimitField> },
     Config { client: bool, watch: bool, stat: bool },
     Reconfig(ReconfigArgs),
     Action(OperatorAction),

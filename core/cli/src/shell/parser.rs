@@ -73,7 +73,7 @@ mod tests {
 
     use super::*;
     use crate::shell::command::{WatchKindFilter, ZnodeDataFormat};
-    use crate::shell::quota::QuotaLimitKind;
+    use crate::shell::quota::QuotaLimitField;
     use crate::shell::words;
     use menagerie_core::client::{AddWatchMode, Version};
     use menagerie_core::wire::CreateMode;
@@ -126,7 +126,7 @@ mod tests {
             ("recipes /a --json", ShellCommand::Recipes { path: path() }),
             (
                 "delquota -n -B /a",
-                ShellCommand::DelQuota { path: path(), only: vec![QuotaLimitKind::Count, QuotaLimitKind::BytesHard] },
+                ShellCommand::DelQuota { path: path(), only: vec![QuotaLimitField::Count, QuotaLimitField::BytesHard] },
             ),
             ("config -c", ShellCommand::Config { client: true, watch: false, stat: false }),
             ("get -?", ShellCommand::Help { topic: Some("get".to_owned()) }),

@@ -7,7 +7,7 @@ use menagerie_core::wire::quota::{QUOTA_ROOT, Quota};
 
 /// One of the four limits of a quota: a soft or hard limit on the znode count or on the bytes of data.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) enum QuotaLimitKind {
+pub(super) enum QuotaLimitField {
     Count,
     Bytes,
     CountHard,
@@ -15,9 +15,9 @@ pub(super) enum QuotaLimitKind {
 }
 
 /// New values for some or all limits.
-pub(super) type QuotaLimits = BTreeMap<QuotaLimitKind, i64>;
+pub(super) type QuotaLimits = BTreeMap<QuotaLimitField, i64>;
 
-impl QuotaLimitKind {
+impl QuotaLimitField {
     pub(super) const ALL: [Self; 4] = [Self::Count, Self::Bytes, Self::CountHard, Self::BytesHard];
 
     /// Returns the `setquota` flag for this limit, without the dash.
@@ -58,28 +58,28 @@ impl QuotaLimitKind {
 }
 
 /// Returns the value of one limit, or -1 if it is not set.
-pub(super) fn value(quota: &Quota, limit: QuotaLimitKind) -> i64 {
+pub(super) fn value(quota: &Quota, limit: QuotaLimitField) -> i64 {
     match limit {
-        QuotaLimitKind::Count => quota.count(),
-        QuotaLimitKind::Bytes => quota.bytes(),
-        QuotaLimitKind::CountHard => quota.count_hard_limit(),
-        QuotaLimitKind::BytesHard => quota.bytes_hard_limit(),
+        QuotaLimitField::Count => quota.count(),
+        QuotaLimitField::Bytes => quota.bytes(),
+        QuotaLimitField::CountHard => quota.count_hard_limit(),
+        QuotaLimitField::BytesHard => quota.bytes_hard_limit(),
     }
 }
 
 /// Returns the soft and hard values for the znode count and the bytes, each with its key in the quota znode's data.
 pub(super) fn values(quota: &Quota) -> impl Iterator<Item = (&'static str, i64)> {
-    QuotaLimitKind::ALL.into_iter().map(|limit| (limit.key(), value(quota, limit)))
+    QuotaLimitField::ALL.into_iter().map(|limit| (limit.key(), value(quota, limit)))
 }
 
 /// Applies `limits` to `quota`, leaving the other values unchanged.
 pub(super) fn set(quota: &mut Quota, limits: &QuotaLimits) {
     let of = |limit| limits.get(&limit).copied();
     quota.set_used(
-        of(QuotaLimitKind::Count).unwrap_or(quota.count()),
-        of(QuotaLimitKind::Bytes).unwrap_or(quota.bytes()),
+        of(QuotaLimitField::Count).unwrap_or(quota.count()),
+        of(QuotaLimitField::Bytes).unwrap_or(quota.bytes()),
     );
-    quota.set_hard_limits(of(QuotaLimitKind::CountHard), of(QuotaLimitKind::BytesHard));
+    quota.set_hard_limits(of(QuotaLimitField::CountHard), of(QuotaLimitField::BytesHard));
 }
 
 /// Builds a quota with only these limits. As in ZooKeeper, the others are written out as -1.
@@ -91,7 +91,7 @@ pub(super) fn with_limits(limits: &QuotaLimits) -> Quota {
 }
 
 /// Returns whether `used` already exceeds the soft or the hard limit.
-pub(super) fn is_exceeded(limits: &Quota, soft: QuotaLimitKind, hard: QuotaLimitKind, used: i64) -> bool {
+pub(super) fn is_exceeded(limits: &Quota, soft: QuotaLimitField, hard: QuotaLimitField, used: i64) -> bool {
     [soft, hard].into_iter().any(|limit| (0..used).contains(&value(limits, limit)))
 }
 
@@ -111,9 +111,9 @@ mod tests {
 
     #[test]
     fn limits_are_serialised_as_in_zookeeper() {
-        let mut quota = with_limits(&QuotaLimits::from([(QuotaLimitKind::Count, 5)]));
+        let mut quota = with_limits(&QuotaLimits::from([(QuotaLimitField::Count, 5)]));
         assert_eq!(quota.to_string(), "count=5,bytes=-1=;byteHardLimit=-1;countHardLimit=-1");
-        set(&mut quota, &QuotaLimits::from([(QuotaLimitKind::Bytes, 100), (QuotaLimitKind::CountHard, 6)]));
+        set(&mut quota, &QuotaLimits::from([(QuotaLimitField::Bytes, 100), (QuotaLimitField::CountHard, 6)]));
         assert_eq!(quota.to_string(), "count=5,bytes=100=;byteHardLimit=-1;countHardLimit=6");
         let expected = [("count", 5), ("bytes", 100), ("countHardLimit", 6), ("byteHardLimit", -1)];
         assert_eq!(values(&quota).collect::<Vec<_>>(), expected);
@@ -122,10 +122,10 @@ mod tests {
     #[test]
     fn usage_above_a_limit_is_detected() {
         let exceeded = |limits: &QuotaLimits, used| {
-            is_exceeded(&with_limits(limits), QuotaLimitKind::Count, QuotaLimitKind::CountHard, used)
+            is_exceeded(&with_limits(limits), QuotaLimitField::Count, QuotaLimitField::CountHard, used)
         };
         assert!(!exceeded(&QuotaLimits::new(), 100));
-        let hard = QuotaLimits::from([(QuotaLimitKind::CountHard, 5)]);
+        let hard = QuotaLimits::from([(QuotaLimitField::CountHard, 5)]);
         assert!(exceeded(&hard, 6) && !exceeded(&hard, 5));
     }
 

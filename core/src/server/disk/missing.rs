@@ -135,7 +135,10 @@ impl MissingFileCheck {
         *self.status.failure() = recreated.as_ref().err().map(ToString::to_string);
         match &recreated {
             Ok(false) if !is_log_missing => return Ok(true),
-            Ok(_) => tracing::error!(is_log_missing, "data files were deleted, moved or changed while the server runs"),
+            Ok(_) => tracing::error!(
+                is_log_missing,
+                "data files were deleted, moved or changed; recreating them from memory"
+            ),
             Err(error) => {
                 tracing::error!(
                     %error,

@@ -157,7 +157,12 @@ impl ElectionPortHandle {
             }
             let credentials = InboundPeerIdentity::of(&stream);
             if let Err(error) = credentials.authorize(&elections.shared, greeting.server_id).await {
-                return tracing::warn!(%error, "peer is not a member, or its certificate is for another host; closing election connection");
+                return tracing::warn!(
+                    peer = greeting.server_id,
+                    %remote,
+                    %error,
+                    "peer is not a member, or its certificate is for another host; closing election connection"
+                );
             }
             if is_report {
                 return reports::accepted(&elections.shared, greeting.server_id, stream, input).await;

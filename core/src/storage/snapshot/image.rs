@@ -16,7 +16,7 @@ use crate::wire::Zxid;
 
 /// The contents of a snapshot, loaded into memory.
 #[derive(Debug)]
-pub struct SnapshotImage {
+pub struct LoadedSnapshotImage {
     /// The data tree. Its last zxid is the zxid in the file name, or in the SNAP packet for a stream.
     pub tree: DataTree,
     /// Session timeouts in milliseconds, keyed by session id.
@@ -62,7 +62,7 @@ pub(in crate::storage) fn detect_compression(disk: &dyn Disk, path: &Path) -> Re
 ///
 /// # Errors
 /// Returns [`Error::Corrupt`] or [`Error::Io`]. For a compressed file, error offsets refer to the uncompressed data.
-pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) -> Result<SnapshotImage, Error> {
+pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) -> Result<LoadedSnapshotImage, Error> {
     let mut reader = SnapshotReader::open(disk, file, max_length)?;
     let mut builder = SnapshotImageBuilder::new(seed);
     let consume = |batch: &SnapshotItemBatch| {
@@ -83,7 +83,7 @@ pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) 
 ///
 /// # Errors
 /// Returns [`Error::Corrupt`] with an offset into the stream, or [`Error::Io`].
-pub fn read_stream(reader: impl Read, zxid: Zxid, max_length: usize, seed: u64) -> Result<SnapshotImage, Error> {
+pub fn read_stream(reader: impl Read, zxid: Zxid, max_length: usize, seed: u64) -> Result<LoadedSnapshotImage, Error> {
     let stream = Path::new("the leader's snapshot");
     let mut input = JuteStreamDecoder::new(UnbufferedChecksumReader::new(reader), max_length);
     let (mut body, mut builder) = (SnapshotBodyDecoder::new(), SnapshotImageBuilder::new(seed));
@@ -117,7 +117,7 @@ impl SnapshotItemBatch {
     }
 }
 
-/// Builds a `SnapshotImage` from snapshot items.
+/// Builds a `LoadedSnapshotImage` from snapshot items.
 struct SnapshotImageBuilder {
     loader: TreeLoader,
     sessions: BTreeMap<i64, i32>,
@@ -143,8 +143,8 @@ impl SnapshotImageBuilder {
         Ok(())
     }
 
-    fn finish(self, zxid: Zxid, digest: Option<SnapshotDigest>) -> Result<SnapshotImage, TreeLoadError> {
-        Ok(SnapshotImage {
+    fn finish(self, zxid: Zxid, digest: Option<SnapshotDigest>) -> Result<LoadedSnapshotImage, TreeLoadError> {
+        Ok(LoadedSnapshotImage {
             tree: self.loader.finish(zxid)?,
             sessions: self.sessions,
             digest,

@@ -13,7 +13,7 @@ mod write;
 
 pub use super::compression::Compression;
 pub(super) use image::detect_compression;
-pub use image::{SnapshotImage, appears_complete, read, read_stream};
+pub use image::{LoadedSnapshotImage, appears_complete, read, read_stream};
 pub use items::SnapshotItem;
 pub use reader::{SnapshotDigest, SnapshotReader};
 pub(super) use receive::save_stream;

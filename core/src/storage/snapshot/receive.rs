@@ -3,7 +3,7 @@
 use std::io::{self, Read};
 use std::path::Path;
 
-use super::image::{SnapshotImage, read_stream};
+use super::image::{LoadedSnapshotImage, read_stream};
 use super::write::ChecksumWriter;
 use crate::storage::disk::WritableFile;
 use crate::storage::{Disk, Error};
@@ -25,7 +25,7 @@ pub(in crate::storage) fn save_stream(
     zxid: Zxid,
     max_length: usize,
     seed: u64,
-) -> Result<SnapshotImage, Error> {
+) -> Result<LoadedSnapshotImage, Error> {
     let mut file = disk.create(path).map_err(Error::io("create", path))?;
     let image = copy(file.as_mut(), path, reader, |tee| read_stream(tee, zxid, max_length, seed))?;
     file.sync_data().map_err(Error::io("sync", path))?;
@@ -36,8 +36,8 @@ fn copy(
     file: &mut dyn WritableFile,
     path: &Path,
     reader: &mut dyn Read,
-    read: impl FnOnce(&mut TeeReader<'_, '_>) -> Result<SnapshotImage, Error>,
-) -> Result<SnapshotImage, Error> {
+    read: impl FnOnce(&mut TeeReader<'_, '_>) -> Result<LoadedSnapshotImage, Error>,
+) -> Result<LoadedSnapshotImage, Error> {
     let mut out = ChecksumWriter::new(file, path, None);
     out.write(&FileHeader { magic: SNAPSHOT_MAGIC, version: FORMAT_VERSION, dbid: -1 }.to_bytes())?;
     let mut tee = TeeReader { reader, out: &mut out, failure: None };

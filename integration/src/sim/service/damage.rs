@@ -12,7 +12,7 @@ use super::member::ServerSimMember;
 use super::txns::last_config;
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
 use crate::sim::network::SimMemberIndex;
-use crate::sim::world::{SimDriver, SimEvent};
+use crate::sim::world::{SimEvent, SimWorldCallbacks};
 
 /// With `db.autocreate=true`, the number of commits that must precede the wiping of a data directory. Until the first
 /// leader is established, a wiped member is indistinguishable from a new one.

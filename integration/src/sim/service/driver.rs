@@ -18,9 +18,9 @@ use super::{ServerSimEvent, ServerSimReport, ServerSimState, ServerSimWorld, Sim
 use crate::sim::disk::EncodedTxn;
 use crate::sim::nemesis::{self, SimFault};
 use crate::sim::network::SimMemberIndex;
-use crate::sim::world::{SimDriver, SimEvent, SimLinkMessage};
+use crate::sim::world::{SimEvent, SimLinkMessage, SimWorldCallbacks};
 
-impl SimDriver<ServerSimState> for ServerSimWorld {
+impl SimWorldCallbacks<ServerSimState> for ServerSimWorld {
     fn start_workload(&mut self) {
         (0..self.options.clients).for_each(|_| self.new_client(60));
         self.schedule(500, SimEvent::Model(ServerSimEvent::OperatorStep));

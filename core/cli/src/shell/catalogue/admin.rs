@@ -2,7 +2,7 @@
 
 use super::super::args::{FlagSpec, ParsedArgs};
 use super::super::command::{ReconfigArgs, ShellCommand};
-use super::super::quota::{QuotaLimitKind, QuotaLimits};
+use super::super::quota::{QuotaLimitField, QuotaLimits};
 use super::{CommandSpec, JSON};
 
 pub(super) const COMMANDS: &[CommandSpec] = &[
@@ -53,7 +53,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         summary: "remove a subtree's quota, or only the given limits",
         notes: "",
         parse: |args| {
-            let only = QuotaLimitKind::ALL.into_iter().filter(|limit| args.has(limit.flag())).collect();
+            let only = QuotaLimitField::ALL.into_iter().filter(|limit| args.has(limit.flag())).collect();
             Ok(ShellCommand::DelQuota { path: args.path(false)?, only })
         },
     },
@@ -100,7 +100,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
 
 fn limits(args: &ParsedArgs) -> Result<QuotaLimits, String> {
     let mut limits = QuotaLimits::default();
-    for limit in QuotaLimitKind::ALL {
+    for limit in QuotaLimitField::ALL {
         let flag = limit.flag();
         let Some(value) = args.value::<i64>(flag, "a number")? else { continue };
         if value < limit.min_value() {

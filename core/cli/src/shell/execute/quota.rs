@@ -6,7 +6,7 @@ use menagerie_core::wire::quota::{LIMITS_NODE as LIMITS, QUOTA_ROOT as ROOT, Quo
 use menagerie_core::wire::{ErrorCode, path};
 
 use super::super::json::{QuotaJson, QuotaValuesJson};
-use super::super::quota::{self, QuotaLimitKind, QuotaLimits, limited_path, quota_path};
+use super::super::quota::{self, QuotaLimitField, QuotaLimits, limited_path, quota_path};
 use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
@@ -59,7 +59,7 @@ impl ShellCommandRunner<'_> {
         Ok(())
     }
 
-    pub(super) async fn delete_quota(&self, path: &str, only: &[QuotaLimitKind]) -> Result<(), ShellExecutionError> {
+    pub(super) async fn delete_quota(&self, path: &str, only: &[QuotaLimitField]) -> Result<(), ShellExecutionError> {
         let (tree, quota_path) = self.locate_quota(path);
         let limits_path = path::join(&quota_path, LIMITS);
         let missing = |error| refuse_if_no_node(error, format!("Quota does not exist for {path}"));
@@ -169,10 +169,10 @@ fn parse(path: &str, data: &[u8]) -> Result<Quota, ShellExecutionError> {
 
 fn warn_if_exceeded(limits: &Quota, used: &Quota) {
     let (count, bytes) = (used.count(), used.bytes());
-    if quota::is_exceeded(limits, QuotaLimitKind::Count, QuotaLimitKind::CountHard, count) {
+    if quota::is_exceeded(limits, QuotaLimitField::Count, QuotaLimitField::CountHard, count) {
         note!("[Warning]: the count quota you create is less than the existing count:{count}");
     }
-    if quota::is_exceeded(limits, QuotaLimitKind::Bytes, QuotaLimitKind::BytesHard, bytes) {
+    if quota::is_exceeded(limits, QuotaLimitField::Bytes, QuotaLimitField::BytesHard, bytes) {
         note!("[Warning]: the bytes quota you create is less than the existing bytes:{bytes}");
     }
 }
@@ -185,8 +185,8 @@ fn table(path: &str, limits: &Quota, used: &Quota) -> String {
     };
     let row = |name: &str, used: i64, soft: String, hard: String| format!("{name:<8}{used:>12}{soft:>12}{hard:>12}\n");
     let head = format!("{path}\n{:<8}{:>12}{:>12}{:>12}\n", "", "used", "soft limit", "hard limit");
-    head + &row("znodes", used.count(), limit(QuotaLimitKind::Count), limit(QuotaLimitKind::CountHard))
-        + &row("bytes", used.bytes(), limit(QuotaLimitKind::Bytes), limit(QuotaLimitKind::BytesHard))
+    head + &row("znodes", used.count(), limit(QuotaLimitField::Count), limit(QuotaLimitField::CountHard))
+        + &row("bytes", used.bytes(), limit(QuotaLimitField::Bytes), limit(QuotaLimitField::BytesHard))
 }
 
 #[cfg(test)]
@@ -202,7 +202,7 @@ mod tests {
     #[test]
     fn terminal_output_is_a_table() {
         let limits =
-            quota::with_limits(&QuotaLimits::from([(QuotaLimitKind::Count, 5), (QuotaLimitKind::BytesHard, 100)]));
+            quota::with_limits(&QuotaLimits::from([(QuotaLimitField::Count, 5), (QuotaLimitField::BytesHard, 100)]));
         let expected = "/a\n                used  soft limit  hard limit\n\
                         znodes             2           5           -\nbytes              6           -         100\n";
         assert_eq!(table("/a", &limits, &Quota::used(2, 6)), expected);
