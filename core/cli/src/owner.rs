@@ -59,12 +59,12 @@ impl DirectoryOwner {
     }
 }
 
-/// Permanently switches the calling thread to `owner`, if there is one and the thread runs as root. Other running
-/// threads are not affected, so the caller must write the files on this thread. The switch fails on systems other than
-/// Linux.
+/// Permanently switches the calling thread to `owner`, with that user's groups, if there is an owner and the thread
+/// runs as root. Other running threads are not affected, so the caller must write the files on this thread. The switch
+/// fails on systems other than Linux.
 pub(crate) fn switch_to(owner: Option<DirectoryOwner>) -> Result<(), SwitchUserError> {
     let Some(owner) = owner.filter(|_| rustix::process::geteuid().is_root()) else { return Ok(()) };
-    match set_thread_user(owner.uid, owner.gid, &[]) {
+    match set_thread_user(owner.uid, owner.gid, &owner.groups()) {
         Ok(()) => {
             note!("note: continuing as user {}, the owner of {}", owner.uid, owner.dir.display());
             Ok(())

@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use std::fs;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
+use std::process::Command;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -239,6 +240,27 @@ fn fix_checksums_reads_a_log_that_the_owner_of_the_output_cannot_read() {
     let output = command.output().unwrap();
     assert!(output.status.success(), "{output:?}");
     assert_eq!(home.path().join("log.4d").metadata().unwrap().uid(), 65534);
+}
+
+/// Regression test: root switched to a directory's owner without that user's groups, so it could not reach a directory
+/// that the user reaches through one of them.
+#[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "only Linux can switch the user of one thread")]
+fn switch_to_the_owner_keeps_the_groups_of_that_user() {
+    let (data, home) = (offline_files::prepare(), tempfile::tempdir().unwrap());
+    let fixed = home.path().join("fixed");
+    fs::create_dir(&fixed).unwrap();
+    let has_group = Command::new("id").args(["-g", "65534"]).output().is_ok_and(|id| id.stdout == b"65534\n");
+    if !has_group || !rustix::process::geteuid().is_root() || chown(&fixed, Some(65534), Some(0)).is_err() {
+        eprintln!("skipped: needs root, and a user 65534 in group 65534");
+        return;
+    }
+    chown(home.path(), None, Some(65534)).unwrap();
+    fs::set_permissions(home.path(), fs::Permissions::from_mode(0o750)).unwrap();
+    let mut command = menagerie();
+    command.args(["log", "fix-checksums", "--output"]).arg(&fixed).arg(data.path().join("whole/log.4d"));
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 /// Regression test: `fix-checksums` silently left out a last record that it could not read.
