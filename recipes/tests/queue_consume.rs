@@ -202,3 +202,26 @@ async fn last_delivery_is_not_starved_by_prefetched_items() -> TestResult {
     running.abort();
     Ok(())
 }
+
+/// Regression test: the consumer polled the handler before it checked for the loss of the item. The handler then ran on
+/// to its next await point, although another consumer could already have the item.
+#[tokio::test]
+async fn handler_does_not_resume_after_its_item_is_lost() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(LossPolicy::Expired);
+    put(&queue, &["a"]).await?;
+    let (report, mut steps) = mpsc::unbounded_channel();
+    let consumer = queue.consume(1, async move |_, _| {
+        report.send("started")?;
+        // This registers no waker, so only the loss makes the consumer poll its task again.
+        futures_util::pending!();
+        report.send("resumed")?;
+        Ok(())
+    });
+    let running = tokio::spawn(consumer.run());
+    assert_eq!(soon("the handler starts", steps.recv()).await?, Some("started"));
+    expire_and_wait(&service, &client).await?;
+    assert_eq!(soon("the item is delivered again", steps.recv()).await?, Some("started"));
+    running.abort();
+    Ok(())
+}

@@ -297,8 +297,9 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
         };
         let outcome = tokio::select! {
             biased;
-            outcome = run_attempt(self.timeout, call) => Some(outcome),
+            // Check for the loss first, so that the handler does not resume while another consumer may have the item.
             _ = delivery.lost() => None,
+            outcome = run_attempt(self.timeout, call) => Some(outcome),
             () = self.cancelled.requested() => None,
         };
         let error = match outcome {
