@@ -4,8 +4,8 @@
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
-    start_with_client, start_with_proxy, wait_for_requests,
+    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_once, poll_times, soon,
+    start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 use futures_util::StreamExt;
 use futures_util::future::select_all;
@@ -217,6 +217,28 @@ async fn concurrent_joins_do_not_share_a_znode_after_a_lost_reply() -> TestResul
     assert!(!matches!(polled, PollTimesOutcome::Ready(_)), "the second member must wait for the name");
     first.leave().await?;
     soon("the second member joins", second).await??.leave().await?;
+    Ok(())
+}
+
+/// Regression test: a join was cancelled before its create was answered. Its cleanup deleted the znode of an earlier
+/// member with the same id on the same session.
+#[tokio::test]
+async fn cancelled_join_does_not_delete_an_earlier_member() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let group = Group::at(service.path("group")).on(&client);
+    let first = group.join("a").await?;
+    let reads = proxy.request_count(OpCode::GetData);
+    proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
+    let cancelled = poll_once(group.join("a").into_future()).await;
+    wait_for_fault(&proxy).await?;
+    drop(cancelled);
+    proxy.heal();
+    wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
+    // Let the cleanup act on the reply to its read.
+    for _ in 0..3 {
+        client.sync(first.path()).await?;
+    }
+    assert_eq!(proxy.request_count(OpCode::Delete), 0);
     Ok(())
 }
 

@@ -221,7 +221,7 @@ impl NodeReconciler {
             Some(czxid) => ZnodeIncarnation::Known(czxid),
             // Once established, the reconciler adopts any non-ephemeral znode at this path, so it deletes any.
             None if self.was_established && !self.is_ephemeral() => ZnodeIncarnation::Any,
-            None => ZnodeIncarnation::Unanswered(self.spec.data.clone()),
+            None => ZnodeIncarnation::Unanswered { sent: self.spec.data.clone(), after: self.seen_before_create },
         };
         if self.is_ephemeral() {
             ZnodeCleanupTarget::Ephemeral { path, identity }

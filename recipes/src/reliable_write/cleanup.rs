@@ -58,9 +58,10 @@ pub(crate) enum ZnodeIncarnation {
     Known(Zxid),
     /// The znode from a create that got no reply and may not have been applied.
     ///
-    /// Matches the first znode found with this data. Also matches an ephemeral znode that has been written since its
-    /// creation; the caller checks that this session owns it.
-    Unanswered(Bytes),
+    /// Matches the first znode found with the data `sent`. Also matches an ephemeral znode that has been written since
+    /// its creation; the caller checks that this session owns it. In both cases the czxid must be above `after`, the
+    /// highest zxid that the client had seen before the create.
+    Unanswered { sent: Bytes, after: Zxid },
     /// The first znode found at the path.
     Any,
 }
@@ -71,7 +72,7 @@ impl ZnodeIncarnation {
         let is_written = stat.ephemeral_owner != 0 && stat.mzxid != stat.czxid;
         let is_this = match self {
             ZnodeIncarnation::Known(czxid) => *czxid == stat.czxid,
-            ZnodeIncarnation::Unanswered(sent) => sent == data || is_written,
+            ZnodeIncarnation::Unanswered { sent, after } => stat.czxid > *after && (sent == data || is_written),
             ZnodeIncarnation::Any => true,
         };
         if is_this {
@@ -513,7 +514,8 @@ mod tests {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
         client.create("/names", "", CreateMode::Persistent).await?;
-        let (path, sent) = ("/names/me".to_owned(), || ZnodeIncarnation::Unanswered("left".into()));
+        let (path, sent) =
+            ("/names/me".to_owned(), || ZnodeIncarnation::Unanswered { sent: "left".into(), after: Zxid::ZERO });
         let set_perms = async |perms| client.set_acl("/names", vec![Acl::new(perms, "world", "anyone")], -1).await;
         let targets = [
             (CreateMode::Ephemeral, ZnodeCleanupTarget::Ephemeral { path: path.clone(), identity: sent() }),
@@ -542,7 +544,7 @@ mod tests {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
         client.create("/settings", "theirs", CreateMode::Persistent).await?;
-        let identity = ZnodeIncarnation::Unanswered("ours".into());
+        let identity = ZnodeIncarnation::Unanswered { sent: "ours".into(), after: Zxid::ZERO };
         let mut target = ZnodeCleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity };
         assert_eq!(
             remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
