@@ -242,6 +242,34 @@ async fn cancelled_join_does_not_delete_an_earlier_member() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a join was cancelled during an outage, and repeated. The cleanup of the first join then deleted the
+/// znode that the second one had created.
+#[tokio::test]
+async fn cancelled_join_does_not_delete_a_later_member() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("group");
+    service.create_znode(&path).await?;
+    client.sync(&path).await?;
+    let group = Group::at(&path).on(&client);
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Create2));
+    let cancelled = poll_once(group.join("a").into_future()).await;
+    wait_for_fault(&proxy).await?;
+    let second = poll_once(group.join("a").into_future()).await;
+    drop(cancelled);
+    // Lose the cleanup's first attempt, so that its retry comes after a create that does not wait for it.
+    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::GetData));
+    proxy.heal();
+    let second = soon("the second member joins", second).await??;
+    // One read is lost, one is the cleanup's and one is the member's.
+    wait_for_requests(&proxy, OpCode::GetData, 3).await?;
+    for _ in 0..3 {
+        client.sync(second.path()).await?;
+    }
+    assert_eq!(proxy.request_count(OpCode::Delete), 0);
+    Ok(())
+}
+
 #[tokio::test]
 async fn scenario_10_member_recreates_its_deleted_znode() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -156,9 +156,10 @@ impl NodeReconciler {
     }
 
     /// Deletes the znode if this reconciler owns it, and waits until it is gone.
-    pub(crate) async fn remove(self) -> Result<(), Error> {
+    pub(crate) async fn remove(mut self) -> Result<(), Error> {
         let is_ephemeral = self.is_ephemeral();
-        let Some(cleanup) = self.cleanup else { return Ok(()) };
+        self.hold_permit_during_cleanup();
+        let Some(cleanup) = self.cleanup.take() else { return Ok(()) };
         let began = Instant::now();
         match cleanup.finish_or_expire().await {
             Ok(CleanupOutcome::Unconfirmed) if !is_ephemeral => {
@@ -235,6 +236,18 @@ impl NodeReconciler {
         if !self.in_doubt {
             self.cleanup.take().into_iter().for_each(ZnodeCleanupGuard::disarm);
             self.create_permit = None;
+        }
+    }
+
+    /// Keeps the create permit, if any, until the cleanup has finished. The cleanup of an unconfirmed create would
+    /// otherwise match a znode that another reconciler of this session creates in the meantime.
+    fn hold_permit_during_cleanup(&mut self) {
+        if let (Some(permit), Some(cleanup)) = (self.create_permit.take(), &self.cleanup) {
+            let finished = cleanup.outcome();
+            self.spec.client.spawn(async move {
+                drop(finished.await);
+                drop(permit);
+            });
         }
     }
 
@@ -343,6 +356,12 @@ impl NodeReconciler {
         }
         let should_reread = error.is_no_node() || error.is_bad_version() || error.may_have_applied();
         if should_reread { Ok(()) } else { Err(error.into()) }
+    }
+}
+
+impl Drop for NodeReconciler {
+    fn drop(&mut self) {
+        self.hold_permit_during_cleanup();
     }
 }
 
