@@ -176,7 +176,9 @@ impl ClientConnection {
                 self.host.scheduler.release_permit();
                 continue;
             }
-            if (self.is_eof || (is_disconnected && self.gate.is_holding())) && self.pipeline.pending_count() == 0 {
+            // A client that has only shut down its sending side still waits for the requests that the gate holds.
+            let is_input_finished = if self.gate.is_holding() { is_disconnected } else { self.is_eof };
+            if is_input_finished && self.pipeline.pending_count() == 0 {
                 return Some(ConnectionCloseInitiator::Client);
             }
             let paused = self.is_paused();

@@ -1,6 +1,7 @@
 //! Tests of a client connection. The tests play the replica's part by filling the connection's message queue.
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
+use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::sync::atomic::AtomicI64;
 
@@ -21,9 +22,11 @@ use crate::server::telemetry::audit::AuditLog;
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::AuthConfig;
-use crate::wire::OpCode;
+use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{AuthPacket, PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest};
+use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
+use crate::wire::{Acl, OpCode};
 
 pub(in crate::server::frontend) fn context(
     throttle: &ThrottleConfig,
@@ -730,6 +733,26 @@ async fn requests_sent_before_eof_are_executed_in_order() {
     handle.wake();
     assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Server);
     assert_eq!(done, [1, 2]);
+}
+
+/// Regression test: when a client shut down its sending side, the requests that a rate limit was holding were dropped.
+#[tokio::test]
+async fn rate_limited_requests_are_answered_after_eof() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let mut tree = DataTree::new();
+    for path in ["/zookeeper/limits", "/zookeeper/limits/ip:127.0.0.1"] {
+        let (path, data) = (path.to_owned(), Some(Bytes::from("10")));
+        let create = CreateTxn { path, data, acl: Acl::read_only(), ephemeral: false, parent_cversion: -1 };
+        tree.apply(&TxnHeader::default(), &Txn::Create(false, create), &mut Vec::new());
+    }
+    context.shared.replace(tree, BTreeMap::new());
+    let (mut client, _handle, serving) = spawn_connection(context).await;
+    client.write_all(&[1, 2, 3, 4, 5].map(read_request).concat()).await.unwrap();
+    client.shutdown().await.unwrap();
+    for xid in 1..=5 {
+        assert_eq!(receive_xid(&mut client).await, xid);
+    }
+    assert_eq!(serving.await.unwrap(), ConnectionCloseInitiator::Client);
 }
 
 /// Regression test: an exiting client sent `closeSession` without waiting for the reply. The request was dropped if it
