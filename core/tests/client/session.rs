@@ -214,6 +214,22 @@ async fn slow_watch_consumer_gets_resynced_on_overflow() {
     }
 }
 
+/// Regression test: the client refused a sequential create whose path ends in `/.` or `/..`, although the sequence
+/// number makes the name valid.
+#[tokio::test]
+async fn sequential_path_is_validated_with_its_sequence_number() {
+    let server = ScriptedServer::start().await;
+    let (client, _connection) = server.connect().await;
+    let is_valid = |path: &str, mode: CreateMode| client.validate_create(path, Bytes::new(), mode.into()).is_ok();
+    for path in ["/", "/.", "/a/", "/a/.", "/a/.."] {
+        assert!(is_valid(path, CreateMode::PersistentSequential), "{path}");
+    }
+    for path in ["", ".", "a/.", "//", "//.", "/a//", "/./.", "/../a"] {
+        assert!(!is_valid(path, CreateMode::PersistentSequential), "{path}");
+    }
+    assert!(!is_valid("/a/.", CreateMode::Persistent));
+}
+
 #[tokio::test]
 async fn dropping_the_last_clone_closes_the_session() {
     let server = ScriptedServer::start().await;

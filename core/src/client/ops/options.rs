@@ -133,10 +133,12 @@ impl Client {
         let invalid = |error: &dyn std::fmt::Display| Error::invalid(format_args!("Create {path}: {error}"));
         let ttl_ms = options.ttl_ms().map_err(|error| invalid(&error))?;
         let mode = options.mode;
-        // A sequential path may end with a slash, because the server appends the sequence number.
-        let validity = match path.strip_suffix('/') {
-            Some("") if mode.is_sequential() => Ok(()),
-            Some(parent) if mode.is_sequential() => crate::wire::path::validate(parent),
+        // These names become valid when the server appends the sequence number.
+        let validity = match crate::wire::path::split(path) {
+            Some(("", "" | "." | "..")) if mode.is_sequential() => Ok(()),
+            Some((parent, "" | "." | "..")) if mode.is_sequential() && parent != "/" => {
+                crate::wire::path::validate(parent)
+            }
             _ => crate::wire::path::validate(path),
         };
         validity.map_err(|error| invalid(&error))?;
