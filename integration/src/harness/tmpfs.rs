@@ -31,6 +31,11 @@ impl SmallTmpfs {
         mount(&["-o", &format!("remount,size={mib}m")], self.path())
     }
 
+    /// Sets the total number of inodes to `count`.
+    pub fn limit_inodes(&self, count: u32) -> io::Result<()> {
+        mount(&["-o", &format!("remount,nr_inodes={count}")], self.path())
+    }
+
     /// Makes the file system read-only. Fails if a file is open for writing.
     pub fn make_read_only(&self) -> io::Result<()> {
         mount(&["-o", "remount,ro"], self.path())

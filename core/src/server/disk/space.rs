@@ -13,6 +13,8 @@ use crate::storage;
 
 /// Default number of bytes to keep free. Capped at 5% of the file system.
 const DEFAULT_RESERVE: u64 = 64 << 20;
+/// Number of inodes to keep free, for the next log file, a snapshot and temporary files.
+const RESERVED_INODES: u64 = 16;
 /// The share of free space, in percent, below which the alert `MenagerieDiskSpaceLow` fires.
 const ALERT_FREE_PERCENT: u64 = 20;
 /// How long a free-space measurement stays valid. Other programs may write to the same disk.
@@ -34,6 +36,8 @@ pub(super) struct FreeDiskSpaceProbe {
     pub(super) log_dir: PathBuf,
     /// `minFreeDiskInKb`, in bytes.
     reserve: Option<u64>,
+    /// The directories whose reported number of free inodes is ignored.
+    without_inode_count: Vec<PathBuf>,
     /// The expected size in bytes of a snapshot that is being written to free space, or 0. Logs must leave room for it.
     pub(super) urgent_snapshot_bytes: Arc<AtomicU64>,
     /// The size in bytes of the log entries that are waiting for space, or 0.
@@ -47,6 +51,8 @@ pub(super) struct FileSystemSpace<'a> {
     pub(super) reserve: u64,
     /// The reserve that would apply without `minFreeDiskInKb`. It scales with the size of small file systems.
     pub(super) default_reserve: u64,
+    /// The number of free inodes, or `u64::MAX` if the file system has no such limit.
+    free_inodes: u64,
 }
 
 impl DiskSpaceMonitor {
@@ -81,7 +87,7 @@ impl DiskSpaceMonitor {
             return 0;
         }
         if Instant::now() >= self.valid_until {
-            self.allowance = self.fullest().map_or(u64::MAX, |space| space.usable());
+            self.allowance = self.fullest(false).map_or(u64::MAX, |space| space.allowance(false));
             self.valid_until = Instant::now() + MEASUREMENT_TTL;
         }
         self.allowance
@@ -113,30 +119,31 @@ impl DiskSpaceMonitor {
 
     fn measure_allowance(&self, bytes: u64, purge: impl FnOnce()) -> u64 {
         let was_full = self.metrics.disk_is_full.load(Ordering::Relaxed);
-        let mut fullest = self.fullest();
-        if !was_full && fullest.as_ref().is_some_and(|space| space.usable() <= bytes) {
+        let mut fullest = self.fullest(was_full);
+        if !was_full && fullest.as_ref().is_some_and(|space| space.allowance(was_full) <= bytes) {
             purge();
-            fullest = self.fullest();
+            fullest = self.fullest(was_full);
         }
-        // Hysteresis: resuming requires extra free space, so that the member does not flap with each freed block.
-        let margin = |space: &FileSystemSpace<'_>| if was_full { space.reserve / 4 } else { 0 };
-        let allowance = fullest.as_ref().map_or(u64::MAX, |space| space.usable().saturating_sub(margin(space)));
+        let allowance = fullest.as_ref().map_or(u64::MAX, |space| space.allowance(was_full));
         let is_full = allowance <= bytes;
         self.metrics.disk_is_full.store(is_full, Ordering::Relaxed);
         match fullest {
-            Some(FileSystemSpace { directory, free, reserve, .. }) if is_full && !was_full => tracing::error!(
-                directory = %directory.display(),
-                free_kb = free / 1024,
-                min_free_kb = reserve / 1024,
-                "the disk is almost full: writes are paused and resume automatically once space is freed"
-            ),
+            Some(FileSystemSpace { directory, free, reserve, free_inodes, .. }) if is_full && !was_full => {
+                tracing::error!(
+                    directory = %directory.display(),
+                    free_kb = free / 1024,
+                    min_free_kb = reserve / 1024,
+                    out_of_inodes = free_inodes < RESERVED_INODES,
+                    "the disk is almost full: writes are paused and resume automatically once space is freed"
+                );
+            }
             _ if was_full && !is_full => tracing::info!("disk space is available again; resuming writes"),
             _ => {}
         }
         allowance
     }
 
-    fn fullest(&self) -> Option<FileSystemSpace<'_>> {
+    fn fullest(&self, was_full: bool) -> Option<FileSystemSpace<'_>> {
         self.gauge.publish(&self.metrics);
         let FreeDiskSpaceProbe { snapshot_dir, log_dir, urgent_snapshot_bytes, .. } = &self.gauge;
         let mut snapshots = self.gauge.measure(snapshot_dir);
@@ -144,15 +151,19 @@ impl DiskSpaceMonitor {
             let written = file_sizes(snapshot_dir, "tmp.snapshot.").sum();
             space.free = space.free.saturating_sub(expected.saturating_sub(written));
         }
-        self.gauge.measure(log_dir).into_iter().chain(snapshots).min_by_key(FileSystemSpace::usable)
+        self.gauge.measure(log_dir).into_iter().chain(snapshots).min_by_key(|space| space.allowance(was_full))
     }
 }
 
 impl FreeDiskSpaceProbe {
     pub(super) fn new(config: &ServerConfig) -> Self {
+        let (snapshot_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
+        let mut without_inode_count = vec![snapshot_dir.clone(), log_dir.clone()];
+        without_inode_count.retain(|directory| lacks_inode_count(directory));
         FreeDiskSpaceProbe {
-            snapshot_dir: version_dir(&config.data_dir),
-            log_dir: version_dir(&config.data_log_dir),
+            snapshot_dir,
+            log_dir,
+            without_inode_count,
             reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
             urgent_snapshot_bytes: Arc::default(),
             waiting_bytes: Arc::default(),
@@ -161,26 +172,44 @@ impl FreeDiskSpaceProbe {
 
     /// Measures the file system of `directory`. Returns `None` if the check is disabled or no size is reported.
     pub(super) fn measure<'a>(&self, directory: &'a Path) -> Option<FileSystemSpace<'a>> {
-        let [free, size] = free_and_total_bytes(directory)?;
+        let [free, size, free_inodes] = file_system_stats(directory)?;
+        let is_ignored = self.without_inode_count.iter().any(|ignored| ignored.as_path() == directory);
+        let free_inodes = if is_ignored { u64::MAX } else { free_inodes };
         let default_reserve = DEFAULT_RESERVE.min(size / 20);
         let reserve = self.reserve.unwrap_or(default_reserve);
-        (reserve > 0).then_some(FileSystemSpace { directory, free, reserve, default_reserve })
+        (reserve > 0).then_some(FileSystemSpace { directory, free, reserve, default_reserve, free_inodes })
     }
 
     /// Updates the metrics of free space, even if the check is disabled.
     fn publish(&self, metrics: &ServerMetrics) {
-        let spaces = [&self.snapshot_dir, &self.log_dir].into_iter().filter_map(|dir| free_and_total_bytes(dir));
+        let spaces = [&self.snapshot_dir, &self.log_dir].into_iter().filter_map(|dir| file_system_stats(dir));
         // Prefer a file system that should raise the alert, so that a smaller but emptier one does not hide it.
-        let urgency = |&[free, size]: &[u64; 2]| (free >= size / 100 * ALERT_FREE_PERCENT, free);
-        let [free, size] = spaces.min_by_key(urgency).unwrap_or_default();
+        let urgency = |&[free, size, _]: &[u64; 3]| (free >= size / 100 * ALERT_FREE_PERCENT, free);
+        let [free, size, _] = spaces.min_by_key(urgency).unwrap_or_default();
         metrics.disk_free_bytes.store(free, Ordering::Relaxed);
         metrics.disk_total_bytes.store(size, Ordering::Relaxed);
     }
 }
 
-fn free_and_total_bytes(directory: &Path) -> Option<[u64; 2]> {
+/// Returns the free bytes, the total bytes and the free inodes of the file system of `directory`.
+fn file_system_stats(directory: &Path) -> Option<[u64; 3]> {
     let stat = rustix::fs::statvfs(directory).ok().filter(|stat| stat.f_blocks > 0)?;
-    Some([stat.f_bavail, stat.f_blocks].map(|blocks| blocks.saturating_mul(stat.f_frsize)))
+    let [free, size] = [stat.f_bavail, stat.f_blocks].map(|blocks| blocks.saturating_mul(stat.f_frsize));
+    // A file system without an inode limit, such as Btrfs, reports a total of 0.
+    Some([free, size, if stat.f_files == 0 { u64::MAX } else { stat.f_favail }])
+}
+
+/// Returns whether a file can be created in `directory` although its file system reports no free inodes. Some file
+/// systems allocate inodes on demand, and always report 0.
+fn lacks_inode_count(directory: &Path) -> bool {
+    if !matches!(file_system_stats(directory), Some([_, _, 0])) {
+        return false;
+    }
+    let probe = directory.join("tmp.writable");
+    let is_created = disk().create(&probe).is_ok();
+    // A leftover is removed at the next start.
+    let _ = disk().remove(&probe);
+    is_created
 }
 
 /// Returns the disk space in bytes of each file in `directory` whose name starts with `prefix`. The preallocated part
@@ -194,6 +223,17 @@ pub(super) fn file_sizes(directory: &Path, prefix: &str) -> impl Iterator<Item =
 impl FileSystemSpace<'_> {
     pub(super) fn usable(&self) -> u64 {
         self.free.saturating_sub(self.reserve)
+    }
+
+    /// Returns the number of bytes that may be logged, which is 0 if too few inodes are free.
+    fn allowance(&self, was_full: bool) -> u64 {
+        // Hysteresis: resuming requires extra free space, so that the member does not flap with each freed block.
+        let with_margin = |reserve: u64| if was_full { reserve.saturating_add(reserve / 4) } else { reserve };
+        if self.free_inodes < with_margin(RESERVED_INODES) {
+            0
+        } else {
+            self.free.saturating_sub(with_margin(self.reserve))
+        }
     }
 }
 

@@ -140,6 +140,24 @@ async fn full_disk_is_purged_only_once_purging_is_on() -> TestResult {
     Ok(())
 }
 
+/// Regression test: without a free inode, the server exited when it needed a new log file, instead of pausing writes.
+#[tokio::test(flavor = "multi_thread")]
+async fn writes_wait_for_free_inodes() -> TestResult {
+    let Some(disk) = SmallTmpfs::mount(DISK_MIB)? else { return Ok(()) };
+    disk.limit_inodes(100)?;
+    let server = start_on(&disk, &[])?;
+    let ballast = tempfile::tempdir_in(disk.path())?;
+    for name in 0..100 {
+        // The last files do not fit.
+        let _ = std::fs::write(ballast.path().join(name.to_string()), "");
+    }
+    let is_paused = || server.log().contains("the disk is almost full");
+    assert!(wait::until(3 * WRITE_TIMEOUT, is_paused), "{}", server.log_tail());
+    ballast.close()?;
+    connect(&server).await?.create("/node", "", CreateMode::Persistent).await?;
+    Ok(())
+}
+
 /// Regression test: a server started although it could not write to `version-2` in its `dataLogDir`. It passed its
 /// health checks, and exited at the first write.
 #[test]
