@@ -620,6 +620,25 @@ async fn deleted_directories_are_recreated() -> TestResult {
     completed(&tasks.submit_raw("echo", "").await?).await.map(drop)
 }
 
+/// Regression test: task names restart after `deleteall /tasks`, so a new failure deleted the dead letter of an
+/// unrelated task with the same name.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn dead_letter_is_kept_when_task_names_restart() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, _worker) = (cluster.tasks().await?, cluster.worker("w1").await?);
+    for input in ["-1", "-2"] {
+        let master = cluster.master("m1").await?;
+        failure(&tasks.submit_raw("long", input).await?).await?;
+        master.shut_down().await?;
+        delete_all(&cluster, "tasks").await?;
+    }
+    let letters = tasks.dead_letters().await?;
+    let mut found: Vec<_> = letters.iter().map(|it| (it.error.as_str(), it.task == "task-0000000000")).collect();
+    found.sort_unstable();
+    assert_eq!(found, [("x", false), ("xx", true)]);
+    Ok(())
+}
+
 /// Regression test: a single unreadable znode stopped every master.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn master_skips_unreadable_znodes() -> TestResult {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error, Version};
-use menagerie_core::wire::{Stat, Zxid};
+use menagerie_core::wire::{CreateMode, Stat, Zxid};
 use tracing::{debug, warn};
 use uuid::Uuid;
 
@@ -285,15 +285,28 @@ pub(super) async fn repair_id(
 
 /// Removes the cause of `error` if a dead letter could not be created. Returns `true` if a retry can now succeed.
 ///
-/// Task names with an idempotency key are reused, and the newer dead letter replaces the older one.
+/// Task names with an idempotency key are reused, and the newer dead letter replaces the older one. Other names repeat
+/// only if `/tasks` was recreated. The older dead letter is then unrelated, so it is renamed.
 pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWorkerPaths, error: &Error) -> bool {
-    let Some(path) = error.path().filter(|path| relative(path, &paths.dead).is_some()) else { return false };
-    if error.is_node_exists() {
+    let Some(path) = error.path() else { return false };
+    let Some(task) = relative(path, &paths.dead) else { return false };
+    if error.is_node_exists() && !is_keyed(task) {
+        rename_dead_letter(client, path).await.is_ok()
+    } else if error.is_node_exists() {
         // A dead letter that is created after the rejection belongs to a later task, and must stay.
         delete_dead_letter(client, path, client.last_zxid()).await.is_ok()
     } else {
         error.is_no_node() && ensure_directory(client, &paths.dead).await.is_ok()
     }
+}
+
+/// Moves the dead letter at `path`, if there is one, to a name that ends with its czxid.
+async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), Error> {
+    let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
+    let Some((data, stat)) = optional(until_answered(|| client.get_data(path)).await)? else { return Ok(()) };
+    let delete = znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any));
+    let renamed = format!("{path}-{:x}", stat.czxid.0);
+    optional(delete.create(&renamed, data, CreateMode::Persistent).commit().await).map(drop)
 }
 
 /// Deletes the dead letter at `path`, if there is one. Keeps one with an ID child that was created after `max_czxid`.

@@ -34,6 +34,9 @@ use crate::master_worker::record::TaskRecord;
 #[non_exhaustive]
 pub struct DeadLetter {
     /// The name of the failed task.
+    ///
+    /// Task names restart if `/tasks` is deleted. If a new task of this name then fails, the old dead letter is created
+    /// again with a suffix in its name and a new `failed_at`.
     pub task: String,
     /// The task's kind.
     pub kind: String,
