@@ -526,6 +526,28 @@ async fn outage_that_the_session_survives_uses_no_attempt() -> TestResult {
     Ok(())
 }
 
+/// Regression test: if a crashed worker's other tasks were cancelled before its session expired, the remaining task
+/// seemed to have run alone, and lost an attempt.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn shared_death_uses_no_attempt_if_the_other_task_is_cancelled() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let tasks = cluster.tasks().await?;
+    let (task, other) = (tasks.submit_raw("square", "3").max_attempts(1).await?, tasks.submit_raw("hang", "").await?);
+    let _master = cluster.master("m1").await?;
+    let mut worker = cluster.worker_with(|worker| worker.name("w1").concurrency(2)).await?;
+    worker.started().await?;
+    worker.started().await?;
+    worker.proxy.partition().await;
+    assert!(other.cancel().await?);
+    cluster.wait_for_children("assign/w1", 1).await?;
+    worker.crash(&cluster.service).await?;
+    // The crashed worker's handler may take one completion before it is dropped.
+    cluster.allow_completions(2);
+    let _next = cluster.worker("w2").await?;
+    assert_eq!(completed(&task).await?.worker, "w2");
+    Ok(())
+}
+
 /// Regression test: a second handler for one kind silently replaced the first.
 #[tokio::test]
 async fn two_handlers_for_one_kind_are_rejected() -> TestResult {

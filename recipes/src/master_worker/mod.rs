@@ -55,7 +55,9 @@
 //!   The master reserves at most a third of the workers for this, rounded up. If a reserved worker is not idle after 30
 //!   seconds, the task runs beside the tasks that remain there, or moves on to another worker if no slot is free.
 //!   Room for a [prefetched](Worker::prefetch) task does not count as a free slot.
-//! - The death is a failure if the worker had only this task, or if the task has already shared four deaths.
+//! - The death is a failure if the worker had only this task, or if the task has already shared four deaths. A task
+//!   does not count as alone if it shared the worker with a task that was then cancelled, because the cancelled task
+//!   may have caused the crash.
 //!
 //! A poison task therefore kills at most `max_attempts + 2` workers, or `max_attempts + 4` if no worker becomes idle
 //! for it. The tasks beside it lose no attempt.
@@ -165,7 +167,7 @@
 //! Besides creating and deleting znodes, the master needs write permission on:
 //!
 //! - `/workers`, which it writes to read the server's clock;
-//! - each `/assign/<worker>`, which it writes when that worker dies with several tasks;
+//! - each `/assign/<worker>`, which it writes when that worker has several tasks and dies, or one of them is cancelled;
 //! - each task, to record a death; and `/assign`, `/dead` and `/receipts`, whose use is described above.
 
 mod batch;

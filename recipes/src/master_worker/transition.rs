@@ -121,15 +121,13 @@ impl TaskAssignment {
         history.set_error(&self.worker, "the worker died or lost its session");
         options.delay = Duration::ZERO;
         let is_exhausted = is_failure && history.failures >= max_attempts;
-        let inbox = paths.inbox(&self.worker);
         let mut transition = self.end(
             paths,
             if is_exhausted { TaskAssignmentEndReason::DeadLetter } else { TaskAssignmentEndReason::Retry },
         );
         if !was_alone {
-            // Emptying the inbox may take several multis or several masters. Write the inbox znode, so that its `mzxid`
-            // tells a later reader that the last remaining assignment was not the worker's only one.
-            transition.ops.push(MasterWorkerMultiOp::Set(inbox, Bytes::new(), Version::Any));
+            // Emptying the inbox may take several multis or several masters.
+            transition.mark_inbox_shared(paths);
         }
         transition
     }
@@ -183,6 +181,12 @@ impl PreparedAssignmentEnd {
         let (worker, task) = (worker.to_owned(), task.to_owned());
         TaskAssignment { worker, task, version: 0, record: TaskRecord::default() }
             .end(paths, TaskAssignmentEndReason::Unassign)
+    }
+
+    /// Adds a write of the inbox znode. An assignment that is older than this write has shared the worker with
+    /// another task.
+    pub(super) fn mark_inbox_shared(&mut self, paths: &MasterWorkerPaths) {
+        self.ops.push(MasterWorkerMultiOp::Set(paths.inbox(&self.assignment.worker), Bytes::new(), Version::Any));
     }
 
     pub(super) fn ops(&self) -> &[MasterWorkerMultiOp] {

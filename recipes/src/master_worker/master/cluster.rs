@@ -299,7 +299,11 @@ impl MasterSchedulingState {
 
     fn unassign(&mut self, task: &TaskName, holders: &[WorkerName]) {
         if let Some(worker) = holders.first() {
-            let transition = PreparedAssignmentEnd::unassign(&self.paths, worker, task);
+            let mut transition = PreparedAssignmentEnd::unassign(&self.paths, worker, task);
+            // This task may already have crashed the worker, whose registration lasts until its session expires.
+            if self.workers.get(worker).is_some_and(|entry| entry.assigned.len() > 1) {
+                transition.mark_inbox_shared(&self.paths);
+            }
             self.repairs.insert(Arc::clone(task), TaskCleanupWrite::EndAssignment(Box::new(transition)));
         }
     }
@@ -322,7 +326,11 @@ impl MasterSchedulingState {
         let Some((worker, was_alone, czxid)) = orphaned else { return };
         // An assignment that is older than the task was made for an earlier task with the same idempotency key.
         let transition = if czxid < stat.czxid {
-            PreparedAssignmentEnd::unassign(&self.paths, worker, task)
+            let mut transition = PreparedAssignmentEnd::unassign(&self.paths, worker, task);
+            if !was_alone {
+                transition.mark_inbox_shared(&self.paths);
+            }
+            transition
         } else {
             TaskAssignment { worker: worker.to_string(), task: task.to_string(), version: stat.version, record }
                 .after_death(&self.paths, was_alone)
