@@ -12,7 +12,7 @@ use crate::support::{
 };
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::{Client, SessionState, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::master_worker::{Master, TaskContext, TaskKind, TaskStatus, Worker, WorkerEvent};
@@ -545,6 +545,29 @@ async fn shared_death_uses_no_attempt_if_the_other_task_is_cancelled() -> TestRe
     cluster.allow_completions(2);
     let _next = cluster.worker("w2").await?;
     assert_eq!(completed(&task).await?.worker, "w2");
+    Ok(())
+}
+
+/// Regression test: a worker that was shut down at the end of a long outage did not wait for the server. It wrote
+/// neither its outcomes nor its hand-backs, so its tasks counted a worker death.
+#[tokio::test]
+async fn shutdown_at_the_end_of_an_outage_hands_tasks_back() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let _task = cluster.tasks().await?.submit_raw("hang", "").await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    let (master, mut worker) = (cluster.master("m1").await?, cluster.worker_with(|worker| worker.on(&client)).await?);
+    worker.started().await?;
+    master.shut_down().await?;
+    proxy.partition().await;
+    let mut states = client.states();
+    soon("the client disconnects", states.wait_for(|state| !state.is_connected())).await?;
+    skip_time(LONG_SESSION_TIMEOUT).await?;
+    worker.interrupted().await?;
+    proxy.heal();
+    // The runtime has one thread, so the shutdown begins before the worker has confirmed its registration.
+    soon("the client reconnects", states.wait_for(SessionState::is_connected)).await?;
+    worker.shut_down().await?;
+    assert!(cluster.assignments().await?.is_empty());
     Ok(())
 }
 

@@ -216,7 +216,8 @@ impl Worker {
     ///
     /// The worker receives no more tasks, and hands back the tasks that it has not started. Running handlers get the
     /// [grace period](Worker::grace_period) to finish, and are then cancelled and handed back too. A hand-back uses no
-    /// attempt. If no server responds, this returns at most eight seconds after the grace period.
+    /// attempt. If no server responds, this returns at most eight seconds after the grace period. It then logs a
+    /// warning if it could not store an outcome, and that task runs again.
     pub async fn run_until(mut self, shutdown: impl Future + Send + 'static) -> Result<(), Error> {
         check_word("worker name", &self.name)?;
         self.handlers.keys().try_for_each(|kind| check_word("task kind", kind))?;
@@ -276,14 +277,23 @@ impl Worker {
             // because the master would count its removal as a worker death.
             warn!(worker = self.name, "the session may have expired; cancelling the running handlers");
             inbox.cancel_running();
-            let regained = shutdown.run_until_requested(held.regain()).await;
-            if let Err(error) = regained.unwrap_or_else(|| Err(Error::lost(held.path(), loss))) {
-                break Err(error);
+            match flush(shutdown, held.regain()).await {
+                Some(Ok(())) => {}
+                Some(Err(error)) => break Err(error),
+                None => break Err(Error::lost(held.path(), loss)),
             }
         };
+        let has_timed_out = matches!(end, Err(Error::Lost { loss: LossReason::DeadlinePassed, .. }));
+        if has_timed_out && inbox.has_started_jobs() {
+            warn!(worker = self.name, "shutdown timed out before all task outcomes were stored; tasks may run again");
+        }
         drop(inbox);
         info!(worker = self.name, ?end, "worker no longer registered");
         self.listener.emit(WorkerEvent::Unregistered);
+        if has_timed_out {
+            // The shutdown has used up its time limit. Dropping `held` deletes the registration in the background.
+            return end;
+        }
         // If this fails or is not sent, the master removes the inbox.
         let _remove_inbox = end.is_ok().then(|| client.delete(&paths.inbox(&self.name), Version::Any));
         match flush(shutdown, held.release()).await {
