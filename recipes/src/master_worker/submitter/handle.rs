@@ -158,7 +158,8 @@ impl<O> TaskHandle<O> {
     /// Short-lived statuses may be skipped. While the task waits, the stream has one watch per worker, whereas
     /// [`TaskHandle::result`] needs only one. Dropping the stream removes its watches.
     ///
-    /// At the server's limit on watches, the stream ends with `BADARGUMENTS`, whereas `result` falls back to polling.
+    /// At the server's limit on watches, the stream of an unfinished task ends with `BADARGUMENTS`, whereas `result`
+    /// falls back to polling.
     pub fn status(&self) -> impl Stream<Item = Result<TaskStatus, Error>> + Send + Unpin + use<O> {
         status::watch(Arc::clone(&self.driver), self.name.clone(), Arc::clone(&self.outcome))
     }

@@ -245,8 +245,18 @@ impl TaskStatusWatcher {
         }
     }
 
-    /// Reads the status and sets the watches. Returns `None` if the task is gone.
+    /// Reads the status. Returns `None` if the task is gone.
     async fn read(&mut self) -> Result<Option<TaskStatus>, Error> {
+        match self.read_and_watch().await {
+            // The server's limit on watches is reached, but a final status needs no watch.
+            Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
+                read_final_status(&self.driver, &self.task).await?.map(Some).ok_or(Error::Client(error))
+            }
+            read => read,
+        }
+    }
+
+    async fn read_and_watch(&mut self) -> Result<Option<TaskStatus>, Error> {
         // Read the task last, so that a task that finishes in the meantime is seen as done, not waiting.
         let placement = self.find_placement().await?;
         let (client, paths) = (&self.driver.client, &self.driver.paths);
@@ -257,11 +267,7 @@ impl TaskStatusWatcher {
         };
         self.watches.push(watch);
         if is_finished(&stat, children.iter().any(|child| child.starts_with(ID_PREFIX))) {
-            let path = paths.status(&self.task);
-            let status = optional(until_answered(|| client.get_data(&path)).await)?;
-            return status
-                .map(|(data, _)| TaskOutcomeRecord::decode(&data, &path).map(TaskStatus::finished))
-                .transpose();
+            return read_final_status(&self.driver, &self.task).await;
         }
         if self.history.as_ref().is_none_or(|(mzxid, _)| *mzxid != stat.mzxid) {
             let task = optional(until_answered(|| client.get_data(&path)).await)?;
@@ -307,4 +313,11 @@ impl TaskStatusWatcher {
             (worker, decode_progress(&data))
         }))
     }
+}
+
+/// Reads a task's status znode without a watch. Returns `None` if there is none.
+async fn read_final_status(driver: &TaskBatcherHandle, task: &str) -> Result<Option<TaskStatus>, Error> {
+    let path = driver.paths.status(task);
+    let status = optional(until_answered(|| driver.client.get_data(&path)).await)?;
+    status.map(|(data, _)| TaskOutcomeRecord::decode(&data, &path).map(TaskStatus::finished)).transpose()
 }
