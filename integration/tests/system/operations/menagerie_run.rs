@@ -177,35 +177,54 @@ fn cron_timeout_does_not_fail_a_command_that_has_exited() -> TestResult {
     check(script, "done\n")
 }
 
-/// Runs `start`, which must start a runner last, with the command `sh job`. The first command exits while its runner is
-/// paused for half of the session timeout. Checks that the second command has another fencing token.
-fn check_finished_command_is_not_repeated(start: &str) -> TestResult {
-    // If a slow machine makes the runner lose its session, the command runs again, but with a new token.
+/// Runs `start`, which must start a runner last, with a command that exits with `$CODE` while the runner is paused for
+/// half of the session timeout. Then checks that the shell command `verdict` succeeds.
+///
+/// If a slow machine extends the pause, the runner may discard the result. So the script tries longer timeouts before
+/// it fails, and `start` must use the znode `/$seconds`.
+fn check_after_pause(start: &str, verdict: &str) -> TestResult {
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("maxSessionTimeout", "32000")])?;
+    let pid = server.pid().ok_or("the server is not running")?;
+    // The server is paused until the runner has reaped the command, or a new `sync` could confirm the session first.
     let script = format!(
-        r"
-        echo '[ -e pid ] || {{ kill -STOP $PPID; echo $$ >new; mv new pid; }}' >job
-        echo 'echo $MENAGERIE_TOKEN >>tokens' >>job
-        {start} --session-timeout 2s -- sh job &
-        await pid; gone $(cat pid); sleep 1; kill -CONT $!
-        until [ $(wc -l <tokens) -ge 2 ]; do sleep 0.05; done
-        kill $(jobs -p); wait
-        head -n 2 tokens | uniq | wc -l"
+        r"{HELPERS}
+        echo 'echo $MENAGERIE_TICK $MENAGERIE_TASK >>runs; [ -e pid ] && exit 8' >job
+        echo 'echo $$ >new; mv new pid; kill -STOP $PPID; exit $CODE' >>job
+        for seconds in 2 4 8 16 32; do
+            rm -f pid runs
+            {start} --session-timeout $seconds -- sh job &
+            until [ -e pid ] || ! kill -0 $!; do sleep 0.01; done
+            gone $(cat pid); sleep $((seconds / 2))
+            kill -STOP {pid}; kill -CONT $!
+            while kill -0 $(cat pid); do sleep 0.01; done
+            kill -CONT {pid}
+            if {verdict}; then echo kept; break; fi
+        done"
     );
-    check(&script, "2\n")
+    check_script(&server.connect_string(), &script, "kept\n")
+}
+
+/// Checks that the command after the pause is for another tick or task.
+fn check_finished_command_is_not_repeated(start: &str) -> TestResult {
+    let verdict = "until [ $(wc -l <runs) -ge 2 ]; do sleep 0.05; done; kill $(jobs -p); wait
+        [ $(head -n 2 runs | uniq | wc -l) = 2 ]";
+    check_after_pause(start, verdict)
 }
 
 /// Regression test: if the session was in doubt when `cron` noticed that its command had exited, the run counted as
 /// stopped. It was recorded as failed, or repeated with `--retry-interrupted`.
 #[test]
 fn cron_does_not_repeat_a_finished_command() -> TestResult {
-    check_finished_command_is_not_repeated("menagerie-run cron /s '* * * * * *' --retry-interrupted")
+    check_finished_command_is_not_repeated("menagerie-run cron /$seconds '* * * * * *' --retry-interrupted")
 }
 
 /// Regression test: if the session was in doubt when `worker` noticed that its command had exited, it discarded the
 /// result and ran the command again.
 #[test]
 fn worker_does_not_repeat_a_finished_command() -> TestResult {
-    let start = "menagerie-run master & seq 2 | menagerie-run submit job --lines >/dev/null; menagerie-run worker job";
+    let start = "menagerie-run master --root /$seconds &
+        seq 2 | menagerie-run submit job --root /$seconds --lines >/dev/null
+        menagerie-run worker job --root /$seconds";
     check_finished_command_is_not_repeated(start)
 }
 
@@ -213,21 +232,8 @@ fn worker_does_not_repeat_a_finished_command() -> TestResult {
 /// exited with 123 and `leader` ran the command again, although the session could not have expired yet.
 #[test]
 fn lock_and_leader_keep_the_exit_code_of_a_finished_command() -> TestResult {
-    // Each runner is paused for half of the session timeout. If a slow machine takes 65% of it, the lock may be lost,
-    // so any exit code is correct.
-    let script = r#"
-        echo '[ -e $1 ] && exit 8; kill -STOP $PPID; echo $$ >$1.new; mv $1.new $1; exit 7' >job
-        for mode in lock leader; do (
-            start=$(date +%s%3N)
-            menagerie-run $mode /$mode --session-timeout 3s -- sh job $mode &
-            until [ -e $mode ] || ! kill -0 $!; do sleep 0.01; done
-            gone $(cat $mode); sleep 1.5; kill -CONT $!
-            wait $!; code=$?
-            if [ $(($(date +%s%3N) - start)) -ge 1950 ]; then code=7; fi
-            echo "$code"
-        ) & done
-        wait"#;
-    check(script, "7\n7\n")
+    check_after_pause("CODE=7 menagerie-run lock /$seconds", "wait $!; [ $? = 7 ]")?;
+    check_after_pause("CODE=7 menagerie-run leader /$seconds", "wait $!; [ $? = 7 ]")
 }
 
 /// Regression test: `cron` and `leader` noticed a mistyped command only at the first tick or after a failover.
