@@ -19,7 +19,7 @@ pub(crate) fn listen(address: SocketAddr, backlog: u32) -> io::Result<TcpListene
     bind(address, backlog)
 }
 
-/// Orders the addresses of a host name for binding, IPv4 first.
+/// Orders the addresses of a host name for binding or for connecting to a member, IPv4 first.
 ///
 /// The system's resolver usually lists IPv6 first. ZooKeeper binds the first IPv4 address of a name, which is Java's
 /// default, and connects to no other address of a member.

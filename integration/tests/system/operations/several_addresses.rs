@@ -1,6 +1,8 @@
 //! Tests Menagerie members that have two addresses, one of which is or becomes unreachable, and members whose host name
 //! moves to a new address. The tests need a network namespace, and are skipped without permission to create one.
 
+use std::net::{Ipv6Addr, TcpListener};
+use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
@@ -73,13 +75,7 @@ async fn member_is_found_after_its_host_name_moves() -> TestResult {
         fs::write(&names, lines.collect::<String>())
     };
     write_hosts_file(networks)?;
-    // `ip netns exec` also creates a mount namespace, so only this test sees the bind mount.
-    let mounted = Command::new("mount").arg("--bind").arg(&names).arg("/etc/hosts").status()?;
-    assert!(mounted.success());
-    let mut ensemble =
-        prepare_with_addresses(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?, |spec, own| {
-            own.replace("127.0.0.1", &format!("member-{}", spec.id))
-        })?;
+    let mut ensemble = with_host_names(&names)?;
     ensemble.start_all()?;
     let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
     let followers = (1..=3).filter(|id| *id != leader);
@@ -90,6 +86,26 @@ async fn member_is_found_after_its_host_name_moves() -> TestResult {
         ensemble.member_mut(moved).start()?;
         block_in_place(|| ensemble.wait_until_serving(moved))?;
     }
+    Ok(())
+}
+
+/// Regression test: members listened on the IPv4 address of their names, but connected to the IPv6 address first. If
+/// that address did not answer, as behind a firewall, they never tried the other and elected no leader.
+#[tokio::test(flavor = "multi_thread")]
+async fn members_connect_although_their_ipv6_address_is_silent() -> TestResult {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
+        return rerun_in_namespace("members_connect_although_their_ipv6_address_is_silent");
+    }
+    set_up_loopback()?;
+    let names = tempfile::NamedTempFile::new()?;
+    fs::write(&names, "::1 member-1 member-2 member-3\n127.0.0.1 member-1 member-2 member-3\n")?;
+    let mut ensemble = with_host_names(names.path())?;
+    // Binding fails on a machine without IPv6, which cannot have this problem.
+    let listen = |member: &MemberProcess| TcpListener::bind((Ipv6Addr::LOCALHOST, member.spec().election)).ok();
+    let silent: Vec<TcpListener> = ensemble.members().iter().filter_map(listen).collect();
+    ensemble.start_all()?;
+    block_in_place(|| ensemble.wait_until_all_serve())?;
+    drop(silent);
     Ok(())
 }
 
@@ -115,6 +131,16 @@ fn on_two_networks() -> TestResult<ProcessEnsemble> {
     prepare_with_addresses(builder, |spec, own| {
         let at = |network: u8| own.replace("127.0.0.1", &format!("10.77.{network}.{}", spec.id));
         format!("{}|{}", at(1), at(2))
+    })
+}
+
+/// Prepares three members with the hosts `member-N`, and mounts the file `names` over `/etc/hosts`.
+fn with_host_names(names: &Path) -> TestResult<ProcessEnsemble> {
+    // `ip netns exec` also creates a mount namespace, so only this test sees the bind mount.
+    let mounted = Command::new("mount").arg("--bind").arg(names).arg("/etc/hosts").status()?;
+    assert!(mounted.success());
+    prepare_with_addresses(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?, |spec, own| {
+        own.replace("127.0.0.1", &format!("member-{}", spec.id))
     })
 }
 
