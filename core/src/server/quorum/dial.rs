@@ -1,29 +1,50 @@
 //! Connects to a server that may have several addresses.
 
+use std::collections::BTreeMap;
 use std::io;
-use std::net::SocketAddr;
-use std::sync::Arc;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
+use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
-use super::security::{PeerStream, QuorumTlsMode};
+use super::QuorumTransportState;
+use super::security::PeerStream;
 use crate::server::config::bind;
 use crate::wire::HostPort;
 
+/// How long to wait for a lookup before using the previous result. Shorter than a learner's time to join a leader.
+const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The result of the last successful lookup of each member's host name.
+pub(super) type ResolvedHosts = Mutex<BTreeMap<String, Vec<SocketAddr>>>;
+
+/// The policy for a host name that does not resolve.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum OnLookupFailure {
+    /// Fail. The server may be gone, and another server may have its old address.
+    Fail,
+    /// Use the last known addresses, as ZooKeeper does. For a server that is known to be running.
+    UsePrevious,
+}
+
 /// Connects to all addresses in parallel. Returns the first connection that succeeds, and its host.
 pub(super) async fn connect_any(
+    shared: &QuorumTransportState,
     addresses: Vec<HostPort>,
     timeout: Duration,
-    security: &Arc<QuorumTlsMode>,
+    on_lookup_failure: OnLookupFailure,
 ) -> io::Result<(PeerStream, String)> {
     let mut dials = JoinSet::new();
     for HostPort { host, port } in addresses {
-        let security = Arc::clone(security);
+        let security = Arc::clone(&shared.security);
+        // Peers can advertise any number of other hosts, so only listed ones are remembered.
+        let is_listed = shared.addresses.hosts().contains(&host);
+        let known = if is_listed { Arc::clone(&shared.resolved_hosts) } else { Arc::default() };
         let open = async move {
-            let resolved = lookup_host((host.as_str(), port)).await?.collect();
-            let stream = connect_in_order(resolved).await?;
+            let resolved = resolve(&host, known, on_lookup_failure).await?;
+            let stream = connect_in_order(resolved, port).await?;
             // Only complete messages are written, so Nagle's algorithm would just add latency.
             stream.set_nodelay(true)?;
             Ok::<_, io::Error>((security.open(stream, &host).await?, host))
@@ -40,15 +61,63 @@ pub(super) async fn connect_any(
     Err(failure)
 }
 
+/// Forgets the last known addresses of each of a member's `hosts` that did not resolve to `remote`.
+///
+/// The member has just connected from `remote`. It may have moved, and its old address may be unreachable or belong to
+/// another server.
+pub(super) fn forget_if_moved(known: &ResolvedHosts, hosts: &[String], remote: IpAddr) {
+    let is_remote = |address: &SocketAddr| address.ip().to_canonical() == remote.to_canonical();
+    let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
+    known.retain(|host, addresses| !hosts.contains(host) || addresses.iter().any(is_remote));
+}
+
+/// Returns the addresses of `host`, with port 0, and records them in `known`.
+async fn resolve(host: &str, known: Arc<ResolvedHosts>, on_failure: OnLookupFailure) -> io::Result<Vec<SocketAddr>> {
+    if let Ok(address) = host.parse::<IpAddr>() {
+        return Ok(vec![SocketAddr::new(address, 0)]);
+    }
+    let previous = known.lock().unwrap_or_else(PoisonError::into_inner).get(host).cloned();
+    let name = host.to_owned();
+    // The lookup records its own result, so that a late answer still replaces an outdated address.
+    let lookup = tokio::task::spawn_blocking(move || -> io::Result<Vec<SocketAddr>> {
+        let found: Vec<SocketAddr> = (name.as_str(), 0_u16).to_socket_addrs()?.collect();
+        known.lock().unwrap_or_else(PoisonError::into_inner).insert(name, found.clone());
+        Ok(found)
+    });
+    let Some(previous) = previous.filter(|_| on_failure == OnLookupFailure::UsePrevious) else {
+        return lookup.await.map_err(io::Error::other)?;
+    };
+    if let Ok(Ok(Ok(found))) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
+        return Ok(found);
+    }
+    tracing::warn!(host, "host name lookup failed or is slow; using the last known address");
+    Ok(previous)
+}
+
 /// Tries the addresses of one host in the order in which a member tries to bind them. If all fail, returns the first
 /// error.
-async fn connect_in_order(addresses: Vec<SocketAddr>) -> io::Result<TcpStream> {
+async fn connect_in_order(addresses: Vec<SocketAddr>, port: u16) -> io::Result<TcpStream> {
     let mut failure = None;
-    for address in bind::ipv4_first(addresses.into_iter()) {
+    for mut address in bind::ipv4_first(addresses.into_iter()) {
+        address.set_port(port);
         match TcpStream::connect(address).await {
             Ok(stream) => return Ok(stream),
             Err(error) => failure = failure.or(Some(error)),
         }
     }
     Err(failure.unwrap_or_else(|| io::ErrorKind::AddrNotAvailable.into()))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_address_of_a_member_that_moved_is_forgotten() {
+        let entry = |host: &str, last| (host.to_owned(), vec![SocketAddr::from(([10, 0, 0, last], 0))]);
+        let known = Mutex::new(BTreeMap::from([entry("a", 1), entry("b", 2)]));
+        forget_if_moved(&known, &["a".to_owned()], IpAddr::from([10, 0, 0, 1]));
+        forget_if_moved(&known, &["b".to_owned()], IpAddr::from([10, 0, 0, 9]));
+        assert_eq!(known.into_inner().ok(), Some(BTreeMap::from([entry("a", 1)])));
+    }
 }

@@ -18,8 +18,9 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::authorization::InboundPeerIdentity;
+use super::dial::{self, OnLookupFailure};
 use super::security::{PeerStream, describe_error};
-use super::{QuorumTransportState, dial, election_connection, reports};
+use super::{QuorumTransportState, election_connection, reports};
 use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{ElectionGreeting, VoteNotification};
@@ -167,6 +168,8 @@ impl ElectionPortHandle {
             if is_report {
                 return reports::accepted(&elections.shared, greeting.server_id, stream, input).await;
             }
+            let hosts = elections.shared.addresses.hosts_of(greeting.server_id);
+            dial::forget_if_moved(&elections.shared.resolved_hosts, &hosts, remote.ip());
             elections.command(ElectionPortEvent::GreetingReceived { greeting, input, stream });
         });
     }
@@ -480,10 +483,9 @@ async fn greet(
     advertised: Vec<HostPort>,
 ) -> io::Result<(PeerStream, BytesMut)> {
     let settings = &shared.settings;
-    let (mut stream, host) = match dial::connect_any(listed, settings.connect_timeout, &shared.security).await {
-        Err(_) if !advertised.is_empty() => {
-            dial::connect_any(advertised, settings.connect_timeout, &shared.security).await?
-        }
+    let connect = |addresses| dial::connect_any(shared, addresses, settings.connect_timeout, OnLookupFailure::Fail);
+    let (mut stream, host) = match connect(listed).await {
+        Err(_) if !advertised.is_empty() => connect(advertised).await?,
         dialled => dialled?,
     };
     let (server_id, multi_address) = (settings.server_id, settings.multi_address);

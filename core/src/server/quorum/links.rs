@@ -11,11 +11,12 @@ use bytes::BytesMut;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
+use super::QuorumTransportState;
+use super::dial::{self, OnLookupFailure};
 use super::link::{self, QuorumLink};
 use super::queue::LinkSendQueue;
 use super::security::{PeerStream, describe_error};
 use super::snapshots::SnapshotSource;
-use super::{QuorumTransportState, dial};
 use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
@@ -147,9 +148,9 @@ impl QuorumLinks {
 
     /// Makes one attempt to connect and authenticate to the leader. The Zab state machine decides when to retry.
     async fn dial(&self, leader: ServerId) -> io::Result<(PeerStream, BytesMut)> {
-        let timeout = self.shared.settings.leader_timeout;
+        let (addresses, timeout) = (self.shared.addresses.quorum(leader), self.shared.settings.leader_timeout);
         let (mut stream, host) =
-            dial::connect_any(self.shared.addresses.quorum(leader), timeout, &self.shared.security).await?;
+            dial::connect_any(&self.shared, addresses, timeout, OnLookupFailure::UsePrevious).await?;
         let input = match &self.shared.settings.auth {
             Some(auth) => auth.log_in_within(timeout, &mut stream, &host).await?,
             None => BytesMut::new(),

@@ -83,6 +83,7 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 struct QuorumTransportState {
     settings: QuorumTransportSettings,
     addresses: PeerAddresses,
+    resolved_hosts: Arc<dial::ResolvedHosts>,
     security: Arc<QuorumTlsMode>,
     failed_logins: FailedLogins,
     reports: reports::PeerDiagnosticsExchangeState,
@@ -144,6 +145,7 @@ impl QuorumTransport {
         let shared = Arc::new(QuorumTransportState {
             security,
             addresses: PeerAddresses::new(settings.server_id, &settings.ensemble, settings.allowed_observers.clone()),
+            resolved_hosts: Arc::default(),
             settings,
             inputs,
             snapshots,

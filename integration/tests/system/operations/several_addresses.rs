@@ -109,6 +109,29 @@ async fn members_connect_although_their_ipv6_address_is_silent() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a learner needed a DNS lookup to connect to its leader, so an election during a DNS outage left the
+/// ensemble without a leader. ZooKeeper uses the last known address.
+#[tokio::test(flavor = "multi_thread")]
+async fn leader_is_elected_while_host_names_do_not_resolve() -> TestResult {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
+        return rerun_in_namespace("leader_is_elected_while_host_names_do_not_resolve");
+    }
+    set_up_loopback()?;
+    let names = tempfile::NamedTempFile::new()?;
+    fs::write(&names, "127.0.0.1 member-1 member-2 member-3\n")?;
+    let mut ensemble = with_host_names(names.path())?;
+    // With only two members, a leader proves that all election connections are open.
+    ensemble.start_members(&[1, 2])?;
+    let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
+    fs::write(&names, "")?;
+    ensemble.member(leader).pause()?;
+    let has_left = |ensemble: &ProcessEnsemble| ensemble.member(3 - leader).health().is_none().then_some(());
+    block_in_place(|| ensemble.wait("the follower still serves", has_left))?;
+    ensemble.member(leader).resume()?;
+    block_in_place(|| ensemble.wait_until_all_serve())?;
+    Ok(())
+}
+
 /// Brings up the loopback interface, and lets members bind IP addresses that no interface has. Such addresses are
 /// unreachable.
 fn set_up_loopback() -> TestResult {
