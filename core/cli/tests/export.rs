@@ -86,6 +86,26 @@ async fn failed_export_keeps_the_previous_file() {
     assert_eq!(std::fs::read_dir(home.path()).unwrap().count(), 1, "the temporary file must be removed");
 }
 
+/// Regression test: if the root was deleted after it had been listed, `export -f` replaced the previous export with one
+/// that had no znodes, and reported success.
+#[tokio::test(flavor = "multi_thread")]
+async fn export_of_a_deleted_root_keeps_the_previous_file() {
+    let (server, home) = (Server::start().await.unwrap(), tempfile::tempdir().unwrap());
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    client.create("/a", "", CreateMode::Persistent).await.unwrap();
+    let file = home.path().join("a.jsonl");
+    std::fs::write(&file, "previous").unwrap();
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    let delete = async move { client.delete("/a", -1).await.unwrap() };
+    tokio::spawn(crate::delete_all::proxy(listener, server.connect_string(), OpCode::GetAcl, "/a", delete));
+    let mut command = menagerie();
+    command.args(["cli", "--server", &address, "export", "-f", "/a"]).arg(&file);
+    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
+    assert_eq!(output.status.code(), Some(1), "{output:?}");
+    assert_eq!(std::fs::read_to_string(&file).unwrap(), "previous");
+}
+
 /// Regression test: `import` wrote the masked digest `bob:x` into ACLs and reported success, which locked out `bob`.
 #[tokio::test(flavor = "multi_thread")]
 async fn import_never_writes_a_masked_digest() {

@@ -66,7 +66,7 @@ impl ZnodeContentsWalk {
         }
     }
 
-    /// Returns the next znode, or `None` at the end. Znodes that are deleted during the walk are skipped.
+    /// Returns the next znode, or `None` at the end. Descendants that are deleted during the walk are skipped.
     ///
     /// # Errors
     /// `NONODE` if the root does not exist, or any error that aborts the walk, such as a connection loss.
@@ -84,7 +84,7 @@ impl ZnodeContentsWalk {
                 Ok(((data, stat), (acl, _))) => {
                     return Ok(Some(ZnodeWalkItem::Znode(ZnodeContents { path: node.path, stat, data, acl })));
                 }
-                Err(error) if error.is_no_node() => {}
+                Err(error) if error.is_no_node() && node.depth > 0 => {}
                 Err(error) if is_denied(&error) => return Ok(Some(ZnodeWalkItem::Denied(node.path))),
                 Err(error) => return Err(error),
             }

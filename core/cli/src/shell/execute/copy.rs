@@ -107,7 +107,7 @@ impl SubtreeCopyJob<'_> {
             };
             return Err(self.refused(&refusal));
         }
-        if znodes.is_empty() { Err(self.refused("it was deleted meanwhile")) } else { Ok(znodes) }
+        Ok(znodes)
     }
 
     async fn write(&self, znodes: &[ZnodeContents]) -> Result<(), ShellExecutionError> {
