@@ -11,7 +11,9 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::snapshot::{self, SnapshotOptions};
-use menagerie_core::storage::{DAMAGED_FILE, Disk, LogIterator, RealDisk, TxnLog, TxnLogOptions, WATERMARKS_FILE};
+use menagerie_core::storage::{
+    self, DAMAGED_FILE, Disk, LogIterator, RealDisk, StorageStartOptions, TxnLog, TxnLogOptions, WATERMARKS_FILE,
+};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{CreateTxn, DIGEST_VERSION, Txn, TxnDigest, TxnHeader, TxnRecord};
 use menagerie_core::wire::{Acl, Zxid};
@@ -181,6 +183,35 @@ fn truncate_removes_transactions_that_are_in_two_logs() {
     let mut log = LogIterator::from_zxid(&disk, dir, Zxid::ZERO, 1 << 20).unwrap();
     let left: Vec<_> = std::iter::from_fn(|| log.next_entry().unwrap()).map(|entry| entry.zxid.0).collect();
     assert_eq!(left, [1, 2, 3, 4, 5]);
+}
+
+/// Regression test: if the last log of an epoch was missing, `snapshot verify --replay` printed `ok`, and
+/// `log truncate` accepted a later zxid and deleted the watermarks, which were the only evidence of the loss.
+#[test]
+fn missing_end_of_an_epoch_is_a_gap() {
+    let home = tempfile::tempdir().unwrap();
+    let (dir, tree) = (home.path(), DataTree::new());
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let mut store = storage::start(&disk, dir, dir, &StorageStartOptions::default()).unwrap().store;
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    snapshot::write(&RealDisk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    for zxid in [Zxid::new(1, 1), Zxid::new(1, 2), Zxid::new(2, 1), Zxid::new(2, 2)] {
+        let txn = Txn::Error { err: -4 };
+        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+        store.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+        store.roll().unwrap();
+    }
+    drop(store);
+    fs::remove_file(dir.join("log.100000002")).unwrap();
+    wait_for_inherited_files(dir);
+    for (args, code) in [
+        ("snapshot verify --replay", 1),
+        ("log truncate --dry-run --to 0x200000001", 3),
+        ("log truncate --dry-run --to 0x100000001", 0),
+    ] {
+        let output = menagerie().args(args.split(' ')).arg(dir).output().unwrap();
+        assert_eq!(output.status.code(), Some(code), "{args}: {output:?}");
+    }
 }
 
 /// Regression test: if `--snapshots` was forgotten, the error said that every snapshot in the log directory is newer.

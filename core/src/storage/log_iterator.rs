@@ -66,7 +66,8 @@ impl LogIterator {
 
     /// Makes the iterator also report a gap where the log skips one of `zxids`, which it is known to have contained.
     /// Otherwise the loss of an epoch's last transactions, or of a whole epoch, cannot be detected.
-    pub(super) fn expecting(self, zxids: Vec<Zxid>) -> Self {
+    #[must_use]
+    pub fn expecting(self, zxids: Vec<Zxid>) -> Self {
         LogIterator { expected: zxids, ..self }
     }
 

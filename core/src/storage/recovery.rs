@@ -137,8 +137,8 @@ pub fn readable_prefix(
 
 /// Loads the snapshot `file` and, if `log_dir` is given, replays the later transactions from its logs.
 ///
-/// Unlike [`recover`], this does not modify the disk, does not fall back to another snapshot, and needs no snapshot
-/// directory.
+/// Unlike [`recover`], this does not modify the disk and does not fall back to another snapshot. If there are
+/// watermarks next to `file`, they are used to find gaps between epochs.
 ///
 /// # Errors
 /// Returns [`Error::Corrupt`] if the snapshot or a log is corrupt, or [`Error::Io`]. Unlike in [`recover`], a gap in
@@ -154,7 +154,8 @@ pub fn recover_from_snapshot(
     let Some(log_dir) = log_dir else {
         return Ok(LogReplay::without_log(image).finish(report));
     };
-    let log = open_log(disk, &image, log_dir, options)?;
+    let marks = DurableZxidWatermarks::read(disk.as_ref(), file.path.parent().unwrap_or(log_dir))?;
+    let log = open_log(disk, &image, log_dir, options)?.expecting(marks.ends);
     let (replay, ends) = replay_log(image, log, &mut report)?;
     for (path, end) in &ends {
         if let LogFileEndState::Torn { offset, reason } = end {

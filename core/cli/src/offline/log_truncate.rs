@@ -10,7 +10,7 @@ use menagerie_core::storage::disk::WritableFile;
 use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
     Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot, check_file_locations,
-    commit_marker, forget_history, lock, logs_to_truncate, snapshot_files,
+    commit_marker, durable_zxids, forget_history, lock, logs_to_truncate, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -165,7 +165,7 @@ fn plan(
     let base = base_snapshot(tool.disk.as_ref(), snap_dir, to, max_buffer, |path| tool.start_progress(path))?;
     let (base, snapshots) = (base.zxid, base.later);
     let (last, logs) = logs_to_truncate(&tool.disk, log_dir, to, max_buffer)?;
-    check_replay(tool, log_dir, base, to, max_buffer)?;
+    check_replay(tool, log_dir, snap_dir, base, to, max_buffer)?;
     let (mut cut, mut is_found) = (None, base == to);
     if let Some(path) = &last {
         tool.start_progress(path);
@@ -193,6 +193,7 @@ fn plan(
 fn check_replay(
     tool: &OfflineToolContext<'_>,
     dir: &Path,
+    snap_dir: &Path,
     base: Zxid,
     to: Zxid,
     max_buffer: usize,
@@ -200,7 +201,8 @@ fn check_replay(
     if base >= to {
         return Ok(());
     }
-    let mut log = LogIterator::from_zxid(&tool.disk, dir, base.next(), max_buffer)?;
+    let durable = durable_zxids(tool.disk.as_ref(), snap_dir)?;
+    let mut log = LogIterator::from_zxid(&tool.disk, dir, base.next(), max_buffer)?.expecting(durable);
     while let Some(entry) = log.next_entry()? {
         entry.decode()?;
         if entry.zxid >= to {
