@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
 use menagerie_core::storage::{
     self, DAMAGED_FILE, Disk, LogIterator, RealDisk, StorageStartOptions, TxnLog, TxnLogOptions, WATERMARKS_FILE,
 };
@@ -244,6 +244,19 @@ fn truncate_moves_the_watermark_files_to_the_backup() {
         assert!(plan.contains(name) && !snapshots.join(name).exists(), "{name}: {plan}");
         assert_eq!(fs::read_to_string(home.path().join("whole.after-0x30").join(name)).unwrap(), name);
     }
+}
+
+/// Regression test: a compressed backup that `restore` accepts was reported as damaged unless it had a snapshot's name.
+#[test]
+fn compressed_snapshot_may_have_any_name() {
+    let (home, tree) = (tempfile::tempdir().unwrap(), DataTree::new());
+    let options = SnapshotOptions { compression: Some(Compression::Gzip), ..SnapshotOptions::default() };
+    let cursor = SnapshotCursor::new(&tree);
+    let written = snapshot::write(&RealDisk, home.path(), cursor, &BTreeMap::new(), &options, |visit| visit(&tree));
+    let backup = home.path().join("zk.backup.gz");
+    fs::rename(written.unwrap().path, &backup).unwrap();
+    let output = menagerie().args(["snapshot", "verify"]).arg(&backup).output().unwrap();
+    assert!(output.status.success(), "{output:?}");
 }
 
 /// Regression test: given a `dataDir` whose logs are elsewhere, `--replay` replayed nothing and printed only `ok`.

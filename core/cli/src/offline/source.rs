@@ -43,7 +43,7 @@ fn first_zxid(path: &Path) -> Option<u64> {
 /// Returns the snapshot file `argument`, or all snapshots in that directory, oldest first.
 pub(super) fn snapshots(disk: &dyn Disk, argument: &Path) -> Result<Vec<CliSelectedSnapshotFile>, OfflineToolError> {
     let Some(dir) = directory(disk, argument)? else {
-        return Ok(vec![CliSelectedSnapshotFile::of_path(argument)]);
+        return Ok(vec![CliSelectedSnapshotFile::of_path(disk, argument)?]);
     };
     let found = storage::snapshot_files(disk, &dir)?;
     if found.is_empty() {
@@ -94,11 +94,13 @@ pub(super) struct CliSelectedSnapshotFile {
 }
 
 impl CliSelectedSnapshotFile {
-    fn of_path(path: &Path) -> Self {
-        let file = SnapshotFile::from_path(path);
-        let name_has_zxid = file.is_some();
-        let unnamed = || SnapshotFile { zxid: Zxid::ZERO, path: path.to_owned(), compression: None };
-        CliSelectedSnapshotFile { file: file.unwrap_or_else(unnamed), name_has_zxid }
+    fn of_path(disk: &dyn Disk, path: &Path) -> Result<Self, storage::Error> {
+        if let Some(file) = SnapshotFile::from_path(path) {
+            return Ok(CliSelectedSnapshotFile { file, name_has_zxid: true });
+        }
+        let compression = storage::snapshot::detect_compression(disk, path)?;
+        let file = SnapshotFile { zxid: Zxid::ZERO, path: path.to_owned(), compression };
+        Ok(CliSelectedSnapshotFile { file, name_has_zxid: false })
     }
 
     /// Returns the snapshot's file name.

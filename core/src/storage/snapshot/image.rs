@@ -51,7 +51,10 @@ pub fn appears_complete(disk: &dyn Disk, file: &SnapshotFile) -> Result<bool, Er
 }
 
 /// Detects a file's compression format from its magic bytes.
-pub(in crate::storage) fn detect_compression(disk: &dyn Disk, path: &Path) -> Result<Option<Compression>, Error> {
+///
+/// # Errors
+/// Returns [`Error::Io`] if the file cannot be read.
+pub fn detect_compression(disk: &dyn Disk, path: &Path) -> Result<Option<Compression>, Error> {
     let mut start = Vec::new();
     disk.read_from(path, 0).and_then(|file| file.take(16).read_to_end(&mut start)).map_err(Error::io("read", path))?;
     Ok([Compression::Gzip, Compression::Snappy].into_iter().find(|format| start.starts_with(format.magic())))

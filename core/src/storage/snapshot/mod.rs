@@ -12,8 +12,7 @@ mod receive;
 mod write;
 
 pub use super::compression::Compression;
-pub(super) use image::detect_compression;
-pub use image::{LoadedSnapshotImage, appears_complete, read, read_stream};
+pub use image::{LoadedSnapshotImage, appears_complete, detect_compression, read, read_stream};
 pub use items::SnapshotItem;
 pub use reader::{SnapshotDigest, SnapshotReader};
 pub(super) use receive::save_stream;
