@@ -503,6 +503,23 @@ async fn prefetched_task_is_not_reported_as_interrupted_by_an_outage() -> TestRe
     Ok(())
 }
 
+/// Regression test: after a pause of the process, a handler could resume before the worker noticed that its session may
+/// have expired, and so continue a task that another worker had taken over.
+#[tokio::test]
+async fn handler_does_not_resume_after_the_deadline() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let task = cluster.tasks().await?.submit_raw("square", "3").await?;
+    let (_master, mut worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    worker.started().await?;
+    cluster.allow_completions(1);
+    let clock = crate::support::PausedClockGuard::stop()?;
+    // The first poll advances the clock. No other task runs, because this one does not yield.
+    let _ = futures_util::FutureExt::now_or_never(clock.advance(LONG_SESSION_TIMEOUT));
+    drop(clock);
+    assert_eq!(worker.interrupted().await?, task.name());
+    Ok(())
+}
+
 /// Regression test: an outage that the worker's session survived counted as a death, so a task with one attempt became
 /// a dead letter.
 #[tokio::test]

@@ -27,6 +27,7 @@ use crate::common::retry::{Backoff, until_answered};
 use crate::execution::attempt::panic_error;
 use crate::execution::drain::DrainableJobConsumer;
 use crate::execution::slots::TaskHandlerLimiter;
+use crate::guard::monitor::LossSignal;
 use crate::master_worker::batch::{
     AdaptiveMultiSender, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult, optional,
 };
@@ -43,6 +44,8 @@ const PROGRESS_INTERVAL: Duration = Duration::from_millis(200);
 pub(super) struct AssignmentInbox<'a> {
     worker: &'a Worker,
     registration: Arc<WorkerRegistrationContext>,
+    /// The loss of the registration, which stops the handlers. A regained registration has a new signal.
+    pub(super) lost: LossSignal,
     path: String,
     slots: &'a TaskHandlerLimiter,
     abandoned: watch::Receiver<usize>,
@@ -156,6 +159,7 @@ impl<'a> AssignmentInbox<'a> {
     pub(super) fn new(
         worker: &'a Worker,
         registration: WorkerRegistrationContext,
+        lost: LossSignal,
         record: &WorkerRecord,
         slots: &'a TaskHandlerLimiter,
     ) -> Self {
@@ -163,6 +167,7 @@ impl<'a> AssignmentInbox<'a> {
             worker,
             path: registration.paths.inbox(&worker.name),
             registration: Arc::new(registration),
+            lost,
             slots,
             abandoned: slots.abandoned(),
             watch: None,
@@ -321,9 +326,18 @@ impl<'a> AssignmentInbox<'a> {
         let handler = self.worker.handlers.get(&assignment.record.kind).cloned();
         let attempt = TaskAttempt::new(assignment, czxid, Arc::clone(&self.registration));
         let (slot, context) = (self.slots.acquire(), TaskContext(Arc::clone(&attempt)));
-        let handler = self.handlers.spawn(async move {
+        let run = async move {
             let slot = slot.await;
             if context.0.claim() { Some(execute(handler, context, slot).await) } else { None }
+        };
+        let (lost, cancelled) = (self.lost.clone(), Arc::clone(&attempt));
+        let handler = self.handlers.spawn(async move {
+            // After a pause of the process, this task can run before the worker's loop has noticed the loss.
+            tokio::select! {
+                biased;
+                () = lost.map(move |_| cancelled.end()) => None,
+                result = run => result,
+            }
         });
         self.handler_tasks.insert(handler.id(), task.clone());
         let phase = TaskAssignmentPhase::Active(ActiveTaskAttempt { attempt, handler, progress: None });

@@ -263,8 +263,9 @@ impl Worker {
             czxid: Zxid(held.token().number()),
             progress_reported: tokio::sync::Notify::new(),
         };
-        let mut inbox = AssignmentInbox::new(self, registration, &record, slots);
+        let mut inbox = AssignmentInbox::new(self, registration, held.lost(), &record, slots);
         let end = loop {
+            inbox.lost = held.lost();
             let loss = tokio::select! {
                 biased;
                 loss = held.lost() => loss,
