@@ -243,6 +243,9 @@ impl RateLimit {
     /// Returns the server's time. Returns `None` if a write was needed to read the clock, which makes `stat` stale.
     async fn now(&self, client: &Client, data: &Bytes, stat: &Stat) -> Result<Option<Duration>, Error> {
         if let Some(now_ms) = self.clock.now_ms() {
+            // A write that is later than the estimate proves that the estimate lags, as after a suspend of this machine
+            // or a forward step of the server's clock. Without a correction, callers would wait for the whole lag.
+            let now_ms = if stat.mtime.unsigned_abs() > now_ms { self.clock.record_sample(stat) } else { now_ms };
             return Ok(Some(Duration::from_millis(now_ms)));
         }
         match until_answered(|| client.set_data(&self.path, data.clone(), Version::Is(stat.version))).await {

@@ -4,7 +4,8 @@
 use std::time::{Duration, Instant};
 
 use crate::support::{
-    ProxyFault, TestResult, TestService, poll_once, soon, start_with_client, start_with_proxy, wait_for_children,
+    PausedClockGuard, ProxyFault, TestResult, TestService, poll_once, soon, start_with_client, start_with_proxy,
+    wait_for_children,
 };
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::{Error, RateLimit};
@@ -123,6 +124,23 @@ async fn fractional_interval_is_rounded_up_and_keeps_the_full_burst() -> TestRes
     assert!(!limit.try_acquire().await?);
     let interval = granted_until[1].saturating_sub(granted_until[0]);
     assert!(interval * COUNT >= HOUR, "a permit costs only {interval:?}");
+    Ok(())
+}
+
+/// Regression test: after a suspend of the machine, or a forward step of the server's clock, a handle's estimate of
+/// that clock lagged. Once another handle had taken a permit, `try_acquire` returned `false` although permits were
+/// available, and `acquire` slept for the whole lag.
+#[tokio::test]
+async fn lagging_clock_estimate_does_not_withhold_permits() -> TestResult {
+    const PERIOD: Duration = Duration::from_millis(2);
+    let (service, client) = start_with_client().await?;
+    let limit = || RateLimit::at(service.path("limit"), 2, PERIOD).on(&client);
+    let (suspended, _clock) = (limit(), PausedClockGuard::stop()?);
+    assert!(suspended.try_acquire().await?);
+    // Only the server's clock advances.
+    std::thread::sleep(10 * PERIOD);
+    assert!(limit().try_acquire().await?);
+    assert!(suspended.try_acquire().await?, "one permit of the burst is left");
     Ok(())
 }
 
