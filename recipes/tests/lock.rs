@@ -435,6 +435,17 @@ async fn znode_names_match_curator_and_mixed_naming_is_rejected() -> TestResult 
     Ok(())
 }
 
+/// Regression test: with a slash in a custom naming scheme, every create failed with `NONODE`. The lock created its
+/// directory and retried forever, without a pause.
+#[tokio::test]
+async fn custom_naming_with_a_slash_is_rejected() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let naming = LockNaming::Custom { before: "app/".into(), marker: "-lock-".into() };
+    let refused = Lock::acquire(service.path("lock")).on(&client).naming(naming).timeout(Duration::from_secs(1)).await;
+    assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
+    Ok(())
+}
+
 #[tokio::test]
 async fn missing_parents_are_created_or_required() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -38,6 +38,8 @@ pub enum LockNaming {
     /// It is not compatible with ZooKeeper's Java class `WriteLock`, which uses `x-<session>-<sequence>`.
     ZooKeeper,
     /// A custom scheme: `<before><uuid><marker><sequence>`.
+    ///
+    /// Acquiring fails with `Error::Invalid` if this is not a valid znode name, for example because it has a slash.
     Custom {
         /// The text before the UUID.
         before: String,

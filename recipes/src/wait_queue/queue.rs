@@ -10,6 +10,7 @@ use tracing::{Instrument, Span, debug, debug_span};
 
 use crate::common::error::{Error, LossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
+use crate::common::paths::check_name;
 use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
 use crate::common::{metrics, random};
 use crate::guard::held::{HeldResource, HeldResourceOptions};
@@ -78,6 +79,7 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         // znode.
         let guid = random::guid();
         let prefix = self.naming.prefix(guid);
+        check_name(&prefix)?;
         // Records into the calling recipe's span, if that span declares the field.
         Span::current().record("guid", tracing::field::display(guid));
         let target = ZnodeCleanupTarget::Prefixed { directory: self.directory.clone(), prefix: prefix.clone() };
