@@ -29,9 +29,9 @@ use menagerie_core::client::{Client, Version};
 use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
+use crate::common::paths::RECEIPT_PREFIX;
 use crate::common::retry::{Backoff, until_answered};
 use crate::reliable_write::combined::BatchingCasRegister;
-use crate::reliable_write::exactly_once::RECEIPT_PREFIX;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};

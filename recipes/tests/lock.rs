@@ -435,6 +435,18 @@ async fn znode_names_match_curator_and_mixed_naming_is_rejected() -> TestResult 
     Ok(())
 }
 
+/// Regression test: about one receipt in a hundred has a GUID that ends in ten digits. A lock on the path of a shared
+/// value or a counter took such a receipt for a sequential znode, and failed with `ForeignNames`.
+#[tokio::test]
+async fn receipt_is_not_a_foreign_contender() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("value");
+    service.create_znode(&path).await?;
+    client.create(&format!("{path}/_r_01234567-89ab-4def-8123-ab0123456789"), "", CreateMode::Ephemeral).await?;
+    Lock::acquire(&path).on(&client).await?.release().await?;
+    Ok(())
+}
+
 /// Regression test: with a slash in a custom naming scheme, every create failed with `NONODE`. The lock created its
 /// directory and retried forever, without a pause.
 #[tokio::test]

@@ -9,7 +9,7 @@ use menagerie_core::client::Client;
 use super::Cache;
 use crate::common::codec::Codec;
 use crate::common::error::Error;
-use crate::reliable_write::exactly_once::is_receipt;
+use crate::common::paths::is_receipt;
 use crate::session::ambient::{self, on_client};
 use crate::watch::mirror::{CacheMirrorScope, DecodeFn, PathFilter, TreeMirror};
 

@@ -95,7 +95,8 @@ pub enum Error {
     /// would not exclude each other.
     ///
     /// Locks, semaphores and elections treat every child whose name ends in ten digits as a sequential znode. That
-    /// includes the parent znode of a nested lock, such as `/orders/1234567890` under the lock `/orders`.
+    /// includes the parent znode of a nested lock, such as `/orders/1234567890` under the lock `/orders`. It does not
+    /// include the `_r_<uuid>` receipts of a counter or a shared value.
     #[error("{path} has children from another recipe or naming scheme: {}", names.join(", "))]
     ForeignNames {
         /// The path of the parent znode.

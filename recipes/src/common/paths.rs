@@ -2,8 +2,12 @@
 
 use menagerie_core::client::Client;
 use menagerie_core::wire::path;
+use uuid::Uuid;
 
 use super::error::Error;
+
+/// The name prefix of receipts, the short-lived znodes that make a write exactly-once.
+pub(crate) const RECEIPT_PREFIX: &str = "_r_";
 
 /// Checks that `path` is a valid znode path, so that an invalid one fails before any request is sent.
 pub(crate) fn check_path(path: &str) -> Result<(), Error> {
@@ -16,6 +20,11 @@ pub(crate) fn check_name(name: &str) -> Result<(), Error> {
         return Err(Error::Invalid(format!("invalid znode name {name:?}")));
     }
     Ok(())
+}
+
+/// Returns `true` if `znode_path` is the path or the name of a receipt.
+pub(crate) fn is_receipt(znode_path: &str) -> bool {
+    path::name(znode_path).strip_prefix(RECEIPT_PREFIX).is_some_and(|guid| Uuid::try_parse(guid).is_ok())
 }
 
 /// Returns `true` if the child `name` of `directory` is the server's own `/zookeeper`, which no recipe may count.

@@ -7,15 +7,12 @@
 use bytes::Bytes;
 use menagerie_core::client::{self, Client, MultiBuilder, MultiOpOutcome};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
-use uuid::Uuid;
 
 use super::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::common::error::Error;
+use crate::common::paths::RECEIPT_PREFIX;
 use crate::common::random;
 use crate::common::retry::{Backoff, until_answered};
-
-/// The name prefix of receipt znodes.
-pub(crate) const RECEIPT_PREFIX: &str = "_r_";
 
 /// The index of the caller's first operation in the multi, as reported by [`client::Error::multi_failure`].
 pub(crate) const FIRST_OP_INDEX: usize = 1;
@@ -115,11 +112,6 @@ impl<'a> ExactlyOnceWrite<'a> {
             ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Unique(self.receipt.clone()))
         });
     }
-}
-
-/// Returns `true` if the znode at `znode_path` has the name of a receipt.
-pub(crate) fn is_receipt(znode_path: &str) -> bool {
-    path::name(znode_path).strip_prefix(RECEIPT_PREFIX).is_some_and(|guid| Uuid::try_parse(guid).is_ok())
 }
 
 /// Returns `true` if `error` proves that no earlier attempt was applied: the receipt could be created, or its parent is

@@ -7,6 +7,7 @@ use uuid::Uuid;
 
 use super::parents::ParentPolicy;
 use crate::common::number::{self, SequenceNumber};
+use crate::common::paths::is_receipt;
 
 /// The naming scheme for a lock's znodes.
 ///
@@ -87,7 +88,8 @@ pub(crate) fn sequence(name: &str, before: &str, marker: &str) -> Option<Sequenc
 pub(crate) fn kind_of(name: &str, sequence: Option<SequenceNumber>) -> WaitQueueChildKind {
     match sequence {
         Some(sequence) => WaitQueueChildKind::Contender(sequence),
-        None if looks_sequential(name) => WaitQueueChildKind::Foreign,
+        // The GUID of a receipt ends in ten digits about once in a hundred times.
+        None if looks_sequential(name) && !is_receipt(name) => WaitQueueChildKind::Foreign,
         None => WaitQueueChildKind::Other,
     }
 }
