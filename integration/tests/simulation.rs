@@ -1,5 +1,6 @@
 //! The consensus simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
+use clap::ValueEnum;
 use menagerie_integration::TestResult;
 use menagerie_integration::sim::command::{RunnableSimulation, reproduce_hint};
 use menagerie_integration::sim::partitions::{GRAPHS_OF_THREE, NetworkPartitionSimReport, NetworkPartitionSimulation};
@@ -43,14 +44,14 @@ fn invariants_hold_while_the_leader_is_moved() -> TestResult {
 #[test]
 #[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn planted_bugs_are_found() {
-    for (bug, name) in ConsensusBug::ALL {
+    for &bug in ConsensusBug::value_variants() {
         let first = RARE_BUGS.iter().find(|(rare, _)| *rare == bug).map_or(1, |(_, seed)| *seed);
         let finds = |seed: &u64| {
             sim::run(&ConsensusSimOptions { planted_bug: Some(bug), ..ConsensusSimOptions::for_seed(*seed) }).is_err()
         };
         let found = (first..first + SEEDS_PER_BUG).find(finds);
-        println!("{name}: {found:?}");
-        assert!(found.is_some(), "{name} was not found within {SEEDS_PER_BUG} seeds");
+        println!("{bug:?}: {found:?}");
+        assert!(found.is_some(), "{bug:?} was not found within {SEEDS_PER_BUG} seeds");
     }
 }
 

@@ -1,5 +1,6 @@
 //! The recipe scenarios in the simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
+use clap::ValueEnum;
 use menagerie_integration::TestResult;
 use menagerie_integration::scenarios::recipes;
 use menagerie_integration::sim::command::reproduce_hint;
@@ -34,12 +35,12 @@ fn every_recipe_keeps_its_invariants() -> TestResult {
 #[test]
 #[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn planted_bugs_are_found() {
-    for (bug, name) in RecipeSimBug::ALL {
+    for &bug in RecipeSimBug::value_variants() {
         let fails = |seed: &u64| {
             run("lock", &RecipeSimOptions { planted: Some(bug), ..RecipeSimOptions::for_seed(*seed) }).is_err()
         };
         let found = (1..=SEEDS_PER_BUG).find(fails);
-        assert_eq!(found.is_some(), bug != RecipeSimBug::NoBug, "{name}, with {SEEDS_PER_BUG} seeds: {found:?}");
+        assert_eq!(found.is_some(), bug != RecipeSimBug::NoBug, "{bug:?}, with {SEEDS_PER_BUG} seeds: {found:?}");
     }
 }
 

@@ -1,6 +1,6 @@
 //! The service simulation: fixed seeds pass, planted bugs are found, and runs are deterministic.
 
-use menagerie_core::replica::pipeline::InjectedPipelineBug;
+use clap::ValueEnum;
 use menagerie_integration::TestResult;
 use menagerie_integration::sim::command::reproduce_hint;
 use menagerie_integration::sim::service::{self, ServerSimBug, ServerSimOptions};
@@ -58,10 +58,10 @@ fn members_repair_storage_faults() -> TestResult {
 #[test]
 #[ignore = "a slow test of the simulator itself; `just verify` runs it"]
 fn planted_bugs_are_found() {
-    for (bug, name) in ServerSimBug::ALL {
+    for &bug in ServerSimBug::value_variants() {
         let found = (1..=SEEDS_PER_BUG)
             .find(|seed| service::run(&ServerSimOptions::for_seed(*seed).with_bug(Some(bug))).is_err());
-        assert!(found.is_some(), "{name} was not found within {SEEDS_PER_BUG} seeds");
+        assert!(found.is_some(), "{bug:?} was not found within {SEEDS_PER_BUG} seeds");
     }
 }
 
@@ -70,11 +70,11 @@ fn planted_bugs_are_found() {
 #[test]
 fn past_pipeline_ordering_bugs_are_found() -> TestResult {
     for (bug, check) in [
-        (InjectedPipelineBug::ReadSeesLaterWrite, "a read sees no later write"),
-        (InjectedPipelineBug::ReadOvertakesEvent, "watch events precede newer data"),
-        (InjectedPipelineBug::UnknownOpcodeOvertakes, "replies are in request order"),
+        (ServerSimBug::ReadSeesLaterWrite, "a read sees no later write"),
+        (ServerSimBug::ReadOvertakesEvent, "watch events precede newer data"),
+        (ServerSimBug::UnknownOpcodeOvertakes, "replies are in request order"),
     ] {
-        let seed = first_seed_that_violates(check, ServerSimBug::Pipeline(bug), ServerSimOptions::for_seed)?;
+        let seed = first_seed_that_violates(check, bug, ServerSimOptions::for_seed)?;
         service::run(&ServerSimOptions::for_seed(seed))?;
     }
     Ok(())

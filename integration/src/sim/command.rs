@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use clap::Parser;
+use clap::{Parser, ValueEnum};
 
 use super::violation::SimViolation;
 use crate::TestResult;
@@ -48,11 +48,9 @@ pub struct SimulateArgs {
 /// A simulation that the command line can run.
 pub trait RunnableSimulation {
     /// The bugs that `--planted` can name.
-    type Bug: Copy + 'static;
+    type Bug: Copy + ValueEnum + 'static;
     /// The statistics of one run, or the sum of several.
     type Report: Default;
-    /// All bugs, with their command-line names.
-    const BUGS: &'static [(Self::Bug, &'static str)];
 
     /// Runs one seed.
     fn run(&self, seed: u64, planted: Option<Self::Bug>) -> Result<Self::Report, SimViolation>;
@@ -80,7 +78,7 @@ impl SimulateArgs {
     /// The planted bug is unknown, or `--minutes` is out of range.
     pub fn search<S: RunnableSimulation>(&self, simulation: &S, selector: &str) -> TestResult<ExitCode> {
         let SimulateArgs { seed, seeds, trace, .. } = *self;
-        let planted = self.planted.as_deref().map(|name| parse_bug(S::BUGS, name)).transpose()?;
+        let planted = self.planted.as_deref().map(parse_bug::<S::Bug>).transpose()?;
         let limit = self.minutes.map(|minutes| Duration::try_from_secs_f64(60.0 * minutes)).transpose()?;
         let started = Instant::now();
         let (mut runs, mut sum) = (0, S::Report::default());
@@ -114,14 +112,14 @@ impl SimulateArgs {
     }
 }
 
-/// Returns the bug that is named `text` in the table `all`.
+/// Returns the bug whose command-line name is `text`.
 ///
 /// # Errors
 /// The name is unknown. The message lists the valid names.
-fn parse_bug<B: Copy>(all: &[(B, &'static str)], text: &str) -> Result<B, String> {
-    let found = all.iter().find(|(_, name)| *name == text).map(|(bug, _)| *bug);
-    found.ok_or_else(|| {
-        let names: Vec<&str> = all.iter().map(|(_, name)| *name).collect();
+fn parse_bug<B: ValueEnum>(text: &str) -> Result<B, String> {
+    B::from_str(text, false).map_err(|_| {
+        let values = B::value_variants().iter().filter_map(B::to_possible_value);
+        let names: Vec<String> = values.map(|value| value.get_name().to_owned()).collect();
         format!("unknown planted bug `{text}`; valid names: {}", names.join(", "))
     })
 }

@@ -443,7 +443,6 @@ pub struct ConsensusSimulation;
 impl RunnableSimulation for ConsensusSimulation {
     type Bug = ConsensusBug;
     type Report = ConsensusSimReport;
-    const BUGS: &'static [(ConsensusBug, &'static str)] = &ConsensusBug::ALL;
 
     fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<ConsensusSimReport, SimViolation> {
         SimWorld::<ConsensusSimState>::new(ConsensusSimOptions { planted_bug, ..ConsensusSimOptions::for_seed(seed) })

@@ -7,7 +7,7 @@ use menagerie_core::wire::quorum::{VoteNotification, ZabPacket};
 use menagerie_core::zab::DiskWrite;
 
 /// A bug that can be planted in the consensus simulation.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum ConsensusBug {
     /// The disk reports a proposal as durable before the fsync.
     AckBeforeSync,
@@ -55,30 +55,6 @@ pub enum ConsensusBug {
 }
 
 impl ConsensusBug {
-    /// All bugs, with their command-line names.
-    pub const ALL: [(ConsensusBug, &'static str); 20] = [
-        (ConsensusBug::AckBeforeSync, "ack-before-sync"),
-        (ConsensusBug::CommitWithoutQuorum, "commit-without-quorum"),
-        (ConsensusBug::EpochNotPersisted, "epoch-not-persisted"),
-        (ConsensusBug::HistoryNotPersisted, "history-not-persisted"),
-        (ConsensusBug::TruncSkipped, "trunc-skipped"),
-        (ConsensusBug::CurrentEpochNotPersisted, "current-epoch-not-persisted"),
-        (ConsensusBug::EpochBeforeHistory, "epoch-before-history"),
-        (ConsensusBug::OldProposalsCounted, "old-proposals-counted"),
-        (ConsensusBug::ZxidReused, "zxid-reused"),
-        (ConsensusBug::StaleLeaderElected, "stale-leader-elected"),
-        (ConsensusBug::ValidTailDropped, "valid-tail-dropped"),
-        (ConsensusBug::SnapshotTooOld, "snapshot-too-old"),
-        (ConsensusBug::SnapshotKeepsLog, "snapshot-keeps-log"),
-        (ConsensusBug::AppliedBeforeCommit, "applied-before-commit"),
-        (ConsensusBug::TruncateBelowSnapshot, "truncate-below-snapshot"),
-        (ConsensusBug::TimersWaitForDisk, "timers-wait-for-disk"),
-        (ConsensusBug::PortsChangedEarly, "ports-changed-early"),
-        (ConsensusBug::PendingConfigIgnored, "pending-config-ignored"),
-        (ConsensusBug::WholeLogAssumedCommitted, "whole-log-assumed-committed"),
-        (ConsensusBug::CopyLacksTransactions, "copy-lacks-transactions"),
-    ];
-
     /// Returns true if this bug reports `write` as durable before the fsync.
     pub fn acks_before_sync(self, write: &DiskWrite) -> bool {
         match self {

@@ -203,7 +203,6 @@ const ONSETS: [NetworkPartitionOnset; 3] =
 impl RunnableSimulation for NetworkPartitionSimulation {
     type Bug = ConsensusBug;
     type Report = NetworkPartitionSimReport;
-    const BUGS: &'static [(ConsensusBug, &'static str)] = &ConsensusBug::ALL;
 
     fn run(&self, seed: u64, planted_bug: Option<ConsensusBug>) -> Result<NetworkPartitionSimReport, SimViolation> {
         let graph = ConnectivityGraph::for_seed(seed);

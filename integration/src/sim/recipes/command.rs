@@ -13,7 +13,6 @@ pub struct RecipeSimulation(pub &'static str);
 impl RunnableSimulation for RecipeSimulation {
     type Bug = RecipeSimBug;
     type Report = RecipeSimReport;
-    const BUGS: &'static [(RecipeSimBug, &'static str)] = &RecipeSimBug::ALL;
 
     fn run(&self, seed: u64, planted: Option<RecipeSimBug>) -> Result<RecipeSimReport, SimViolation> {
         runner::run(self.0, &RecipeSimOptions { planted, ..RecipeSimOptions::for_seed(seed) })

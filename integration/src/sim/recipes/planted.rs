@@ -13,7 +13,7 @@ use crate::scenarios::scenario::RecipeScenario;
 use crate::sim::service;
 
 /// A deliberate bug that tests the simulation's checks.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum RecipeSimBug {
     /// The lock repeats its create after a lost reply, which orphans the first znode.
     NoGuid,
@@ -24,19 +24,11 @@ pub enum RecipeSimBug {
     /// The server occasionally drops a watch event.
     WatchLost,
     /// The control case: the hand-written lock without any mistake, which must pass.
+    #[value(name = "innocent")]
     NoBug,
 }
 
 impl RecipeSimBug {
-    /// All variants, with their command-line names.
-    pub const ALL: [(RecipeSimBug, &'static str); 5] = [
-        (RecipeSimBug::NoGuid, "no-guid"),
-        (RecipeSimBug::NotListedAgain, "not-listed-again"),
-        (RecipeSimBug::ReleaseForgotten, "release-forgotten"),
-        (RecipeSimBug::WatchLost, "watch-lost"),
-        (RecipeSimBug::NoBug, "innocent"),
-    ];
-
     /// Returns the corresponding server bug, or `None` for the variants that use the hand-written lock.
     pub fn server_bug(self) -> Option<service::ServerSimBug> {
         (self == RecipeSimBug::WatchLost).then_some(service::ServerSimBug::WatchLost)

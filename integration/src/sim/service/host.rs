@@ -94,7 +94,9 @@ impl RequestPipelineHost for SimPipelineHost {
 
     fn planted_bug(&self) -> Option<InjectedPipelineBug> {
         match self.bug? {
-            ServerSimBug::Pipeline(bug) => Some(bug),
+            ServerSimBug::ReadSeesLaterWrite => Some(InjectedPipelineBug::ReadSeesLaterWrite),
+            ServerSimBug::ReadOvertakesEvent => Some(InjectedPipelineBug::ReadOvertakesEvent),
+            ServerSimBug::UnknownOpcodeOvertakes => Some(InjectedPipelineBug::UnknownOpcodeOvertakes),
             _ => None,
         }
     }

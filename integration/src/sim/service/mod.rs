@@ -236,7 +236,6 @@ impl ServerSimulation {
 impl RunnableSimulation for ServerSimulation {
     type Bug = ServerSimBug;
     type Report = ServerSimReport;
-    const BUGS: &'static [(ServerSimBug, &'static str)] = &ServerSimBug::ALL;
 
     fn run(&self, seed: u64, planted_bug: Option<ServerSimBug>) -> Result<ServerSimReport, SimViolation> {
         ServerSimWorld::new(self.options(seed, planted_bug)).run()

@@ -1,11 +1,9 @@
 //! The parameters and the planted bugs of the service simulation.
 
-use menagerie_core::replica::pipeline::InjectedPipelineBug;
-
 use crate::sim::options::SimOptions;
 
 /// A bug that can be planted in the service simulation, to test that the checks detect it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum ServerSimBug {
     /// The leader counts each proposal as acknowledged as soon as it sends it, so it replies before a quorum has the
     /// write.
@@ -61,44 +59,15 @@ pub enum ServerSimBug {
     CopyCounted,
     /// A learner keeps its tree although a quorum agrees on a different digest.
     VerdictIgnored,
-    /// A past ordering bug, re-enabled inside the production request pipeline.
-    Pipeline(InjectedPipelineBug),
+    /// Re-enables a past bug of the production pipeline: a write is dispatched ahead of an earlier read.
+    ReadSeesLaterWrite,
+    /// Re-enables a past bug of the production pipeline: a read is served ahead of queued watch events.
+    ReadOvertakesEvent,
+    /// Re-enables a past bug of the production pipeline: an unknown opcode is rejected ahead of earlier requests.
+    UnknownOpcodeOvertakes,
 }
 
 impl ServerSimBug {
-    /// All bugs, with their command-line names.
-    pub const ALL: [(ServerSimBug, &'static str); 29] = [
-        (ServerSimBug::ReplyBeforeQuorum, "reply-before-quorum"),
-        (ServerSimBug::AckBeforeSync, "ack-before-sync"),
-        (ServerSimBug::ZxidReused, "zxid-reused"),
-        (ServerSimBug::WatchAfterReply, "watch-after-reply"),
-        (ServerSimBug::WatchLost, "watch-lost"),
-        (ServerSimBug::SessionRevived, "session-revived"),
-        (ServerSimBug::EphemeralsKept, "ephemerals-kept"),
-        (ServerSimBug::TouchesLost, "touches-lost"),
-        (ServerSimBug::ReadOvertakesWrite, "read-overtakes-write"),
-        (ServerSimBug::ForwardedTwice, "forwarded-twice"),
-        (ServerSimBug::SyncAnsweredLocally, "sync-answered-locally"),
-        (ServerSimBug::SyncNotConfirmed, "sync-not-confirmed"),
-        (ServerSimBug::LagNotMeasured, "lag-not-measured"),
-        (ServerSimBug::SnapshotShort, "snapshot-short"),
-        (ServerSimBug::LogNotSynced, "log-not-synced"),
-        (ServerSimBug::RecoveryNotSynced, "recovery-not-synced"),
-        (ServerSimBug::WatermarksIgnored, "watermarks-ignored"),
-        (ServerSimBug::FlippedBitTakenForTornWrite, "flipped-bit-taken-for-torn-write"),
-        (ServerSimBug::DamagedMemberVotes, "damaged-member-votes"),
-        (ServerSimBug::EmptyMemberTrusted, "empty-member-trusted"),
-        (ServerSimBug::LossNotPersisted, "loss-not-persisted"),
-        (ServerSimBug::ForgottenAcksCounted, "forgotten-acks-counted"),
-        (ServerSimBug::FuzzyTreeServed, "fuzzy-tree-served"),
-        (ServerSimBug::FollowerAlwaysWrong, "follower-always-wrong"),
-        (ServerSimBug::CopyCounted, "copy-counted"),
-        (ServerSimBug::VerdictIgnored, "verdict-ignored"),
-        (ServerSimBug::Pipeline(InjectedPipelineBug::ReadSeesLaterWrite), "read-sees-later-write"),
-        (ServerSimBug::Pipeline(InjectedPipelineBug::ReadOvertakesEvent), "read-overtakes-event"),
-        (ServerSimBug::Pipeline(InjectedPipelineBug::UnknownOpcodeOvertakes), "unknown-opcode-overtakes"),
-    ];
-
     /// Returns true if this bug is in recovery or in the handling of storage faults, so that finding it needs the real
     /// storage code.
     pub fn needs_storage_faults(self) -> bool {
