@@ -1,7 +1,7 @@
 //! Tests `deleteall` and `setAcl -R` while another client modifies the same subtree.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use crate::program::menagerie;
+use crate::program::{menagerie, run_ok};
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
@@ -53,10 +53,7 @@ async fn deleteall_tolerates_concurrent_deletes() {
         }
     };
     tokio::spawn(proxy(listener, server.connect_string(), OpCode::Multi, "/t", before_op));
-    let mut command = menagerie();
-    command.args(["cli", "--server", &address, "deleteall", "/t"]);
-    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["cli", "--server", &address, "deleteall", "/t"]));
     assert_eq!(client.get_children("/").await.unwrap(), ["zookeeper"]);
 }
 
@@ -73,10 +70,7 @@ async fn recursive_set_acl_tolerates_concurrent_deletes() {
     let other = client.clone();
     let before_op = async move { other.delete("/t/a", -1).await.unwrap() };
     tokio::spawn(proxy(listener, server.connect_string(), OpCode::SetAcl, "/t/a", before_op));
-    let mut command = menagerie();
-    command.args(["cli", "--server", &address, "setAcl", "-R", "/t", "world:anyone:cdrwa,ip:10.0.0.7:r"]);
-    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["cli", "--server", &address, "setAcl", "-R", "/t", "world:anyone:cdrwa,ip:10.0.0.7:r"]));
     let (acl, _) = client.get_acl("/t/b").await.unwrap();
     assert!(acl.contains(&Acl::ip(Perms::READ, "10.0.0.7")), "{acl:?}");
 }

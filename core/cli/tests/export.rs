@@ -10,7 +10,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
-use crate::program::{menagerie, stderr};
+use crate::program::{menagerie, run_ok, stderr};
 
 /// More znodes than `export` prefetches before it opens the file.
 const ZNODES: usize = 40;
@@ -450,10 +450,7 @@ async fn import_works_if_the_server_rejects_the_temporary_acl() {
             to_client.write_all(&[&length.to_be_bytes()[..], &frame].concat()).await.unwrap();
         }
     });
-    let mut command = menagerie();
-    command.current_dir(home.path()).args(["cli", "--server", &address, "import", "a.jsonl", "/b"]);
-    let output = tokio::task::spawn_blocking(move || command.output().unwrap()).await.unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().current_dir(home.path()).args(["cli", "--server", &address, "import", "a.jsonl", "/b"]));
     assert_exit_code(&server, home.path(), "diff /a /b", 0);
 }
 
@@ -462,11 +459,7 @@ async fn import_works_if_the_server_rejects_the_temporary_acl() {
 async fn move_warns_about_quotas_that_stay_behind() {
     let server = Server::start().await.unwrap();
     let run = |args: &str| {
-        let mut command = menagerie();
-        command.args(["cli", "--server", &server.connect_string()]).args(args.split(' '));
-        let output = command.output().unwrap();
-        assert!(output.status.success(), "{args}: {output:?}");
-        stderr(&output).contains("the quota of /a/x was not moved")
+        stderr(&checked_output(&server, Path::new("."), args, 0)).contains("the quota of /a/x was not moved")
     };
     for args in ["create /a", "create /a/x", "setquota -n 5 /a/x", "cp /a /copy", "mv /copy /moved"] {
         assert!(!run(args), "{args}");

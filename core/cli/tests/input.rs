@@ -1,7 +1,7 @@
 //! Tests how `menagerie cli` handles invalid or unreadable input, and commands that need no server.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use crate::program::{menagerie, stderr};
+use crate::program::{menagerie, run_ok, stderr};
 use std::ffi::OsStr;
 use std::fs::File;
 use std::io::{ErrorKind, Write};
@@ -33,12 +33,10 @@ fn run_with_input(mut command: Command, input: &[u8]) -> Output {
 /// Regression test: `menagerie cli version` waited 10 s for a server that it does not need, and failed without one.
 #[test]
 fn local_commands_work_without_a_server() {
-    let output = cli(CLOSED_ADDRESS).arg("version").output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    let output = run_ok(cli(CLOSED_ADDRESS).arg("version"));
     assert_eq!(output.stdout, format!("Menagerie CLI version: {}\n", env!("CARGO_PKG_VERSION")).as_bytes());
     for command in [&["help", "ls"][..], &["history"], &["printwatches", "off"], &["close"], &["quit"]] {
-        let output = cli(CLOSED_ADDRESS).args(command).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        run_ok(cli(CLOSED_ADDRESS).args(command));
     }
 }
 

@@ -19,7 +19,7 @@ use menagerie_core::wire::txn::{CreateTxn, DIGEST_VERSION, Txn, TxnDigest, TxnHe
 use menagerie_core::wire::{Acl, Zxid};
 
 use crate::offline_files;
-use crate::program::{menagerie, stderr};
+use crate::program::{menagerie, run_ok, stderr};
 
 /// Regression test: with `dataDir` and `dataLogDir` on different disks, moving a snapshot to the backup always failed.
 #[test]
@@ -35,10 +35,7 @@ fn truncate_moves_snapshots_from_another_file_system() {
     move_snapshots(&logs, snapshots.path());
     wait_for_inherited_files(home.path());
     wait_for_inherited_files(snapshots.path());
-    let mut command = menagerie();
-    command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(snapshots.path()).arg(&logs);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(snapshots.path()).arg(&logs));
     assert!(!snapshots.path().join("snapshot.4b").exists() && !logs.join("log.4d").exists());
     let saved = fs::read(home.path().join("whole.after-0x30/snapshot.4b")).unwrap();
     assert_eq!(saved, fs::read(offline_files::vectors().join("snapshot.4b")).unwrap());
@@ -51,10 +48,8 @@ fn truncate_accepts_two_paths_to_one_directory() {
     let home = offline_files::prepare();
     let logs = home.path().join("whole");
     wait_for_inherited_files(home.path());
-    let mut command = menagerie();
-    command.current_dir(home.path()).args(["log", "truncate", "--to", "0x30", "--snapshots", "whole"]).arg(&logs);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    let args = ["log", "truncate", "--to", "0x30", "--snapshots", "whole"];
+    run_ok(menagerie().current_dir(home.path()).args(args).arg(&logs));
     assert!(!logs.join("snapshot.4b").exists() && !logs.join("log.4d").exists());
 }
 
@@ -153,10 +148,7 @@ fn truncate_accepts_a_snapshot_after_a_multi_on_the_root() {
     drop(log);
     write_snapshot(&tree);
     wait_for_inherited_files(home.path());
-    let mut command = menagerie();
-    command.args(["log", "truncate", "--to", "0x1", "--dry-run", "--snapshots"]).arg(&snapshots).arg(&logs);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["log", "truncate", "--to", "0x1", "--dry-run", "--snapshots"]).arg(&snapshots).arg(&logs));
 }
 
 /// Regression test: if ZooKeeper had logged transactions again after a log roll, only the newer file was truncated.
@@ -178,8 +170,7 @@ fn truncate_removes_transactions_that_are_in_two_logs() {
         log.sync().unwrap();
     }
     wait_for_inherited_files(home.path());
-    let output = menagerie().args(["log", "truncate", "--to", "0x5", "--no-backup"]).arg(dir).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["log", "truncate", "--to", "0x5", "--no-backup"]).arg(dir));
     let mut log = LogIterator::from_zxid(&disk, dir, Zxid::ZERO, 1 << 20).unwrap();
     let left: Vec<_> = std::iter::from_fn(|| log.next_entry().unwrap()).map(|entry| entry.zxid.0).collect();
     assert_eq!(left, [1, 2, 3, 4, 5]);
@@ -235,10 +226,8 @@ fn truncate_moves_the_watermark_files_to_the_backup() {
         fs::write(snapshots.join(name), name).unwrap();
     }
     wait_for_inherited_files(home.path());
-    let mut command = menagerie();
-    command.args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&snapshots).arg(&logs);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    let output =
+        run_ok(menagerie().args(["log", "truncate", "--to", "0x30", "--snapshots"]).arg(&snapshots).arg(&logs));
     let plan = String::from_utf8(output.stdout).unwrap();
     for name in names {
         assert!(plan.contains(name) && !snapshots.join(name).exists(), "{name}: {plan}");
@@ -279,10 +268,9 @@ fn fix_checksums_reads_a_log_that_the_owner_of_the_output_cannot_read() {
         return;
     }
     fs::set_permissions(data.path(), fs::Permissions::from_mode(0o700)).unwrap();
-    let mut command = menagerie();
-    command.args(["log", "fix-checksums", "--output"]).arg(home.path()).arg(data.path().join("torn/log.4d"));
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(
+        menagerie().args(["log", "fix-checksums", "--output"]).arg(home.path()).arg(data.path().join("torn/log.4d")),
+    );
     assert_eq!(home.path().join("log.4d").metadata().unwrap().uid(), 65534);
 }
 

@@ -28,6 +28,14 @@ pub(crate) fn menagerie() -> Command {
     command
 }
 
+/// Runs `command`, asserts that it succeeds, and returns its output.
+#[track_caller]
+pub(crate) fn run_ok(command: &mut Command) -> Output {
+    let output = command.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    output
+}
+
 pub(crate) fn stderr(output: &Output) -> String {
     String::from_utf8(output.stderr.clone()).unwrap()
 }

@@ -14,7 +14,7 @@ use menagerie_core::embedded::{Ensemble, Server, port};
 use rustix::process::Signal;
 use tempfile::TempDir;
 
-use crate::program::{menagerie, read_until, send_signal, stderr, stderr_lines};
+use crate::program::{menagerie, read_until, run_ok, send_signal, stderr, stderr_lines};
 
 const TIMEOUT: Duration = Duration::from_mins(1);
 const LISTENING: &str = "listening for clients";
@@ -175,8 +175,7 @@ fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
         ["health", "--server", &server, "--wait", "60"].as_slice(),
         ["cli", "--server", &server, "reconfig", "-add", observer].as_slice(),
     ] {
-        let output = menagerie().args(args).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        run_ok(menagerie().args(args));
     }
     // A refusal must not remove the evidence for the next one.
     for _ in 0..2 {
@@ -212,8 +211,7 @@ fn outdated_list_in_the_data_does_not_replace_new_voters() {
         ["health", "--server", &server, "--wait", "60"].as_slice(),
         ["cli", "--server", &server, "reconfig", "-add", "server.4=127.0.0.1:5:6:observer"].as_slice(),
     ] {
-        let output = menagerie().args(args).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        run_ok(menagerie().args(args));
     }
     assert!(service.restart(&client_port(clients)).contains(SERVING));
     // A refusal must not remove the evidence for the next one.
@@ -266,8 +264,7 @@ fn deleted_myid_and_marker_files_are_recreated() {
     let mut service = SystemdServiceProcess::start(&format!("{alone}reconfigEnabled=true\n"));
     let server = format!("127.0.0.1:{clients}");
     for args in [["health", "--server", &server, "--wait", "60"], ["cli", "--server", &server, "create", "/a"]] {
-        let output = menagerie().args(args).output().unwrap();
-        assert!(output.status.success(), "{output:?}");
+        run_ok(menagerie().args(args));
     }
     service.wait_for_file("version-2/committedZxid");
     fs::remove_file(service.home.path().join("version-2/dynamicMembership")).unwrap();
@@ -291,8 +288,7 @@ fn stop_saves_the_data_although_myid_cannot_be_recreated() {
     let mut service =
         SystemdServiceProcess::start(&format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{line}"));
     let home = service.home.path().to_owned();
-    let output = menagerie().args(["health", "--wait", "60"]).arg(home.join("zoo.cfg")).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["health", "--wait", "60"]).arg(home.join("zoo.cfg")));
     // A directory takes the name of the temporary file.
     fs::create_dir(home.join("tmp.myid")).unwrap();
     fs::remove_file(home.join("myid")).unwrap();
@@ -341,9 +337,7 @@ fn status_fails_for_a_read_only_member() {
     let clients = port::free().unwrap();
     let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
     let mut service = SystemdServiceProcess::start(&alone);
-    let output =
-        menagerie().args(["health", "--wait", "60"]).arg(service.home.path().join("zoo.cfg")).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["health", "--wait", "60"]).arg(service.home.path().join("zoo.cfg")));
     service.restart(&format!("{alone}readonlymode.enabled=true\nserver.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"));
     service.wait_until_unhealthy("read-only mode");
     service.assert_command("status", 1, "read-only mode");
@@ -375,8 +369,7 @@ fn status_queries_a_member_that_only_a_discovered_member_lists() {
     let settings = |lines: &[String]| format!("initLimit=10\nsyncLimit=5\n{}", lines.concat());
     let _running = [2, 3].map(|id| SystemdServiceProcess::start_as(id, &settings(&lines), Stdio::null()));
     let second = format!("127.0.0.1:{}", ports[1]);
-    let output = menagerie().args(["health", "--wait", "60", "--server", &second]).output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(menagerie().args(["health", "--wait", "60", "--server", &second]));
     // Member 1 is stopped, and its file does not list member 3.
     let home = tempfile::tempdir().unwrap();
     let file = home.path().join("zoo.cfg");
@@ -558,10 +551,9 @@ async fn health_reads_the_flags_file_of_the_image() {
         client_port(server.address().port())
     );
     fs::write(home.path().join("zoo.cfg"), settings).unwrap();
-    let mut command = menagerie();
-    command.args(["health", "--timeout", "60000"]).env("ZOO_CONF_DIR", home.path()).env("JVMFLAGS_FILE", flags);
-    let output = command.output().unwrap();
-    assert!(output.status.success(), "{output:?}");
+    run_ok(
+        menagerie().args(["health", "--timeout", "60000"]).env("ZOO_CONF_DIR", home.path()).env("JVMFLAGS_FILE", flags),
+    );
     server.stop().await;
 }
 
