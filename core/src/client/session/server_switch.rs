@@ -16,76 +16,56 @@ const MAX_PROBE_DELAY: Duration = Duration::from_mins(1);
 /// State of the search for a read-write server while connected to a read-only one.
 #[derive(Debug)]
 pub(super) struct ReadWriteServerSearch {
-    step: ReadWriteServerProbeState,
+    /// The host of the probe in progress.
+    probing: Option<HostPort>,
+    /// When the next probe starts, and replaces any probe in progress.
+    next_probe_at: ClientSessionElapsedTime,
     delay: Duration,
     /// Number of hosts probed since the delay was last doubled.
     probed: usize,
 }
 
-#[derive(Debug)]
-enum ReadWriteServerProbeState {
-    /// The next probe starts at this time.
-    Due(ClientSessionElapsedTime),
-    /// A probe of this host is in progress and times out at this time.
-    Probing(HostPort, ClientSessionElapsedTime),
-}
-
 impl ReadWriteServerSearch {
     pub(super) fn begin(now: ClientSessionElapsedTime) -> Self {
-        ReadWriteServerSearch {
-            step: ReadWriteServerProbeState::Due(now + MIN_PROBE_DELAY),
-            delay: MIN_PROBE_DELAY,
-            probed: 0,
-        }
+        ReadWriteServerSearch { probing: None, next_probe_at: now + MIN_PROBE_DELAY, delay: MIN_PROBE_DELAY, probed: 0 }
     }
 
     pub(super) fn next_timeout(&self) -> ClientSessionElapsedTime {
-        match self.step {
-            ReadWriteServerProbeState::Due(at) | ReadWriteServerProbeState::Probing(_, at) => at,
-        }
-    }
-
-    /// Schedules the next probe after one that failed or found a read-only server.
-    fn schedule_next(&mut self, now: ClientSessionElapsedTime, hosts: usize) {
-        self.probed += 1;
-        if self.probed >= hosts {
-            self.probed = 0;
-            self.delay = (self.delay * 2).min(MAX_PROBE_DELAY);
-        }
-        self.step = ReadWriteServerProbeState::Due(now + self.delay);
+        self.next_probe_at
     }
 }
 
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Handles the result of the last [`SessionOutput::ProbeWritable`].
     pub(in crate::client) fn on_writable_probe(&mut self, now: ClientSessionElapsedTime, is_writable: bool) {
-        let hosts = self.hosts.len();
         let Some(search) = &mut self.read_write_search else { return };
-        let ReadWriteServerProbeState::Probing(host, _) = &search.step else { return };
+        let Some(host) = search.probing.take() else { return };
         if is_writable {
             tracing::info!(session = format_args!("0x{:x}", self.id), %host, "switching to a read-write server");
-            self.preferred = Some(host.clone());
+            self.preferred = Some(host);
             self.read_write_search = None;
             self.begin_switch(now);
         } else {
-            search.schedule_next(now, hosts);
+            search.next_probe_at = search.next_probe_at.min(now + search.delay);
         }
     }
 
-    /// Starts the next `isro` probe or times out the current one, if either is due.
+    /// Starts the next `isro` probe if it is due.
     pub(super) fn advance_search(&mut self, now: ClientSessionElapsedTime) {
-        let (hosts, probe_timeout) = (self.hosts.len(), self.handshake_timeout());
-        let Some(search) = self.read_write_search.as_mut().filter(|search| now >= search.next_timeout()) else {
+        let handshake_timeout = self.handshake_timeout();
+        let Some(search) = self.read_write_search.as_mut().filter(|search| now >= search.next_probe_at) else {
             return;
         };
-        match search.step {
-            ReadWriteServerProbeState::Due(_) => {
-                let host = self.hosts.advance();
-                search.step = ReadWriteServerProbeState::Probing(host.clone(), now + probe_timeout);
-                self.outputs.push_back(SessionOutput::ProbeWritable(host));
-            }
-            ReadWriteServerProbeState::Probing(..) => search.schedule_next(now, hosts),
+        search.probed += 1;
+        if search.probed >= self.hosts.len() {
+            search.probed = 0;
+            search.delay = (search.delay * 2).min(MAX_PROBE_DELAY);
         }
+        // A probe also resolves the name and connects, so it may continue during the delay, which grows.
+        search.next_probe_at = now + handshake_timeout + search.delay;
+        let host = self.hosts.advance();
+        search.probing = Some(host.clone());
+        self.outputs.push_back(SessionOutput::ProbeWritable(host));
     }
 
     /// Replaces the host list, and switches servers if rebalancing requires it.
@@ -96,7 +76,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         // Neither a pending switch nor the probe in progress may lead to a host that has been removed.
         self.preferred = self.preferred.take().filter(|host| hosts.contains(host));
         if let Some(search) = &mut self.read_write_search
-            && matches!(&search.step, ReadWriteServerProbeState::Probing(host, _) if !hosts.contains(host))
+            && search.probing.as_ref().is_some_and(|host| !hosts.contains(host))
         {
             *search = ReadWriteServerSearch::begin(now);
         }

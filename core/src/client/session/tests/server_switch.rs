@@ -66,6 +66,17 @@ fn unanswered_probe_times_out() {
     assert_eq!(lines, [(1, "ask 1".to_owned()), (12, "ask 1".to_owned())]);
 }
 
+/// Regression test: the result of a probe was ignored after the handshake timeout, so a client with slow name
+/// resolution or a distant quorum stayed on its read-only server forever.
+#[test]
+fn slow_probe_finds_the_read_write_server() {
+    let mut harness = read_only(3);
+    let probes = advance(&mut harness, SECOND * 29, |_| {});
+    assert_eq!(probes.last().unwrap().0, 24, "the latest probe has run for five seconds");
+    harness.session.on_writable_probe(harness.now, true);
+    assert_eq!(harness.state(), SessionState::Suspended);
+}
+
 #[test]
 fn switches_to_read_write_server_after_outstanding_replies() {
     let mut harness = read_only(3);
