@@ -164,11 +164,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             self.round_began = now;
         }
         self.attempts += 1;
-        let host = self.preferred.take().unwrap_or_else(|| self.hosts.advance());
+        let (host, head_start) = self.preferred.take().unwrap_or_else(|| (self.hosts.advance(), Duration::ZERO));
         self.host = Some(host.clone());
         tracing::debug!(session = format_args!("0x{:x}", self.id), %host, attempt = self.attempts, "connecting");
         let attempt_delay = (CONNECT_ROUND_DURATION / self.hosts.count()).max(MIN_ATTEMPT_DELAY);
-        self.connection_state = ConnectionState::Connecting { until: now + attempt_delay };
+        self.connection_state = ConnectionState::Connecting { until: now + head_start + attempt_delay };
         self.outputs.push_back(SessionOutput::Connect(host));
     }
 

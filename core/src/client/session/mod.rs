@@ -163,8 +163,9 @@ pub(super) struct ClientSession<T, W> {
     hosts: HostList,
     /// The current host, or the one tried most recently.
     host: Option<HostPort>,
-    /// A host to try next, ahead of the round-robin order.
-    preferred: Option<HostPort>,
+    /// A read-write host to try next, and how long its probe took. It gets that much more time before the next host is
+    /// tried, or a near read-only server would win every time.
+    preferred: Option<(HostPort, Duration)>,
     read_only: bool,
     seed: u64,
     state: SessionState,

@@ -16,8 +16,8 @@ const MAX_PROBE_DELAY: Duration = Duration::from_mins(1);
 /// State of the search for a read-write server while connected to a read-only one.
 #[derive(Debug)]
 pub(super) struct ReadWriteServerSearch {
-    /// The host of the probe in progress.
-    probing: Option<HostPort>,
+    /// The host and the start time of the probe in progress.
+    probing: Option<(HostPort, ClientSessionElapsedTime)>,
     /// When the next probe starts, and replaces any probe in progress.
     next_probe_at: ClientSessionElapsedTime,
     delay: Duration,
@@ -39,10 +39,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Handles the result of the last [`SessionOutput::ProbeWritable`].
     pub(in crate::client) fn on_writable_probe(&mut self, now: ClientSessionElapsedTime, is_writable: bool) {
         let Some(search) = &mut self.read_write_search else { return };
-        let Some(host) = search.probing.take() else { return };
+        let Some((host, began)) = search.probing.take() else { return };
         if is_writable {
             tracing::info!(session = format_args!("0x{:x}", self.id), %host, "switching to a read-write server");
-            self.preferred = Some(host);
+            self.preferred = Some((host, now.saturating_sub(began)));
             self.read_write_search = None;
             self.begin_switch(now);
         } else {
@@ -64,7 +64,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         // A probe also resolves the name and connects, so it may continue during the delay, which grows.
         search.next_probe_at = now + handshake_timeout + search.delay;
         let host = self.hosts.advance();
-        search.probing = Some(host.clone());
+        search.probing = Some((host.clone(), now));
         self.outputs.push_back(SessionOutput::ProbeWritable(host));
     }
 
@@ -74,9 +74,9 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             return;
         }
         // Neither a pending switch nor the probe in progress may lead to a host that has been removed.
-        self.preferred = self.preferred.take().filter(|host| hosts.contains(host));
+        self.preferred = self.preferred.take().filter(|(host, _)| hosts.contains(host));
         if let Some(search) = &mut self.read_write_search
-            && search.probing.as_ref().is_some_and(|host| !hosts.contains(host))
+            && search.probing.as_ref().is_some_and(|(host, _)| !hosts.contains(host))
         {
             *search = ReadWriteServerSearch::begin(now);
         }

@@ -77,6 +77,18 @@ fn slow_probe_finds_the_read_write_server() {
     assert_eq!(harness.state(), SessionState::Suspended);
 }
 
+/// Regression test: a distant read-write server had only the usual head start, so the near read-only server won the
+/// race. The client then repeated the switch every few seconds.
+#[test]
+fn read_write_server_gets_as_long_to_connect_as_its_probe_took() {
+    let mut harness = read_only(3);
+    advance(&mut harness, SECOND * 3, |_| {});
+    harness.session.on_writable_probe(harness.now, true);
+    harness.read();
+    assert_eq!(harness.connects(), 1);
+    assert_eq!(harness.advance_until_connecting(), SECOND * 2 + MILLISECOND * 250);
+}
+
 #[test]
 fn switches_to_read_write_server_after_outstanding_replies() {
     let mut harness = read_only(3);
