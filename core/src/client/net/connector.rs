@@ -133,8 +133,8 @@ impl ServerConnector {
     }
 }
 
-/// Connects to a random address of a host name, preferring the address family that the resolver listed first. Within
-/// its family, `previous` is tried last.
+/// Connects to a random address of a host name. Prefers the address family of `previous` if the name has another
+/// address in it, and otherwise the family that the resolver listed first. Within its family, `previous` is tried last.
 ///
 /// One name may stand for a whole ensemble, and a server without a quorum still accepts connections. In a fixed order,
 /// every attempt would go to that server. ZooKeeper's `StaticHostProvider` also picks at random.
@@ -144,7 +144,9 @@ async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
     previous: Option<SocketAddr>,
     connect: impl Fn(SocketAddr) -> F,
 ) -> io::Result<S> {
-    let prefers_ipv6 = addresses.first().is_some_and(SocketAddr::is_ipv6);
+    let is_alternative =
+        |address: &&SocketAddr| previous.is_some_and(|it| it != **address && it.is_ipv6() == address.is_ipv6());
+    let prefers_ipv6 = addresses.iter().find(is_alternative).or(addresses.first()).is_some_and(SocketAddr::is_ipv6);
     fastrand::shuffle(&mut addresses);
     addresses.sort_by_key(|address| (address.is_ipv6() != prefers_ipv6, Some(*address) == previous));
     // A previous address of the other family suggests that the preferred family is unreachable, so do not delay it.
@@ -334,5 +336,22 @@ mod tests {
             let opened = connect_to_any(vec![address(1), address(other)], Some(address(1)), connect).await;
             assert_eq!(opened.unwrap(), winner);
         }
+    }
+
+    /// Regression test: if IPv6 packets were dropped, every reconnect first spent 250 ms on each IPv6 address. The
+    /// previous server then lost its penalty, and won against slower ones although it had no quorum.
+    #[tokio::test(start_paused = true)]
+    async fn reconnect_starts_with_the_address_family_that_worked() {
+        let (near, distant) = (SocketAddr::from(([10, 0, 0, 1], 1)), SocketAddr::from(([10, 0, 0, 2], 600)));
+        let dropped = (1..=5).map(|host| format!("[fd00::{host}]:60000").parse::<SocketAddr>().unwrap());
+        // The port is the time to accept, in milliseconds.
+        let connect = |address: SocketAddr| async move {
+            tokio::time::sleep(Duration::from_millis(u64::from(address.port()))).await;
+            Ok::<_, io::Error>(address)
+        };
+        let began = Instant::now();
+        let opened = connect_to_any(dropped.chain([near, distant]).collect(), Some(near), connect).await;
+        assert_eq!(opened.unwrap(), distant);
+        assert!(began.elapsed() < PREVIOUS_ADDRESS_DELAY);
     }
 }
