@@ -11,9 +11,10 @@ use hyper::client::conn::http1::SendRequest;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::TokioIo;
+use menagerie_core::server::FourLetterClient;
+use menagerie_core::wire::HostPort;
 use serde_json::Value;
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::TcpStream;
 
 use super::error::BackupCommandError;
 
@@ -94,7 +95,10 @@ async fn request(
     let mut request = request.body(Full::new(body.unwrap_or_default())).map_err(|_| INVALID_URL)?;
     request.headers_mut().extend(authorization.map(|value| (AUTHORIZATION, value)));
     let host = authority.host().trim_matches(['[', ']']);
-    let connect = |default_port| TcpStream::connect((host, authority.port_u16().unwrap_or(default_port)));
+    let connect = |default_port| {
+        let address = HostPort { host: host.to_owned(), port: authority.port_u16().unwrap_or(default_port) };
+        async move { FourLetterClient::connect_tcp(&address).await }
+    };
     let response = match (url.scheme_str(), tls) {
         (None | Some("http"), None) => async { send(connect(80).await?, request).await }.await,
         (None | Some("https"), Some(file)) => {

@@ -7,7 +7,6 @@ use std::time::Duration;
 use menagerie_core::server::FourLetterClient;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::{HostPort, Zxid};
-use tokio::net::TcpStream;
 
 /// The implementation that a server runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -186,7 +185,7 @@ pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) 
 
 /// Returns whether `address` accepts TCP connections.
 pub(super) async fn is_listening(address: &HostPort) -> bool {
-    let dial = TcpStream::connect((address.host.as_str(), address.port));
+    let dial = FourLetterClient::connect_tcp(address);
     tokio::time::timeout(QUERY_TIMEOUT, dial).await.is_ok_and(|dialed| dialed.is_ok())
 }
 

@@ -5,9 +5,10 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 
 use crate::security::tls::{TlsConfig, TlsError};
+use crate::server::config::bind;
 use crate::wire::{HostPort, frame};
 
 #[cfg(feature = "tls")]
@@ -55,8 +56,14 @@ impl FourLetterClient {
         tokio::time::timeout(timeout, self.connect_and_query(address, word)).await.map_err(timed_out)?
     }
 
+    /// Opens a TCP connection to `address`. Tries IPv4 first, as members do, because IPv6 packets may be dropped.
+    pub async fn connect_tcp(address: &HostPort) -> io::Result<TcpStream> {
+        let addresses = bind::ipv4_first(lookup_host((address.host.as_str(), address.port)).await?);
+        TcpStream::connect(addresses.as_slice()).await
+    }
+
     async fn connect_and_query(&self, address: &HostPort, word: &str) -> io::Result<String> {
-        let stream = TcpStream::connect((address.host.as_str(), address.port)).await?;
+        let stream = Self::connect_tcp(address).await?;
         match self {
             FourLetterClient::Plain => query_stream(stream, address, word).await,
             #[cfg(feature = "tls")]

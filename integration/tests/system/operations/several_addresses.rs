@@ -6,7 +6,8 @@ use std::path::Path;
 use std::process::Command;
 use std::{env, fs};
 
-use menagerie_core::wire::CreateMode;
+use menagerie_core::server::FourLetterClient;
+use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::network::{ip, permitted};
 use menagerie_integration::harness::ensemble::{MemberProcess, MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder};
@@ -105,6 +106,9 @@ async fn members_connect_although_their_ipv6_address_is_silent() -> TestResult {
     let silent: Vec<TcpListener> = ensemble.members().iter().filter_map(listen).collect();
     ensemble.start_all()?;
     block_in_place(|| ensemble.wait_until_all_serve())?;
+    // `migrate`, `backup` and the console connect in this way.
+    let address = HostPort { host: "member-1".to_owned(), port: ensemble.member(1).spec().election };
+    assert!(FourLetterClient::connect_tcp(&address).await?.peer_addr()?.is_ipv4());
     drop(silent);
     Ok(())
 }
