@@ -12,7 +12,7 @@ use super::backup::Backup;
 use super::disk::{self, TEMPORARY_PREFIX};
 use super::file_names::{list_file_names, log_files, snapshot_files};
 use super::log_iterator::{LogGap, LogIterator};
-use super::log_reader::LogFileEndState;
+use super::log_reader::{LogFileEndState, LogReader};
 use super::read_ahead::{BATCH_BYTES, read_ahead};
 use super::report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 use super::snapshot::{self, LoadedSnapshotImage, SnapshotDigest};
@@ -53,7 +53,9 @@ pub fn recover(
     options: &StorageRecoveryOptions,
 ) -> Result<RecoveredData, Error> {
     prepare(disk.as_ref(), snap_dir, log_dir)?;
-    load(disk, snap_dir, log_dir, options)
+    let mut data = load(disk, snap_dir, log_dir, options)?;
+    remove_empty_logs_beyond_end(disk, log_dir, options, &mut data)?;
+    Ok(data)
 }
 
 /// Performs the steps of [`recover`] before [`load`]: checks for misplaced files, cleans up after a crash, and makes
@@ -71,7 +73,7 @@ pub(super) fn prepare(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
 }
 
 /// Like [`recover`], for directories that were recovered earlier and may be in use. Does not check for misplaced files,
-/// complete a snapshot installation or delete temporary files.
+/// complete a snapshot installation, delete temporary files or call [`remove_empty_logs_beyond_end`].
 pub(super) fn load(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
@@ -100,6 +102,27 @@ pub(super) fn load(
     }
     handle_log_ends(disk.as_ref(), &ends, &mut report)?;
     Ok(replay.finish(report))
+}
+
+/// Deletes the logs without transactions that are named after a zxid beyond the end of `data`. Call this only after all
+/// checks for a loss have passed, because damaged files must stay.
+///
+/// With `forceSync=no`, a power loss can leave such a log. Readers and purging select files by name, so it would hide
+/// the file in which its zxid is logged again.
+pub(super) fn remove_empty_logs_beyond_end(
+    disk: &Arc<dyn Disk>,
+    log_dir: &Path,
+    options: &StorageRecoveryOptions,
+    data: &mut RecoveredData,
+) -> Result<(), Error> {
+    for (first, path) in log_files(disk.as_ref(), log_dir)? {
+        if first > data.last_zxid.next()
+            && LogReader::open(disk, &path, options.max_entry_bytes)?.next_entry()?.is_none()
+        {
+            remove_empty_log(disk.as_ref(), &path, &mut data.report)?;
+        }
+    }
+    Ok(())
 }
 
 /// Returns the state just before the first damage: the newest readable snapshot, and the log up to the first invalid
@@ -363,13 +386,16 @@ fn handle_log_ends(
         match end {
             LogFileEndState::Clean => {}
             LogFileEndState::Torn { offset, reason } => report.torn_tails.push((path.clone(), *offset, reason)),
-            LogFileEndState::NoHeader => {
-                disk.remove(path).map_err(Error::io("remove", path))?;
-                disk::sync_parent(disk, path)?;
-                report.empty_logs_removed.push(path.clone());
-            }
+            LogFileEndState::NoHeader => remove_empty_log(disk, path, report)?,
         }
     }
+    Ok(())
+}
+
+fn remove_empty_log(disk: &dyn Disk, path: &Path, report: &mut RecoveryReport) -> Result<(), Error> {
+    disk.remove(path).map_err(Error::io("remove", path))?;
+    disk::sync_parent(disk, path)?;
+    report.empty_logs_removed.push(path.to_owned());
     Ok(())
 }
 

@@ -229,7 +229,12 @@ impl StorageStartupContext<'_> {
         Ok(())
     }
 
-    fn open_intact(&self, data: RecoveredData, history: LocalHistoryIntegrity) -> Result<StorageStartupOutput, Error> {
+    fn open_intact(
+        &self,
+        mut data: RecoveredData,
+        history: LocalHistoryIntegrity,
+    ) -> Result<StorageStartupOutput, Error> {
+        recovery::remove_empty_logs_beyond_end(self.disk, self.log_dir, &self.options.store.recover, &mut data)?;
         let disk = self.disk.as_ref();
         damage::clear(disk, self.snap_dir)?;
         let mut marks = self.watermarks()?;

@@ -175,6 +175,18 @@ fn log_that_ends_before_the_committed_zxid_is_a_loss_even_without_watermarks() {
     assert!(!is_lost(&mem));
 }
 
+/// Regression test: a start deleted a log that was cut within its first record, and only then detected the loss.
+#[test]
+fn log_without_transactions_stays_if_the_committed_zxid_shows_a_loss() {
+    let ((mem, _), path) = (member(), Path::new(LOGS[2]));
+    storage::commit_marker::write(&mem, Path::new(SNAP), LAST).unwrap();
+    remove(&mem, "/data/watermarks");
+    let bytes = mem.contents(path).unwrap();
+    mem.insert_file(path, &bytes[..20]);
+    assert!(is_lost(&mem));
+    assert_eq!(mem.contents(path).unwrap(), bytes[..20], "the damaged file must stay");
+}
+
 /// Regression test: a snapshot's file name had a later zxid than its contents. The log was replayed from the zxid in
 /// the name, so the transactions in between were missing.
 #[test]

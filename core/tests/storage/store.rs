@@ -263,6 +263,30 @@ fn truncation_removes_transactions_that_are_in_two_logs() {
     }
 }
 
+/// Regression test: with `forceSync=no`, a power loss can leave a log without transactions whose name lies beyond the
+/// end of the log. Recovery kept it, and later skipped the file that really had the transactions from that zxid on.
+#[test]
+fn empty_log_beyond_the_end_does_not_hide_later_transactions() {
+    // The file ends after its header, or within its first record.
+    for length in [16, 20] {
+        let (fixture, mut history) = (StoreFixture::new(LOG), TxnGenerator::new());
+        let log = fixture.mem.contents(&Path::new(LOG).join("log.1")).unwrap();
+        fixture.mem.insert_file(&Path::new(LOG).join("log.f"), &log[..length]);
+        (1..=LAST).for_each(|at| drop(history.step(&step(at))));
+        assert_eq!(state(&fixture.recover().unwrap()), state_of(&history));
+        let mut store = open(&fixture.disk, LOG);
+        for at in LAST + 1..=0x11 {
+            let entry = history.entry(&step(at));
+            store.append(history.zxid, &entry).unwrap();
+            if at == 0xf {
+                history.write_snapshot(fixture.disk.as_ref(), SNAP);
+            }
+        }
+        store.sync().unwrap();
+        assert_eq!(state(&fixture.recover().unwrap()), state_of(&history), "{length}");
+    }
+}
+
 #[test]
 fn only_the_latest_superseded_data_is_kept() {
     let mut fixture = StoreFixture::new(LOG);
