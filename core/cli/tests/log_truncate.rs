@@ -248,6 +248,17 @@ fn compressed_snapshot_may_have_any_name() {
     assert!(output.status.success(), "{output:?}");
 }
 
+/// Regression test: `snapshot verify` did not check the digest of a backup. It suggested `--replay`, which refuses a
+/// file without a zxid in its name.
+#[test]
+fn digest_of_a_backup_is_checked_without_replay() {
+    let home = tempfile::tempdir().unwrap();
+    let backup = home.path().join("zk.backup");
+    fs::copy(offline_files::vectors().join("snapshot.26"), &backup).unwrap();
+    let output = run_ok(menagerie().args(["snapshot", "verify"]).arg(&backup));
+    assert!(String::from_utf8_lossy(&output.stdout).contains("1 digest compared, 0 differ"), "{output:?}");
+}
+
 /// Regression test: given a `dataDir` whose logs are elsewhere, `--replay` replayed nothing and printed only `ok`.
 #[test]
 fn replay_without_logs_suggests_the_option() {

@@ -49,7 +49,7 @@ fn verify(
     let required_end =
         if options.replay { required_log_end(tool.disk.as_ref(), source::parent_dir(path))? } else { None };
     tool.start_progress(path);
-    let recovered = match recover_from_snapshot(&tool.disk, &snapshot.file, log_dir.as_deref(), &recover) {
+    let mut recovered = match recover_from_snapshot(&tool.disk, &snapshot.file, log_dir.as_deref(), &recover) {
         Ok(recovered) => recovered,
         Err(error @ Error::Corrupt { .. }) => {
             tool.progress.finish_and_clear();
@@ -59,6 +59,11 @@ fn verify(
         Err(error) => return Err(error.into()),
     };
     tool.progress.finish_and_clear();
+    // Without a zxid in the name, recovery cannot tell that the digest is for this state. A mismatch is not counted,
+    // because the file may be a fuzzy snapshot.
+    if !snapshot.name_has_zxid && recorded(&recovered).is_some_and(|found| found.digest == recovered.tree.digest()) {
+        recovered.report.digests.matched = 1;
+    }
     let report = &recovered.report;
     // A fuzzy snapshot may lack ACLs that only the log has.
     let has_lost_acls = options.replay && report.missing_acls > 0;
@@ -145,7 +150,9 @@ fn print_text(
         // A fuzzy snapshot reflects only part of the later transactions, so its digest can be checked only after a
         // replay.
         (Some(recorded), 0) if is_snapshot_only && recorded.zxid >= recovered.last_zxid => {
-            writeln!(out, ", which only --replay can check")?;
+            let condition =
+                if snapshot.name_has_zxid { "" } else { ", if the file has its original name snapshot.<zxid>" };
+            writeln!(out, ", which only --replay can check{condition}")?;
         }
         (_, compared) => {
             let compared = render::count(compared, "digest");
