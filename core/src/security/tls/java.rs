@@ -51,10 +51,10 @@ pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<Tls
         return set_store(&mut config.server_trust_store, name, value);
     }
     match name {
-        // `enabledProtocols` takes precedence over `protocol`, in either order.
+        // `enabledProtocols` takes precedence over `protocol`, in either order, unless it is empty.
         "protocol" if config.versions.is_empty() => config.versions = versions(value)?,
         "protocol" => drop(versions(value)?),
-        "enabledProtocols" => config.versions = versions(value)?,
+        "enabledProtocols" if !value.trim().is_empty() => config.versions = versions(value)?,
         "ciphersuites" => config.cipher_suites = words(value).map(str::to_owned).collect(),
         "clientAuth" => config.client_auth = client_auth(value)?,
         "hostnameVerification" => config.verify_server_names = boolean(value)?,
@@ -63,7 +63,7 @@ pub(crate) fn set(config: &mut TlsConfig, name: &str, value: &str) -> Result<Tls
         "crl" | "ocsp" if boolean(value)? => return Err(NO_ONLINE_REVOCATION.to_owned()),
         "context.supplier.class" if !value.is_empty() => return Err(NO_SUPPLIER.to_owned()),
         "authProvider" if !matches!(value, "" | "x509") => return Err(ONLY_X509_PROVIDER.to_owned()),
-        "crl" | "ocsp" | "context.supplier.class" | "authProvider" => {}
+        "crl" | "ocsp" | "context.supplier.class" | "authProvider" | "enabledProtocols" => {}
         "allowReverseDnsLookup" => return boolean(value).map(|_| TlsPropertyOutcome::Ignored(REVERSE_DNS_IGNORED)),
         "handshakeDetectionTimeoutMillis" => return Ok(TlsPropertyOutcome::Ignored(DETECTION_TIMEOUT_IGNORED)),
         "sslProvider" => return Ok(TlsPropertyOutcome::Ignored(SSL_PROVIDER_IGNORED)),
@@ -158,8 +158,12 @@ impl TlsConfig {
             return Err(content_error(property.line, reason));
         }
         let mut config = TlsConfig::default();
-        for property in &properties {
+        for (index, property) in properties.iter().enumerate() {
             let Some(name) = property.key.strip_prefix(CLIENT_PREFIX) else { continue };
+            // As in Java, only the last value of a repeated key counts.
+            if properties[index + 1..].iter().any(|later| later.key == property.key) {
+                continue;
+            }
             let outcome = set(&mut config, name, &property.value).map_err(|allowed| {
                 content_error(
                     property.line,
@@ -243,6 +247,23 @@ mod tests {
     fn empty_key_location_is_not_set() {
         let config = read(&[("keyStore.location", "/k.pem"), ("keyStore.keyLocation", "")]);
         assert_eq!(config.key_store, Some(CertificateStoreConfig::file("/k.pem")));
+    }
+
+    /// Regression test: an empty `enabledProtocols` after `protocol=TLSv1.3` enabled TLS 1.2 again. If `protocol` was
+    /// repeated in a client's file, the first value won.
+    #[test]
+    #[allow(clippy::disallowed_methods, reason = "tests")]
+    fn protocol_applies_unless_enabled_protocols_has_a_value() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        for lines in [
+            ["enabledProtocols=", "protocol=TLSv1.3"],
+            ["protocol=TLSv1.3", "enabledProtocols="],
+            ["protocol=TLSv1.2", "protocol=TLSv1.3"],
+        ] {
+            let text = lines.map(|line| format!("{CLIENT_PREFIX}{line}\n")).concat();
+            fs::write(&file, format!("{text}{CLIENT_SECURE_KEY}=true")).unwrap();
+            assert_eq!(TlsConfig::from_properties(&file).unwrap().unwrap().versions, [TlsVersion::V1_3], "{lines:?}");
+        }
     }
 
     #[test]
