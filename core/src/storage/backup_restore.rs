@@ -9,6 +9,7 @@
 
 use std::path::{Path, PathBuf};
 
+use super::aside::move_aside;
 use super::backup::Backup;
 use super::damage::forget_history;
 use super::disk::{Disk, sync_dir};
@@ -75,20 +76,28 @@ pub fn commit_restore(disk: &dyn Disk, snap_dir: &Path, backup: &Backup) -> Resu
     })
 }
 
-/// Completes a restore started by [`commit_restore`] and returns the zxid of the restored state, or `None` if no
-/// restore is pending. Requires exclusive access to both directories.
+/// Completes a restore started by [`commit_restore`] if one is pending, and logs where the old files are.
+/// Requires exclusive access to both directories.
 ///
 /// # Errors
 /// Returns [`Error::Io`].
-pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<Option<Zxid>, Error> {
+pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Result<(), Error> {
     let dir = snap_dir.join(RESTORE_DIR);
-    let Some(pending) = snapshot_files(disk, &dir)?.pop() else { return Ok(None) };
+    let Some(pending) = snapshot_files(disk, &dir)?.pop() else { return Ok(()) };
     // The backup's directory entry may not be durable yet.
     sync_dir(disk, &dir)?;
     install::finish(disk, snap_dir, log_dir)?;
-    let aside = format!("before-restore.{:x}", pending.zxid.0);
-    move_aside(disk, snap_dir, &aside, snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.path))?;
-    move_aside(disk, log_dir, &aside, log_files(disk, log_dir)?.into_iter().map(|(_, path)| path))?;
+    let snapshots: Vec<PathBuf> = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.path).collect();
+    let logs: Vec<PathBuf> = log_files(disk, log_dir)?.into_iter().map(|(_, path)| path).collect();
+    for (parent, files) in [(snap_dir, snapshots), (log_dir, logs)] {
+        if let Some(aside) = move_aside(disk, parent, &format!("before-restore.{:x}", pending.zxid.0), &files)? {
+            let (zxid, directory) = (pending.zxid, aside.display());
+            tracing::warn!(%zxid, %directory, "restoring a backup; the old files stay until you delete them");
+        } else {
+            // An interrupted call may have moved the files without making that durable.
+            sync_dir(disk, parent)?;
+        }
+    }
     forget_history(disk, snap_dir)?;
     let (epoch, accepted) = (pending.zxid.epoch(), EpochFile::accepted(snap_dir));
     // `acceptedEpoch` must never decrease.
@@ -100,23 +109,5 @@ pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
     disk.rename(&pending.path, &name).map_err(Error::io("rename", &pending.path))?;
     sync_dir(disk, snap_dir)?;
     sync_dir(disk, &dir)?;
-    Ok(Some(pending.zxid))
-}
-
-fn move_aside(
-    disk: &dyn Disk,
-    dir: &Path,
-    name: &str,
-    files: impl ExactSizeIterator<Item = PathBuf>,
-) -> Result<(), Error> {
-    if files.len() > 0 {
-        let aside = dir.join(name);
-        disk.create_dir_all(&aside).map_err(Error::io("create", &aside))?;
-        for file in files {
-            disk.rename(&file, &aside.join(file.file_name().unwrap_or_default()))
-                .map_err(Error::io("rename", &file))?;
-        }
-        sync_dir(disk, &aside)?;
-    }
-    sync_dir(disk, dir)
+    Ok(())
 }

@@ -97,6 +97,19 @@ fn a_crash_during_a_restore_leaves_the_old_state_or_the_new_one() {
     assert!((1..150).contains(&finished), "{finished}");
 }
 
+/// Regression test: restoring the same backup again overwrote the files that an earlier restore had moved aside.
+#[test]
+fn repeated_restore_keeps_the_files_that_were_moved_aside() {
+    let ((disk, [snapshots, logs]), new) = (disk(), backup(3));
+    for bytes in [b"one", b"two"] {
+        disk.insert_file(&logs.join("log.4"), bytes);
+        storage::commit_restore(&disk, snapshots, &new).unwrap();
+        storage::finish_restore(&disk, snapshots, logs).unwrap();
+    }
+    assert_eq!(disk.contents(&logs.join("before-restore.3/log.4")).unwrap(), b"one");
+    assert_eq!(disk.contents(&logs.join("before-restore.3.2/log.4")).unwrap(), b"two");
+}
+
 fn disk() -> (MemDisk, [&'static Path; 2]) {
     let (disk, dirs) = (MemDisk::new(), ["/data", "/logs"].map(Path::new));
     for dir in dirs {

@@ -62,16 +62,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
     let locks = storage::lock_all(disk().as_ref(), &[&snapshot_dir, &log_dir, &config.data_dir, &config.data_log_dir])?;
     check_writable(&snapshot_dir)?;
     check_writable(&log_dir)?;
-    if let Some(zxid) = storage::finish_restore(disk().as_ref(), &snapshot_dir, &log_dir)? {
-        let name = format!("before-restore.{:x}", zxid.0);
-        let (snapshots, logs) = (snapshot_dir.join(&name), log_dir.join(&name));
-        tracing::warn!(
-            %zxid,
-            snapshots = %snapshots.display(),
-            logs = %logs.display(),
-            "a backup was restored; the old files were moved aside and stay until you delete them"
-        );
-    }
+    storage::finish_restore(disk().as_ref(), &snapshot_dir, &log_dir)?;
     let options = start_options(config, member.is_some())?;
     let StorageStartupOutput { data: recovered, history, store } =
         storage::start(&disk(), &snapshot_dir, &log_dir, &options)?;
