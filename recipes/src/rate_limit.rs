@@ -36,8 +36,9 @@
 //! # Cost
 //!
 //! Without contention, taking permits costs one read and two writes. Sampling the server's clock adds one write and one
-//! read, on a handle's first use and then at most once a minute. Concurrent callers on one client share these requests,
-//! even if they use separate handles. While no permit is available, each waiting client reads once per permit.
+//! read, on a handle's first use in each session and then at most once a minute. Concurrent callers on one client share
+//! these requests, even if they use separate handles. While no permit is available, each waiting client reads once per
+//! permit.
 //!
 //! # Znode layout
 //!
@@ -242,14 +243,15 @@ impl RateLimit {
 
     /// Returns the server's time. Returns `None` if a write was needed to read the clock, which makes `stat` stale.
     async fn now(&self, client: &Client, data: &Bytes, stat: &Stat) -> Result<Option<Duration>, Error> {
-        if let Some(now_ms) = self.clock.now_ms() {
+        if let Some(now_ms) = self.clock.now_ms(client) {
             // A write that is later than the estimate proves that the estimate lags, as after a suspend of this machine
             // or a forward step of the server's clock. Without a correction, callers would wait for the whole lag.
-            let now_ms = if stat.mtime.unsigned_abs() > now_ms { self.clock.record_sample(stat) } else { now_ms };
+            let now_ms =
+                if stat.mtime.unsigned_abs() > now_ms { self.clock.record_sample(client, stat) } else { now_ms };
             return Ok(Some(Duration::from_millis(now_ms)));
         }
         match until_answered(|| client.set_data(&self.path, data.clone(), Version::Is(stat.version))).await {
-            Ok(written) => drop(self.clock.record_sample(&written)),
+            Ok(written) => drop(self.clock.record_sample(client, &written)),
             Err(error) if error.is_bad_version() || error.is_no_node() => {}
             Err(error) => return Err(error.into()),
         }

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, poll_times, soon, start_with_client,
-    start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
+    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, expire_and_wait, poll_times, soon,
+    start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
@@ -232,6 +232,21 @@ async fn delay_can_use_the_server_clock() -> TestResult {
         clock.advance(Duration::from_secs(10)).await;
         assert!(shared.try_take().await?.is_none());
     }
+    Ok(())
+}
+
+/// Regression test: a suspend of the machine stops the monotonic clock and expires the session. The estimate of the
+/// server's clock was still used afterwards, so a delayed item became due too early by the length of the suspend.
+#[tokio::test]
+async fn server_clock_is_read_again_in_a_new_session() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::CuratorDelay).server_clock();
+    let (item, delay) = ("work".to_owned(), Duration::from_hours(1));
+    queue.put(&item).delay(delay).await?;
+    expire_and_wait(&service, &client).await?;
+    let clock_writes = proxy.request_count(OpCode::SetData);
+    queue.put(&item).delay(delay).await?;
+    assert!(proxy.request_count(OpCode::SetData) > clock_writes, "the put used the old estimate");
     Ok(())
 }
 

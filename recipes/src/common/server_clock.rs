@@ -4,6 +4,7 @@
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::{Duration, SystemTime};
 
+use menagerie_core::client::Client;
 use menagerie_core::wire::Stat;
 use tokio::time::Instant;
 
@@ -19,24 +20,28 @@ pub(crate) struct ServerTimeEstimator(Arc<Mutex<Option<ServerTimeSample>>>);
 struct ServerTimeSample {
     unix_ms: u64,
     at: Instant,
+    session_id: i64,
 }
 
 impl ServerTimeEstimator {
-    /// Returns the server's time in Unix milliseconds, or `None` if there is no recent sample.
+    /// Returns the server's time in Unix milliseconds, or `None` if the client's session has no recent sample.
     ///
     /// Apart from clock drift, the estimate is never ahead of the server, and lags by at most the latency of the reply
-    /// that provided the sample.
-    pub(crate) fn now_ms(&self) -> Option<u64> {
+    /// that provided the sample. A suspend of the machine adds to the lag, because it stops the monotonic clock. A long
+    /// suspend also ends the session, so a sample from another session is not used.
+    pub(crate) fn now_ms(&self, client: &Client) -> Option<u64> {
         let sample = (*self.0.lock().unwrap_or_else(PoisonError::into_inner))?;
         let age = sample.at.elapsed();
-        (age < MAX_SAMPLE_AGE).then(|| sample.unix_ms + age.as_millis() as u64)
+        (age < MAX_SAMPLE_AGE && sample.session_id == client.session_id())
+            .then(|| sample.unix_ms + age.as_millis() as u64)
     }
 
     /// Records a sample from the reply to a write that has just completed. Returns the write's time in Unix
     /// milliseconds.
-    pub(crate) fn record_sample(&self, written: &Stat) -> u64 {
+    pub(crate) fn record_sample(&self, client: &Client, written: &Stat) -> u64 {
         let unix_ms = written.mtime.unsigned_abs();
-        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(ServerTimeSample { unix_ms, at: Instant::now() });
+        let sample = ServerTimeSample { unix_ms, at: Instant::now(), session_id: client.session_id() };
+        *self.0.lock().unwrap_or_else(PoisonError::into_inner) = Some(sample);
         unix_ms
     }
 }

@@ -4,6 +4,7 @@ use std::time::SystemTime;
 
 use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::{Stat, path};
+use tokio::time::Instant;
 
 use super::item_name::QueueItemName;
 use super::layout::QueueLayout;
@@ -11,7 +12,7 @@ use crate::common::error::Error;
 use crate::common::number::SequenceNumber;
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
-use crate::guard::monitor::LossPolicy;
+use crate::guard::monitor::{LossPolicy, valid_until};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient;
@@ -62,7 +63,7 @@ impl QueueConfig {
     ///
     /// Apart from clock drift, a reading of the server's clock is never ahead and lags by at most one round trip.
     pub(super) async fn now_ms(&self, client: &Client) -> Result<u64, Error> {
-        if let Some(now_ms) = self.clock.now_ms() {
+        if let Some(now_ms) = self.clock.now_ms(client) {
             return Ok(now_ms);
         }
         // A server reveals its time only in the `Stat` of a write. Make a no-op write to a directory that other
@@ -70,7 +71,7 @@ impl QueueConfig {
         let directory = self.receipts();
         loop {
             match until_answered(|| client.set_data(&directory, "", Version::Any)).await {
-                Ok(stat) => return Ok(self.clock.set(&stat)),
+                Ok(stat) => return Ok(self.clock.set(client, &stat)),
                 Err(error) if error.is_no_node() => self.create_missing_dir(client, &directory, error).await?,
                 Err(error) => return Err(error.into()),
             }
@@ -197,18 +198,21 @@ pub(super) enum QueueClock {
 
 impl QueueClock {
     /// Returns the Unix time in milliseconds, or `None` if a new reading from the server is needed.
-    pub(super) fn now_ms(&self) -> Option<u64> {
+    pub(super) fn now_ms(&self, client: &Client) -> Option<u64> {
         match self {
             QueueClock::Local => Some(local_ms()),
-            QueueClock::Server(clock) => clock.now_ms(),
+            // Right after a suspend of the machine, the client does not know yet that its session has expired.
+            QueueClock::Server(clock) => {
+                clock.now_ms(client).filter(|_| valid_until(client).is_some_and(|until| Instant::now() < until))
+            }
         }
     }
 
     /// Updates the clock from the `Stat` of a write that just completed, and returns the current time in milliseconds.
-    pub(super) fn set(&self, written: &Stat) -> u64 {
+    pub(super) fn set(&self, client: &Client, written: &Stat) -> u64 {
         match self {
             QueueClock::Local => local_ms(),
-            QueueClock::Server(clock) => clock.record_sample(written),
+            QueueClock::Server(clock) => clock.record_sample(client, written),
         }
     }
 }

@@ -30,9 +30,11 @@ impl ScheduleTimeSource {
         if let Some(manual) = &self.manual {
             return Ok(*manual.borrow());
         }
-        let now_ms = match self.server.now_ms() {
+        let now_ms = match self.server.now_ms(client) {
             Some(now_ms) => now_ms,
-            None => self.server.record_sample(&until_answered(|| client.set_data(probe, "", Version::Any)).await?),
+            None => {
+                self.server.record_sample(client, &until_answered(|| client.set_data(probe, "", Version::Any)).await?)
+            }
         };
         Timestamp::from_millisecond(now_ms as i64)
             .map_err(|error| Error::Invalid(format!("the server's clock is out of range: {error}")))

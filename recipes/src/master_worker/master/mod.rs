@@ -196,7 +196,7 @@ impl Master {
         let elected = shutdown.run_until_requested(read_election(client, paths, won)).await.transpose()?;
         let Some(stat) = elected.flatten() else { return Ok(()) };
         let (epoch, clock) = (stat.version, ServerTimeEstimator::default());
-        clock.record_sample(&stat);
+        clock.record_sample(client, &stat);
         let term = MasterTerm { client: client.clone(), paths: Arc::clone(paths), epoch, clock };
         info!(name = self.name, epoch, "elected master");
         self.listener.emit(MasterEvent::Elected { epoch });

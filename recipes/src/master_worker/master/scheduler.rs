@@ -285,7 +285,7 @@ impl<'a> MasterTaskScheduler<'a> {
             let finished = tasks.iter().zip(&reads).filter(|(_, read)| has_finished(read));
             let status_paths: Vec<_> = finished.map(|(task, _)| paths.status(task)).collect();
             let mut statuses = self.reader.read_all(client, &status_paths).await?.into_iter();
-            let mut server_ms = clock.now_ms();
+            let mut server_ms = clock.now_ms(client);
             if server_ms.is_none() && reads.iter().any(depends_on_clock) {
                 server_ms = Some(self.term.server_ms().await?);
             }

@@ -32,11 +32,11 @@ impl MasterTerm {
     /// Returns the server's time in Unix milliseconds. Apart from clock drift, it is never ahead and lags by at most
     /// one round trip.
     pub(super) async fn server_ms(&self) -> Result<u64, Error> {
-        if let Some(now_ms) = self.clock.now_ms() {
+        if let Some(now_ms) = self.clock.now_ms(&self.client) {
             return Ok(now_ms);
         }
         // A server reveals its time only in the `Stat` of a write.
         let stat = until_answered(|| self.client.set_data(&self.paths.workers, "", Version::Any)).await?;
-        Ok(self.clock.record_sample(&stat))
+        Ok(self.clock.record_sample(&self.client, &stat))
     }
 }
