@@ -474,3 +474,18 @@ async fn receipts_of_other_recipes_are_not_cached() -> TestResult {
     assert_eq!(replayer.take_log(), ["Resynced", "+_r_other=1"]);
     Ok(())
 }
+
+/// Regression test: if the codec or the filter panicked, `ready` reported a session expiry, and the event stream ended
+/// without an error.
+#[tokio::test]
+async fn panicking_filter_is_reported() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let root = service.path("config");
+    service.create_znode(&root).await?;
+    create(&client, &format!("{root}/a"), "").await?;
+    let cache = text_cache(&client, &root).filter(|path| panic!("cannot filter {path}")).await?;
+    let ready = soon("the load ends", cache.ready()).await?;
+    assert!(matches!(ready, Err(Error::Invalid(_))), "{ready:?}");
+    assert!(matches!(cache.events().next().await, Some(Err(Error::Invalid(_)))));
+    Ok(())
+}

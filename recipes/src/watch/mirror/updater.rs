@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
+use std::panic::AssertUnwindSafe;
 use std::pin::pin;
 use std::sync::Arc;
 
@@ -55,7 +56,10 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         tokio::select! {
             biased;
             () = self.view.closed() => {}
-            end = self.follow(client) => {
+            end = AssertUnwindSafe(self.follow(client)).catch_unwind() => {
+                let end = end.unwrap_or_else(|_| {
+                    Error::Invalid(format!("the cache of {} stopped: its codec or filter panicked", self.scope.root()))
+                });
                 debug!(root = &**self.scope.root(), error = %end, "tree mirror stopped");
                 self.view.send_modify(|view| {
                     view.is_current = false;
@@ -285,7 +289,7 @@ impl<T> MirrorUpdater<T> {
 
 impl<T> Drop for MirrorUpdater<T> {
     fn drop(&mut self) {
-        // The task ends without an error if its runtime shuts down, or if the application's codec or filter panics.
+        // The task ends without an error if its runtime shuts down.
         self.suspend();
     }
 }
