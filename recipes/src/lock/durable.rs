@@ -60,7 +60,8 @@ impl LockBuilder {
     /// The owner's znode is replaced by a new one at the same queue position. If the owner's previous process is still
     /// alive, its guard reports a loss and its [fenced](LockGuard::fenced) writes fail. The
     /// [token](crate::HeldResource::token) does not change, because the waiters already have higher tokens. External
-    /// resources therefore cannot distinguish the two processes.
+    /// resources therefore cannot distinguish the two processes. The new znode has this builder's
+    /// [payload](LockBuilder::payload), which is empty by default; the old payload is not kept.
     ///
     /// The new guard receives a [revocation request](crate::HeldResource::revocation) that was sent to the old znode.
     /// With [`LockBuilder::revoke_after`], that request releases the new guard automatically.

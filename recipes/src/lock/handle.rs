@@ -195,6 +195,8 @@ impl LockHandle {
     }
 
     /// Recovers the durable lock of `owner`, for example after a restart. See [`LockBuilder::reclaim`].
+    ///
+    /// The lock's payload becomes empty. To set one, call `acquire().durable(owner).payload(payload).reclaim()`.
     pub async fn reclaim(&self, owner: impl Into<String>) -> Result<Option<LockGuard>, Error> {
         self.acquire().durable(owner).reclaim().await
     }
