@@ -207,7 +207,9 @@ impl HeldResource {
     /// - the lease or the revocation grace period runs out;
     /// - the guard is released or dropped.
     ///
-    /// A lost guard stays lost, even if the connection recovers. Only a `LeadershipGuard` can be regained.
+    /// A lost guard stays lost, even if the connection recovers. Only a `LeadershipGuard` can be regained. A
+    /// read-write lock's `downgrade` and `try_upgrade` can return a new, valid guard if the lost one's znode still
+    /// exists.
     pub fn lost(&self) -> LossSignal {
         self.monitor.lost()
     }

@@ -24,6 +24,9 @@ impl WriteGuard {
     /// because one multi replaces the write znode with a read znode. A revocation request that this guard has not yet
     /// received is discarded.
     ///
+    /// This also succeeds after a disconnect has made this guard report a loss, if its znode still exists. No other
+    /// client can then have held the lock in between, so the read guard is valid.
+    ///
     /// # Errors
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if the lock was no longer held.
     /// - [`Error::Client`] if the server rejects a request. The lock is then released.
@@ -54,8 +57,9 @@ impl ReadGuard {
     /// Tries to convert this read guard into a write guard, without waiting.
     ///
     /// Succeeds only if the lock has no other holders or waiters. The write guard has the same queue position and a new
-    /// [token](HeldResource::token). Otherwise returns `Ok(Err(guard))` with the read guard, which has stayed valid
-    /// throughout.
+    /// [token](HeldResource::token). Otherwise returns `Ok(Err(guard))` with the unchanged read guard.
+    ///
+    /// As with [`WriteGuard::downgrade`], the new guard is valid even if this one was lost through a disconnect.
     ///
     /// This method does not wait, because two readers that both wait to upgrade would deadlock. If it fails, release
     /// the lock and acquire it for writing. Other writers may go first.
