@@ -489,7 +489,8 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
         if is_hanging(tick_of(day)) {
             let is_called = || ready(Ok(lock_ignoring_poison(&fleet.calls).iter().any(|call| call.0 == tick_of(day))));
             eventually("the handler is called", is_called, |is_called| *is_called).await?;
-            // The next leader's clock is before the tick, so only the stored status prevents a second run.
+            // Set the clocks back to before the scheduled time. Only the stored status then prevents the runner that
+            // takes over from running the job again.
             fleet.set_time(day * DAY);
             fleet.crash(status.history.last().ok_or("no record")?.runner.parse()?).await?;
         }

@@ -225,7 +225,7 @@ impl ExecutorThreadPool {
         }
     }
 
-    /// Processes I/O events and timers. If `may_block`, waits until a task is runnable.
+    /// Processes I/O events and timers. If `may_block`, waits until a task is runnable or the executor stops.
     fn poll_io(&self, driver: &Runtime, may_block: bool) {
         if !may_block {
             // A current-thread runtime polls its driver once before it resumes a future that has yielded.

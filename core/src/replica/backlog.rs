@@ -75,8 +75,8 @@ impl ZabOutputBacklog {
         Some(output)
     }
 
-    /// Makes `output` the barrier. No more outputs are accepted until the queue has drained and the barrier has been
-    /// taken.
+    /// Defers `output` until all queued Zab outputs have been processed. No further outputs are accepted until
+    /// [`Self::take_barrier`] has returned this one.
     pub(super) fn set_barrier(&mut self, output: zab::ZabOutput) {
         self.barrier = Some(output);
     }

@@ -62,7 +62,7 @@ use extension_writes::MultiOpResultKind;
 use freshness::ReplicaStalenessTracker;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
-use role::{ReadOnlyModeState, ReplicaLeaderState, ReplicaLearnerState, ReplicaSessionTable};
+use role::{ReadOnlyModeState, ReplicaLeaderState, ReplicaLearnerState, SessionAndConnectionTables};
 use work::ReplicaCpuCostCounter;
 
 pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
@@ -229,7 +229,7 @@ pub struct Replica {
     peer: ZabPeer,
     role: ZabRole,
     /// Sessions and client connections, in any role.
-    clients: ReplicaSessionTable,
+    clients: SessionAndConnectionTables,
     /// State that is used only as leader. It is reset between epochs.
     leading: ReplicaLeaderState,
     learning: ReplicaLearnerState,
@@ -316,7 +316,7 @@ impl Replica {
             session_ids: SessionIdGenerator::new(config.server_id, now.wall_ms),
             peer,
             role,
-            clients: ReplicaSessionTable::new(&config),
+            clients: SessionAndConnectionTables::new(&config),
             leading: ReplicaLeaderState::new(now, &config, pending),
             learning: ReplicaLearnerState::new(now, &config),
             read_only: ReadOnlyModeState::default(),
@@ -453,7 +453,7 @@ impl Replica {
     }
 
     /// Returns statistics about the learners, or `None` if this member is not the leader.
-    pub fn learner_stats(&self) -> Option<zab::LearnerStats> {
+    pub fn learner_stats(&self) -> Option<zab::AggregateLearnerStats> {
         self.peer.learner_stats()
     }
 

@@ -53,7 +53,7 @@ impl Replica {
     /// Closes all client connections and resets the per-role state. The outcome of pending requests is unknown; clients
     /// must find it out after they reconnect.
     fn stop_serving(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, ReplicaSessionTable::new(&self.config));
+        let clients = std::mem::replace(&mut self.clients, SessionAndConnectionTables::new(&self.config));
         self.shared.set_local_session_count(0);
         self.shared.local_identities().clear();
         *self.shared.local_passwords() = SessionPasswords::default();
@@ -110,7 +110,7 @@ const PROPOSAL_BUFFER_BYTES: usize = 64 << 10;
 
 /// The sessions and client connections that a member tracks.
 #[derive(Debug)]
-pub(super) struct ReplicaSessionTable {
+pub(super) struct SessionAndConnectionTables {
     /// Session expiry deadlines. Used only on the leader and in read-only mode.
     pub(super) sessions: SessionTracker,
     /// The expiry deadlines of this member's local sessions (`localSessionsEnabled`).
@@ -120,10 +120,10 @@ pub(super) struct ReplicaSessionTable {
     pub(super) connections: DeterministicIdMap<ConnId, i64>,
 }
 
-impl ReplicaSessionTable {
+impl SessionAndConnectionTables {
     pub(super) fn new(config: &ReplicaConfig) -> Self {
         let (sessions, local) = (SessionTracker::new(config.tick_ms), SessionTracker::new(config.tick_ms));
-        ReplicaSessionTable {
+        SessionAndConnectionTables {
             sessions,
             local,
             owners: DeterministicIdMap::default(),
@@ -282,7 +282,7 @@ impl Replica {
     }
 
     fn end_read_only(&mut self) {
-        let clients = std::mem::replace(&mut self.clients, ReplicaSessionTable::new(&self.config));
+        let clients = std::mem::replace(&mut self.clients, SessionAndConnectionTables::new(&self.config));
         self.outputs.extend(clients.connections.sorted().map(|(conn, _)| ReplicaOutput::Close { conn }));
         *self.shared.local_passwords() = SessionPasswords::default();
         self.outputs.push_back(ReplicaOutput::ReadOnly(false));

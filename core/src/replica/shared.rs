@@ -226,8 +226,8 @@ impl SharedReplicaState {
         self.local_identities().contains_key(&session) || self.session_table().contains_key(&session)
     }
 
-    /// Returns whether the password in `request` is valid for its session. A session that is unknown here counts as
-    /// having ZooKeeper's password. Takes the tree's read lock.
+    /// Returns whether the password in `request` is valid for its session. If this member does not know the session,
+    /// expects the password that ZooKeeper derives from the session id. Takes the tree's read lock.
     pub fn accepts_password(&self, request: &ConnectRequest) -> bool {
         let (session, given) = (request.session_id, request.password.as_deref().unwrap_or_default());
         self.with_passwords(&self.tree(), session, |passwords| passwords.accepts(session, given))

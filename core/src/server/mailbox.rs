@@ -76,7 +76,7 @@ pub(crate) enum EventLoopInput {
     /// Requests the IDs of this member's local sessions, grouped by expiry time in monotonic milliseconds.
     GetLocalSessionExpiries(oneshot::Sender<Vec<(u64, Vec<i64>)>>),
     /// Requests learner statistics. The reply is `None` unless this member is the leader.
-    GetLearnerStats(oneshot::Sender<Option<zab::LearnerStats>>),
+    GetLearnerStats(oneshot::Sender<Option<zab::AggregateLearnerStats>>),
     /// Makes the replica probe the leader now, to find out when it has caught up.
     Probe,
     /// Passes a request to roll the log, from the scrub thread or an operator action, to the disk thread.

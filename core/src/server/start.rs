@@ -17,9 +17,9 @@ use super::config::exposure;
 use super::context::actions::OperatorActionState;
 use super::context::client_tls::ClientTlsAcceptor;
 use super::context::damage::{self, DataLossReporter};
-use super::context::registry::{ConnectionEventSink, ConnectionRegistry};
+use super::context::registry::{ConnectionRegistry, ReplyAndWatchEventRouter};
 use super::context::stored_membership;
-use super::context::throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
+use super::context::throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
 use super::disk::dispatch::SharedDiskWorker;
 use super::disk::history::{LearnerLogReaders, TxnLogReadSettings};
 use super::disk::missing::MissingFileCheck;
@@ -38,7 +38,7 @@ use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigResources, Za
 use super::frontend::client_port::ClientPorts;
 use super::frontend::listener;
 use super::mailbox::{self, EventLoopInput, EventLoopInputReceiver, EventLoopInputSender};
-use super::quorum::{PeerDiagnosticsExchange, PeerInputSink, QuorumMemberSettings, QuorumTransport};
+use super::quorum::{PeerDiagnosticsExchange, PeerInputSink, QuorumTransport, ZabAndTransportSettings};
 use super::telemetry::audit::{self, AuditLog};
 use super::telemetry::clock::UptimeClock;
 use super::telemetry::metrics::{RequestActivityMetrics, ServerMetrics, ZabMetricsRecorder};
@@ -85,7 +85,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState
     let clock = UptimeClock::start();
     let activity = RequestActivityMetrics::new(config.tracking.enabled, config.tracking.slow_request_ms);
     let metrics = Arc::new(ServerMetrics { activity, ..ServerMetrics::default() });
-    let member = QuorumMemberSettings::from_config(&config).map(|member| member.with_own_member(kept.own_member));
+    let member = ZabAndTransportSettings::from_config(&config).map(|member| member.with_own_member(kept.own_member));
     let recovering = (config.clone(), member.as_ref().map(|member| member.zab.clone()));
     let recovered = blocking(move || recover_and_check_members(&recovering.0, recovering.1.as_ref())).await?;
     metrics.recovery_time.add(clock.monotonic_ms());
@@ -279,7 +279,7 @@ struct ServerStartupResources {
 /// Binds the quorum and election ports and sets up communication with the other members.
 async fn open_quorum(
     config: &ServerConfig,
-    member: &QuorumMemberSettings,
+    member: &ZabAndTransportSettings,
     events: EventLoopInputSender,
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
@@ -309,7 +309,7 @@ async fn open_quorum(
 
 fn assemble(
     config: ServerConfig,
-    member: Option<QuorumMemberSettings>,
+    member: Option<ZabAndTransportSettings>,
     resources: ServerStartupResources,
     recovered: RecoveredState,
     peers: Option<ZabNetworkDriver>,
@@ -320,7 +320,7 @@ fn assemble(
     let (reporter, damage) = DataLossReporter::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
     let (audit, audit_thread) = open_audit(&config)?;
-    let sink = ConnectionEventSink::new(&registry, &config.auth, &metrics, &audit);
+    let sink = ReplyAndWatchEventRouter::new(&registry, &config.auth, &metrics, &audit);
     let (replica, shared, writer) = open_replica(&config, member, recovered, sink, clock, &metrics, &events)?;
     let restart_requested = writer.restart_requested.clone().unwrap_or_default();
     let ((role, roles), read_only) = (watch::channel(replica.role()), Arc::default());
@@ -364,7 +364,7 @@ fn assemble(
         outstanding: Arc::new(AtomicUsize::new(0)),
         write_throttle,
         large_requests: Arc::new(LargeRequestLimiter::new(&config.throttle)),
-        new_sessions: NewSessionThrottle::new(config.throttle.new_sessions.clone()),
+        connect_requests: ConnectRequestThrottle::new(config.throttle.connect_requests.clone()),
         actions: OperatorActionState::default(),
         trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         stop: CancellationToken::new(),
@@ -390,9 +390,9 @@ fn assemble(
 /// Creates the replica, its shared state and the disk thread's state from the recovered files.
 fn open_replica(
     config: &ServerConfig,
-    member: Option<QuorumMemberSettings>,
+    member: Option<ZabAndTransportSettings>,
     recovered: RecoveredState,
-    sink: ConnectionEventSink,
+    sink: ReplyAndWatchEventRouter,
     clock: UptimeClock,
     metrics: &Arc<ServerMetrics>,
     events: &EventLoopInputSender,
@@ -469,7 +469,7 @@ fn build_shared_state(
     config: &ServerConfig,
     tree: DataTree,
     sessions: BTreeMap<i64, i32>,
-    sink: ConnectionEventSink,
+    sink: ReplyAndWatchEventRouter,
 ) -> Arc<SharedReplicaState> {
     let shared = SharedReplicaState::new(tree, sessions, Box::new(sink));
     if let Some(kb) = config.client_watch_limit_kb {
@@ -498,7 +498,7 @@ fn request_throttle(config: &ServerConfig) -> WriteThrottle {
 
 fn make_replica(
     config: &ServerConfig,
-    member: Option<(QuorumMemberSettings, zab::RecoveredZabState)>,
+    member: Option<(ZabAndTransportSettings, zab::RecoveredZabState)>,
     shared: &Arc<SharedReplicaState>,
     now: replica::MonotonicAndWallTime,
 ) -> Result<Replica, ServerError> {

@@ -56,7 +56,7 @@ pub(super) fn write_durably(disk: &dyn Disk, snap_dir: &Path, zxid: Zxid) -> Res
     disk::write_text_atomically(disk, &snap_dir.join(FILE_NAME), &encode(zxid))
 }
 
-/// Durably removes the record, if there is one.
+/// Durably deletes the `committedZxid` file, if it exists.
 pub(super) fn remove(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
     disk::remove_durably(disk, snap_dir, FILE_NAME)
 }

@@ -55,7 +55,7 @@ pub use election::UnavailableVoters;
 pub use epoch::{EpochError, Epochs};
 pub use error::ProposeError;
 pub use input::ZabInput;
-pub use leader::{LeadershipTransferError, LearnerProgress, LearnerStats};
+pub use leader::{AggregateLearnerStats, LeadershipTransferError, LearnerProgress};
 pub use output::{DiskWrite, ZabOutput, ZabRole};
 pub use peer::{RecoveredZabState, ZabPeer};
 pub use quorum::{QuorumVerifier, RequiredQuorums};

@@ -13,8 +13,8 @@ use super::learner::Learner;
 use super::members::MembershipState;
 use super::recent_log::InMemoryTxnLogTail;
 use super::{
-    DiskWriteSeq, LearnerProgress, LearnerStats, LinkId, ProposeError, RoleExitReason, ServerId, ZabConfig, ZabInput,
-    ZabOutput, ZabRole, invariants,
+    AggregateLearnerStats, DiskWriteSeq, LearnerProgress, LinkId, ProposeError, RoleExitReason, ServerId, ZabConfig,
+    ZabInput, ZabOutput, ZabRole, invariants,
 };
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
@@ -225,7 +225,7 @@ impl ZabPeer {
 
     /// Returns the learner statistics, or `None` if this member is in an election or is a learner. The leader need not
     /// be established yet.
-    pub fn learner_stats(&self) -> Option<LearnerStats> {
+    pub fn learner_stats(&self) -> Option<AggregateLearnerStats> {
         match &self.state {
             ZabRoleState::Leading(leader) => Some(leader.learner_stats(|id| self.core.members.quorums().is_voter(id))),
             ZabRoleState::Looking | ZabRoleState::Learning(_) => None,

@@ -8,7 +8,7 @@ use crate::common::error::Error;
 use crate::common::retry::{self, until_answered};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::session::ambient::{self, on_client};
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 
 /// A barrier that blocks waiting processes until it is lifted. See [the module](crate::barrier) for its guarantees.
 ///
@@ -138,7 +138,7 @@ impl BarrierHandle {
     /// If the future is dropped, the barrier may or may not have been lifted.
     pub async fn lift(&self) -> Result<bool, Error> {
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        OutageTimeout::new(&client).apply(&self.path, self.delete_once(client.clone())).await
+        ShutdownOutageTimeout::new(&client).apply(&self.path, self.delete_once(client.clone())).await
     }
 
     async fn delete_once(&self, client: Client) -> Result<bool, Error> {

@@ -10,7 +10,7 @@ use super::state::{DoubleBarrierSnapshot, created_before};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::guard::held::HeldResource;
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 
 /// A guard that represents a member inside a double barrier.
 ///
@@ -57,7 +57,7 @@ impl DoubleBarrierGuard {
         let DoubleBarrierGuard { held, directory, opened } = self;
         let (client, path) = (held.client().clone(), held.path().to_owned());
         let span = debug_span!("double_barrier.leave", path);
-        let outage_limit = OutageTimeout::new(&client);
+        let outage_limit = ShutdownOutageTimeout::new(&client);
         let member =
             LeavingBarrierMember { client, directory, path: path.clone(), opened, held: Some(held), others: None };
         outage_limit.apply(&path, member.wait_for_all()).instrument(span).await

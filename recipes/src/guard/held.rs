@@ -23,7 +23,7 @@ use crate::common::error::{Error, GuardedWorkError, LossReason};
 use crate::common::metrics::HoldDurationRecorder;
 use crate::common::retry::until_answered;
 use crate::reliable_write::cleanup::{BackgroundDeleteResult, CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget};
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 
 /// Options that decide when a hold ends without being released.
 #[derive(Debug, Clone, Copy)]
@@ -346,7 +346,9 @@ impl HeldResource {
                 CleanupOutcome::Removed => Ok(()),
                 CleanupOutcome::Missing => Err(Error::lost(path, reason_if_missing)),
                 CleanupOutcome::Unconfirmed if is_ephemeral => Err(Error::lost(path, LossReason::DeadlinePassed)),
-                CleanupOutcome::Unconfirmed => Err(OutageTimeout::new(&client).timeout_error(&path, began.elapsed())),
+                CleanupOutcome::Unconfirmed => {
+                    Err(ShutdownOutageTimeout::new(&client).timeout_error(&path, began.elapsed()))
+                }
             }
         }
     }

@@ -13,7 +13,7 @@ use super::reconcile::NodeReconciler;
 use super::spec::{NodeKeeperConfig, PersistentNodeStatus};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::session::binding::next_session;
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 
 /// The number of recent updates that are kept even if their callers have stopped waiting. If the server rejects an
 /// update, the one before it is written instead.
@@ -47,7 +47,7 @@ pub(crate) struct NodeKeeper {
     status: watch::Receiver<PersistentNodeStatus>,
     /// `true` while another owner's znode occupies the path.
     is_displaced: watch::Receiver<bool>,
-    outage_limit: OutageTimeout,
+    outage_limit: ShutdownOutageTimeout,
     /// Whether the end of the session deletes the znode. If not, a drop must delay the closing of the client.
     is_ephemeral: bool,
     /// Set on drop and shared with the task, so that the client stays open until the task has submitted its cleanup.
@@ -72,7 +72,7 @@ impl NodeKeeper {
         let (remove_tx, remove_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (displaced_tx, is_displaced) = watch::channel(false);
-        let (path, outage_limit) = (spec.path.clone(), OutageTimeout::new(&spec.client));
+        let (path, outage_limit) = (spec.path.clone(), ShutdownOutageTimeout::new(&spec.client));
         let reverted = RevertedZnodeDataSlot::default();
         let desired = NodeKeeperDataState {
             written: spec.data.clone(),
@@ -139,8 +139,8 @@ impl NodeKeeper {
     }
 
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
-    /// written. It fails if no server responds for a session timeout ([`OutageTimeout`]), because applications call
-    /// this during shutdown, for example to disable a service instance. If the server rejects the data, the future
+    /// written. It fails if no server responds for a session timeout ([`ShutdownOutageTimeout`]), because applications
+    /// call this during shutdown, for example to disable a service instance. If the server rejects the data, the future
     /// fails and the task continues with the previous data.
     ///
     /// # Errors

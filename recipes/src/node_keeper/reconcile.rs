@@ -18,7 +18,7 @@ use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
 use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::parents;
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 
 /// The known state of a znode that is kept in place. Each step stores its findings here before its next await point,
 /// which makes every step cancel safe.
@@ -163,7 +163,7 @@ impl NodeReconciler {
         let began = Instant::now();
         match cleanup.finish_or_expire().await {
             Ok(CleanupOutcome::Unconfirmed) if !is_ephemeral => {
-                Err(OutageTimeout::new(&self.spec.client).timeout_error(&self.spec.path, began.elapsed()))
+                Err(ShutdownOutageTimeout::new(&self.spec.client).timeout_error(&self.spec.path, began.elapsed()))
             }
             Err(error) if !is_ephemeral || !is_session_over(&error) => Err(error.into()),
             // An ephemeral znode is also gone if the delete failed because the session ended.

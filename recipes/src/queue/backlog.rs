@@ -26,8 +26,8 @@ const CONTENTION_WINDOW: usize = 16;
 /// The number of takes for which a consumer assumes contention after it loses a race for an item.
 const CONTENDED_TAKES: usize = 64;
 
-/// The backlogs that a session's takes are using, stored as a client extension. All handles for one queue share its
-/// backlog, so that their takes do not compete for the same item.
+/// A session's caches of queue items, stored with [`Client::extension`]. All handles for one queue share a cache, so
+/// that concurrent `take` calls do not compete for the same item.
 #[derive(Default)]
 struct BacklogCacheRegistry(Mutex<BTreeMap<BacklogCacheKey, Weak<QueueBacklogCache>>>);
 

@@ -15,7 +15,7 @@ use super::dead_letter::{DeadLetterReason, PendingDeadLetter, truncate_reason};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::HeldResource;
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 
 /// The number of operations that start the multi of `remove`: one deletes the lock, and one deletes the item.
 const DELETE_OPS: usize = 2;
@@ -190,7 +190,7 @@ impl<T> Delivery<T> {
     /// - The errors of [`Delivery::ack`].
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
         let client = self.held.client().clone();
-        let now_ms = OutageTimeout::new(&client).apply(&self.item, self.config.now_ms(&client)).await?;
+        let now_ms = ShutdownOutageTimeout::new(&client).apply(&self.item, self.config.now_ms(&client)).await?;
         let due_ms = now_ms.saturating_add(delay.as_millis() as u64);
         let name = self.config.layout.postpone(path::name(&self.item), due_ms)?;
         let item = path::join(&self.config.items(), &name);
@@ -211,7 +211,7 @@ impl<T> Delivery<T> {
         // Never retry: the next delivery gets the same versions as this one, so a second multi could remove its lock.
         let multi = client.multi().delete(self.held.path(), self.lock_version).delete(&self.item, self.version);
         let commit = self.recreate(multi, &self.item, self.attempt().saturating_sub(1)).commit();
-        if !matches!(OutageTimeout::new(&client).run(commit).await, Some(Ok(_))) {
+        if !matches!(ShutdownOutageTimeout::new(&client).run(commit).await, Some(Ok(_))) {
             return self.nack().await;
         }
         self.held.mark_released();
@@ -267,7 +267,7 @@ impl<T> Delivery<T> {
     /// Deletes the lock and the item in one multi, together with the operations that `and_then` adds. Fails if this
     /// delivery no longer holds them.
     async fn remove(&self, client: &Client, and_then: impl Fn(MultiBuilder) -> MultiBuilder) -> Result<(), Error> {
-        OutageTimeout::new(client).apply(&self.item, self.remove_until_known(client, and_then)).await
+        ShutdownOutageTimeout::new(client).apply(&self.item, self.remove_until_known(client, and_then)).await
     }
 
     async fn remove_until_known(

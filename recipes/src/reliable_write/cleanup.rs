@@ -21,7 +21,7 @@ use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
 use crate::common::retry::{Backoff, RETRY_DELAY};
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 
 /// The maximum number of deletes that one session keeps retrying after `NOAUTH`. Further ones are given up.
 const MAX_DENIED_CLEANUPS: usize = 1000;
@@ -101,7 +101,7 @@ pub(crate) struct ZnodeCleanupGuard {
     /// The delete request to submit on drop, or `None` once it has been submitted or disarmed.
     request: Option<ZnodeCleanupRequest>,
     outcome: watch::Receiver<Option<BackgroundDeleteResult>>,
-    outage_limit: OutageTimeout,
+    outage_limit: ShutdownOutageTimeout,
 }
 
 /// The outcome of a background delete, or the error that the server refused it with.
@@ -122,7 +122,7 @@ impl ZnodeCleanupGuard {
             close_delay: None,
             done,
         };
-        ZnodeCleanupGuard { worker, request: Some(request), outcome, outage_limit: OutageTimeout::new(client) }
+        ZnodeCleanupGuard { worker, request: Some(request), outcome, outage_limit: ShutdownOutageTimeout::new(client) }
     }
 
     /// Like [`ZnodeCleanupGuard::arm`], but for any create mode.
@@ -172,7 +172,7 @@ impl ZnodeCleanupGuard {
     }
 
     /// Like [`ZnodeCleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] once no server has responded for
-    /// a session timeout. See [`OutageTimeout`].
+    /// a session timeout. See [`ShutdownOutageTimeout`].
     pub(crate) fn finish_or_expire(self) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         let outage_limit = self.outage_limit.clone();
         let removed = self.finish();

@@ -17,14 +17,14 @@ const MIN_WAIT_DIVISOR: u32 = 10;
 /// The time counts from the start of the outage, not of the step. A shutdown that consists of several steps therefore
 /// takes little more than one session timeout in total.
 #[derive(Debug, Clone)]
-pub(crate) struct OutageTimeout {
+pub(crate) struct ShutdownOutageTimeout {
     /// An unbound handle, because a step may continue in a new session.
     client: WeakClient,
 }
 
-impl OutageTimeout {
+impl ShutdownOutageTimeout {
     pub(crate) fn new(client: &Client) -> Self {
-        OutageTimeout { client: client.unbound().downgrade() }
+        ShutdownOutageTimeout { client: client.unbound().downgrade() }
     }
 
     /// Runs `step`. Drops it and returns `None` if the limit is reached first.
@@ -36,7 +36,7 @@ impl OutageTimeout {
         }
     }
 
-    /// Like [`OutageTimeout::run`], but fails with an [`Error::Timeout`] for `path`.
+    /// Like [`ShutdownOutageTimeout::run`], but fails with an [`Error::Timeout`] for `path`.
     pub(crate) fn apply<T>(
         &self,
         path: &str,

@@ -10,7 +10,7 @@ use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use super::txn_node::{INITIAL_VERSION, TwoPhaseAckOnBehalfOf, TwoPhaseTxnZnode, sleep_until};
 use crate::common::error::Error;
 use crate::common::retry;
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 
 /// One participant in a two-phase transaction.
 ///
@@ -202,6 +202,6 @@ impl TwoPhaseParticipant {
     pub async fn done(&self) -> Result<(), Error> {
         let span = debug_span!("tx.done", path = self.node.path, participant = self.name);
         let acknowledge = self.node.acknowledge(TwoPhaseAckOnBehalfOf::Participant(&self.name)).instrument(span);
-        OutageTimeout::new(&self.node.client).apply(&self.node.path, acknowledge).await.map(drop)
+        ShutdownOutageTimeout::new(&self.node.client).apply(&self.node.path, acknowledge).await.map(drop)
     }
 }

@@ -13,7 +13,8 @@ use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::{self, until_answered};
 
-/// Commits transactions through one client. `witnesses` is the directory of the witness znodes.
+/// Commits transactions through one client. Each commit also writes to an ephemeral znode under `witnesses`, which
+/// shows whether the commit was applied if its reply is lost.
 pub(super) struct OptimisticTxnCommitter<'a> {
     pub(super) client: &'a Client,
     pub(super) witnesses: &'a str,

@@ -97,7 +97,7 @@ const DEFAULT_ATTEMPTS: usize = 50;
 /// prevents a deadlock if one closure waits for another.
 const MAX_TURN: Duration = Duration::from_secs(1);
 
-/// The default directory of the witness znodes.
+/// The default parent of the witnesses: ephemeral znodes that show whether a commit was applied if its reply is lost.
 const DEFAULT_WITNESS_DIR: &str = "/txn-witnesses";
 
 /// A reusable runner for transactions, with options.

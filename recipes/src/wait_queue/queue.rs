@@ -19,7 +19,7 @@ use crate::guard::{reentry, revocation_request};
 use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::{self, ContenderNamingScheme, LockNaming, WaitQueueChildKind, find, is_owner};
-use crate::session::outage::OutageTimeout;
+use crate::session::outage::ShutdownOutageTimeout;
 use crate::session::timeout::wait_label;
 
 /// The name of the child of a semaphore that contains one lease znode per held permit.
@@ -257,7 +257,7 @@ impl WaitQueueEntry {
         // Drop the watch only now. The delete has fired it, which saves a `removeWatches` request.
         drop(node_loss);
         if removal? == CleanupOutcome::Unconfirmed && !is_ephemeral {
-            return Err(OutageTimeout::new(&client).timeout_error(&node.path, began.elapsed()));
+            return Err(ShutdownOutageTimeout::new(&client).timeout_error(&node.path, began.elapsed()));
         }
         Ok(())
     }

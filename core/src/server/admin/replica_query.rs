@@ -6,7 +6,7 @@ use tokio::sync::oneshot;
 
 use crate::server::ServerContext;
 use crate::server::mailbox::EventLoopInput;
-use crate::zab::LearnerStats;
+use crate::zab::AggregateLearnerStats;
 
 /// Timeout for a query to the event loop: half of Prometheus' default scrape timeout.
 const QUERY_TIMEOUT_MS: u64 = 5_000;
@@ -25,6 +25,6 @@ pub(super) async fn query<T>(
 }
 
 /// Returns the learner statistics if this member is the leader and the event loop responds in time.
-pub(super) async fn learner_stats(context: &ServerContext) -> Option<LearnerStats> {
+pub(super) async fn learner_stats(context: &ServerContext) -> Option<AggregateLearnerStats> {
     if context.mode() == Some("leader") { query(context, EventLoopInput::GetLearnerStats).await? } else { None }
 }

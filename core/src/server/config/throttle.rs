@@ -19,8 +19,8 @@ pub struct ThrottleConfig {
     pub large_max_bytes: usize,
     /// `throttleHeavyClients`: slow down clients with many or huge requests while lighter clients write.
     pub heavy_clients: bool,
-    /// `connection_throttle_*`: the rate limit for new sessions.
-    pub new_sessions: NewSessionThrottleConfig,
+    /// `connection_throttle_*`: the rate limit for requests that create or renew a session.
+    pub connect_requests: ConnectRequestThrottleConfig,
 }
 
 impl Default for ThrottleConfig {
@@ -33,14 +33,14 @@ impl Default for ThrottleConfig {
             large_threshold: None,
             large_max_bytes: 100 << 20,
             heavy_clients: true,
-            new_sessions: NewSessionThrottleConfig::default(),
+            connect_requests: ConnectRequestThrottleConfig::default(),
         }
     }
 }
 
-/// Settings for the token bucket that rate limits new sessions. All keys have the prefix `connection_throttle_`.
+/// Settings for the token bucket that rate limits connect requests. All keys have the prefix `connection_throttle_`.
 #[derive(Clone, Debug, PartialEq)]
-pub struct NewSessionThrottleConfig {
+pub struct ConnectRequestThrottleConfig {
     /// `tokens`: the bucket's capacity. `None` disables the rate limit.
     pub tokens: Option<u32>,
     /// `fill_time`, in milliseconds: the refill interval.
@@ -67,9 +67,9 @@ pub struct NewSessionThrottleConfig {
     pub renew_session_weight: u32,
 }
 
-impl Default for NewSessionThrottleConfig {
+impl Default for ConnectRequestThrottleConfig {
     fn default() -> Self {
-        NewSessionThrottleConfig {
+        ConnectRequestThrottleConfig {
             tokens: None,
             fill_time_ms: 1,
             fill_count: 1,

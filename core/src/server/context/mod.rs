@@ -32,7 +32,7 @@ use crate::state::tree::{CONFIG_PATH, DataTree};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::zab::ZabRole;
 use registry::ConnectionRegistry;
-use throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
+use throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
 
 /// State shared by all tasks of a server.
 pub(crate) struct ServerContext {
@@ -54,7 +54,7 @@ pub(crate) struct ServerContext {
     pub(super) outstanding: Arc<AtomicUsize>,
     pub(super) write_throttle: WriteThrottle,
     pub(super) large_requests: Arc<LargeRequestLimiter>,
-    pub(super) new_sessions: NewSessionThrottle,
+    pub(super) connect_requests: ConnectRequestThrottle,
     pub(super) actions: actions::OperatorActionState,
     /// The mask set by `stmk`. It has no effect on logging.
     pub(super) trace_mask: AtomicI64,

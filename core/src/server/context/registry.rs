@@ -436,14 +436,14 @@ const END_OF_SESSION: &str = "ephemeralZNodeDeletionOnSessionCloseOrExpire";
 
 /// The `ReplyAndWatchEventSink` that routes the replica's replies and watch events to the registered connections.
 #[derive(Debug)]
-pub(crate) struct ConnectionEventSink {
+pub(crate) struct ReplyAndWatchEventRouter {
     audit: AuditLog,
     registry: Arc<ConnectionRegistry>,
     auth: AuthConfig,
     metrics: Arc<ServerMetrics>,
 }
 
-impl ConnectionEventSink {
+impl ReplyAndWatchEventRouter {
     pub(crate) fn new(
         registry: &Arc<ConnectionRegistry>,
         auth: &AuthConfig,
@@ -451,11 +451,11 @@ impl ConnectionEventSink {
         audit: &AuditLog,
     ) -> Self {
         let (registry, metrics) = (Arc::clone(registry), Arc::clone(metrics));
-        ConnectionEventSink { audit: audit.clone(), registry, auth: auth.clone(), metrics }
+        ReplyAndWatchEventRouter { audit: audit.clone(), registry, auth: auth.clone(), metrics }
     }
 }
 
-impl ReplyAndWatchEventSink for ConnectionEventSink {
+impl ReplyAndWatchEventSink for ReplyAndWatchEventRouter {
     fn deliver(
         &self,
         kind: WatchEventType,

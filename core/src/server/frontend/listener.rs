@@ -408,8 +408,8 @@ impl PreSessionConnection<'_> {
             0 => ConnectRequestKind::Open,
             _ => ConnectRequestKind::Renew,
         };
-        let admitted = context.new_sessions.admit(kind, context.clock.monotonic_ms(), fastrand::f64());
-        context.metrics.token_deficit.add(context.new_sessions.deficit());
+        let admitted = context.connect_requests.admit(kind, context.clock.monotonic_ms(), fastrand::f64());
+        context.metrics.token_deficit.add(context.connect_requests.deficit());
         if admitted {
             return Ok(());
         }

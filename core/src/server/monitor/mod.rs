@@ -25,7 +25,7 @@ use super::mailbox::EventLoopInput;
 use super::telemetry::metrics::{Histogram, MetricSummaryValues, OpCodeMetricGroup, ServerMetrics};
 use super::{ServerContext, VERSION};
 use crate::replica::TreeIntegrityStatus;
-use crate::zab::{LearnerStats, ZabRole};
+use crate::zab::{AggregateLearnerStats, ZabRole};
 
 /// Returns the `mntr` output, or `None` if the server is stopping.
 pub(super) async fn mntr(context: &ServerContext) -> Option<String> {
@@ -39,7 +39,7 @@ pub(super) async fn mntr(context: &ServerContext) -> Option<String> {
     Some(text(context, learner_stats.as_ref()))
 }
 
-pub(super) fn text(context: &ServerContext, learner_stats: Option<&LearnerStats>) -> String {
+pub(super) fn text(context: &ServerContext, learner_stats: Option<&AggregateLearnerStats>) -> String {
     let mut text = String::new();
     line(&mut text, "", "version", VERSION);
     line(&mut text, "", "server_state", context.mode().unwrap_or("looking"));
@@ -132,7 +132,7 @@ pub(super) fn gauges(context: &ServerContext) -> Vec<(&'static str, String)> {
         ("packets_sent", Some(metrics.packets_sent.get().to_string())),
         ("packets_received", Some(metrics.packets_received.get().to_string())),
         ("max_client_response_size", Some(metrics.response_sizes.max().to_string())),
-        ("connection_drop_probability", Some(format!("{:?}", context.new_sessions.drop_probability()))),
+        ("connection_drop_probability", Some(format!("{:?}", context.connect_requests.drop_probability()))),
         ("watch_count", Some(watch_count.to_string())),
         ("auth_failed_count", Some(metrics.auth_failed.get().to_string())),
         ("min_latency", Some(latency.min.to_string())),
@@ -155,7 +155,10 @@ pub(super) fn node_count(nodes: usize) -> usize {
 }
 
 /// Returns the metrics that only a leader reports.
-pub(super) fn leader_metrics(context: &ServerContext, learner_stats: &LearnerStats) -> [(&'static str, i64); 9] {
+pub(super) fn leader_metrics(
+    context: &ServerContext,
+    learner_stats: &AggregateLearnerStats,
+) -> [(&'static str, i64); 9] {
     let count = |count: usize| i64::try_from(count).unwrap_or(i64::MAX);
     let metrics = &context.metrics;
     let since_ms = metrics.role_since_ms.load(Ordering::Relaxed);

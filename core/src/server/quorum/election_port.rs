@@ -308,7 +308,10 @@ impl ElectionPeerTable {
         let non_members = || self.peers.keys().filter(|peer| !self.shared.addresses.is_member(**peer)).count();
         let new = !self.shared.addresses.is_member(server_id) && !self.peers.contains_key(&server_id);
         if new && non_members() >= MAX_NON_MEMBERS {
-            tracing::warn!(server_id, "too many non-member servers on the election port; closing the new connection");
+            tracing::warn!(
+                peer = server_id,
+                "too many non-member servers on the election port; closing the new connection"
+            );
             return;
         }
         let state = self.peers.entry(server_id).or_default();

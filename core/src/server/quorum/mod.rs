@@ -70,7 +70,7 @@ use security::QuorumTlsMode;
 
 pub(crate) use input::{PeerInputBatch, PeerInputSink};
 pub(crate) use reports::PeerDiagnosticsExchange;
-pub(crate) use settings::{QuorumMemberSettings, QuorumTransportSettings};
+pub(crate) use settings::{QuorumTransportSettings, ZabAndTransportSettings};
 pub(crate) use snapshots::{ReceivedSnapshotStore, SnapshotSource};
 
 /// Interval at which `flush` polls the send queues.

@@ -50,11 +50,11 @@ pub(crate) type DiagnosticReportCallback = Box<dyn Fn(&str) -> Option<JoinHandle
 pub(super) struct PeerDiagnosticsExchangeState {
     source: OnceLock<DiagnosticReportCallback>,
     replies: Semaphore,
-    tables: Mutex<PeerDiagnosticsTables>,
+    tables: Mutex<PeerSoftwareAndPendingRequests>,
 }
 
 #[derive(Default)]
-struct PeerDiagnosticsTables {
+struct PeerSoftwareAndPendingRequests {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
     /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because
@@ -73,7 +73,7 @@ impl PeerDiagnosticsExchangeState {
         }
     }
 
-    fn tables(&self) -> MutexGuard<'_, PeerDiagnosticsTables> {
+    fn tables(&self) -> MutexGuard<'_, PeerSoftwareAndPendingRequests> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

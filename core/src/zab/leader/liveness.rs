@@ -132,7 +132,7 @@ impl LearnerHandler {
 
 /// A leader's learner statistics, as reported by `mntr`.
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
-pub struct LearnerStats {
+pub struct AggregateLearnerStats {
     /// The number of connected learners, of any kind and in any sync state.
     pub learners: usize,
     /// The number of synced followers that are voters.
@@ -173,11 +173,11 @@ impl Leader {
         })
     }
 
-    pub(in crate::zab) fn learner_stats(&self, is_voter: impl Fn(ServerId) -> bool) -> LearnerStats {
-        let mut learner_stats = LearnerStats {
+    pub(in crate::zab) fn learner_stats(&self, is_voter: impl Fn(ServerId) -> bool) -> AggregateLearnerStats {
+        let mut learner_stats = AggregateLearnerStats {
             learners: self.learners.len(),
             pending_syncs: self.pending_syncs(),
-            ..LearnerStats::default()
+            ..AggregateLearnerStats::default()
         };
         for learner in self.learners.values().filter(|learner| learner.stage == LearnerHandlerStage::Active) {
             match (learner.observer, is_voter(learner.id)) {

@@ -32,7 +32,7 @@ use feed::LearnerSendState;
 use read_index::{LearnerPingTracker, ReadIndexQueue};
 use transfer::LeadershipTransfer;
 
-pub use liveness::{LearnerProgress, LearnerStats};
+pub use liveness::{AggregateLearnerStats, LearnerProgress};
 pub(super) use read_index::ReadIndexRequest;
 pub use transfer::LeadershipTransferError;
 pub(super) use transfer::LeadershipTransferStep;

@@ -89,7 +89,9 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     denied.map_or(Ok(()), Err)
 }
 
-/// Returns the operations that delete the znode that `stat` describes, or `None` if that znode is already gone.
+/// Returns the operations that delete the znode that `stat` describes.
+///
+/// If `stat` shows children, reads the znode again, and returns `None` if it was deleted or replaced.
 async fn plan_deletes(term: &MasterTerm, path: &str, stat: &Stat) -> Result<Option<Vec<MasterWorkerMultiOp>>, Error> {
     if stat.num_children == 0 {
         return Ok(Some(vec![MasterWorkerMultiOp::Delete(path.to_owned())]));

@@ -40,7 +40,7 @@ pub(super) async fn handle(
     blocking(context, move |context| {
         let result = take_snapshot(context, guard, is_streamed).inspect_err(|error| {
             context.metrics.backups.snapshots_failed.add(1);
-            tracing::warn!(error = %error.error, "backup failed");
+            tracing::warn!(error = %error.error, is_streamed, "admin snapshot command failed");
         });
         caller.audit(
             context,

@@ -32,7 +32,7 @@ pub(super) struct RequestRateLimitGate {
     held_since_ms: Option<u64>,
     /// The number of bytes at the start of the input that have already been searched for pings, and contain none.
     scanned_bytes: usize,
-    /// Whether the input contains a `closeSession`. The requests ahead of it are then no longer limited.
+    /// Whether the input buffer contains a `closeSession`. If so, the requests ahead of it bypass the rate limit.
     has_close: bool,
     action: Option<Box<RunningOperatorAction>>,
 }

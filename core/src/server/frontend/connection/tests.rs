@@ -16,7 +16,7 @@ use crate::replica::pipeline::REQUEST_HEADER_BYTES;
 use crate::server::ServerConfig;
 use crate::server::config::ThrottleConfig;
 use crate::server::context::registry::ConnectionRegistry;
-use crate::server::context::throttle::{LargeRequestLimiter, NewSessionThrottle, WriteThrottle};
+use crate::server::context::throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
 use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::telemetry::audit::AuditLog;
 use crate::server::telemetry::clock::UptimeClock;
@@ -50,7 +50,7 @@ pub(in crate::server::frontend) fn context(
         outstanding: Arc::default(),
         write_throttle: WriteThrottle::new(throttle),
         large_requests: Arc::new(LargeRequestLimiter::new(throttle)),
-        new_sessions: NewSessionThrottle::new(throttle.new_sessions.clone()),
+        connect_requests: ConnectRequestThrottle::new(throttle.connect_requests.clone()),
         read_only: Arc::default(),
         roles: tokio::sync::watch::channel(crate::zab::ZabRole::Leading { epoch: 0 }).1,
         actions: crate::server::context::actions::OperatorActionState::default(),

@@ -3,7 +3,7 @@
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use super::NewSessionThrottleConfig;
+use super::ConnectRequestThrottleConfig;
 
 /// The kind of connect request, which determines its token cost.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -18,8 +18,8 @@ pub(crate) enum ConnectRequestKind {
 
 /// A token bucket that rate limits connect requests.
 #[derive(Debug)]
-pub(crate) struct NewSessionThrottle {
-    config: NewSessionThrottleConfig,
+pub(crate) struct ConnectRequestThrottle {
+    config: ConnectRequestThrottleConfig,
     state: Mutex<NewSessionTokenBucket>,
 }
 
@@ -31,9 +31,9 @@ struct NewSessionTokenBucket {
     last_adjusted_ms: u64,
 }
 
-impl NewSessionThrottle {
+impl ConnectRequestThrottle {
     /// Creates a throttle with a full bucket.
-    pub(crate) fn new(mut config: NewSessionThrottleConfig) -> Self {
+    pub(crate) fn new(mut config: ConnectRequestThrottleConfig) -> Self {
         if config.weight_enabled {
             // As in ZooKeeper, no session costs less than a local one, and the configured size and refill count global
             // sessions.
@@ -44,7 +44,7 @@ impl NewSessionThrottle {
         }
         let tokens = config.tokens.map_or(0, u64::from);
         let state = NewSessionTokenBucket { tokens, last_refill_ms: 0, drop_probability: 0.0, last_adjusted_ms: 0 };
-        NewSessionThrottle { config, state: Mutex::new(state) }
+        ConnectRequestThrottle { config, state: Mutex::new(state) }
     }
 
     /// Returns whether a connect request is admitted at `now_ms`, and if so deducts its tokens. `random` is a random
@@ -118,13 +118,13 @@ mod tests {
     use super::*;
 
     /// Returns how many of `tries` new sessions are admitted at `now_ms`.
-    fn admitted(bucket: &NewSessionThrottle, tries: usize, now_ms: u64) -> usize {
+    fn admitted(bucket: &ConnectRequestThrottle, tries: usize, now_ms: u64) -> usize {
         (0..tries).filter(|_| bucket.admit(ConnectRequestKind::Open, now_ms, 0.5)).count()
     }
 
     #[test]
     fn unconfigured_throttle_admits_all_sessions() {
-        let bucket = NewSessionThrottle::new(NewSessionThrottleConfig::default());
+        let bucket = ConnectRequestThrottle::new(ConnectRequestThrottleConfig::default());
         assert_eq!(admitted(&bucket, 10_000, 0), 10_000);
         assert_eq!((bucket.deficit(), bucket.drop_probability()), (0, 0.0));
     }
@@ -132,8 +132,8 @@ mod tests {
     #[test]
     fn the_bucket_empties_and_fills() {
         let config =
-            NewSessionThrottleConfig { tokens: Some(5), fill_time_ms: 10, fill_count: 2, ..Default::default() };
-        let bucket = NewSessionThrottle::new(config);
+            ConnectRequestThrottleConfig { tokens: Some(5), fill_time_ms: 10, fill_count: 2, ..Default::default() };
+        let bucket = ConnectRequestThrottle::new(config);
         assert_eq!((admitted(&bucket, 9, 0), bucket.deficit()), (5, 5));
         assert_eq!(admitted(&bucket, 9, 9), 0);
         assert_eq!(admitted(&bucket, 9, 25), 4);
@@ -143,8 +143,8 @@ mod tests {
 
     #[test]
     fn sessions_cost_their_configured_weight() {
-        let config = NewSessionThrottleConfig { tokens: Some(2), weight_enabled: true, ..Default::default() };
-        let bucket = NewSessionThrottle::new(config);
+        let config = ConnectRequestThrottleConfig { tokens: Some(2), weight_enabled: true, ..Default::default() };
+        let bucket = ConnectRequestThrottle::new(config);
         assert!(bucket.admit(ConnectRequestKind::Open, 0, 0.5) && bucket.admit(ConnectRequestKind::Renew, 0, 0.5));
         assert!(!bucket.admit(ConnectRequestKind::Renew, 0, 0.5), "one token is left");
         assert!(bucket.admit(ConnectRequestKind::OpenLocal, 0, 0.5));
@@ -154,8 +154,8 @@ mod tests {
     /// global sessions. The server admitted a third of the configured rate, and no session with fewer than 3 tokens.
     #[test]
     fn weighted_bucket_is_sized_in_global_sessions() {
-        let config = NewSessionThrottleConfig { tokens: Some(2), weight_enabled: true, ..Default::default() };
-        let bucket = NewSessionThrottle::new(config);
+        let config = ConnectRequestThrottleConfig { tokens: Some(2), weight_enabled: true, ..Default::default() };
+        let bucket = ConnectRequestThrottle::new(config);
         assert_eq!((admitted(&bucket, 9, 0), bucket.deficit()), (2, 6));
         assert_eq!(admitted(&bucket, 9, 1), 1);
     }
@@ -164,14 +164,14 @@ mod tests {
     /// it. The bucket could then be too small for even one local session.
     #[test]
     fn no_session_weighs_less_than_a_local_session() {
-        let config = NewSessionThrottleConfig {
+        let config = ConnectRequestThrottleConfig {
             tokens: Some(1),
             weight_enabled: true,
             local_session_weight: 4,
             ..Default::default()
         };
         for kind in [ConnectRequestKind::OpenLocal, ConnectRequestKind::Open, ConnectRequestKind::Renew] {
-            let bucket = NewSessionThrottle::new(config.clone());
+            let bucket = ConnectRequestThrottle::new(config.clone());
             assert!(bucket.admit(kind, 0, 0.5), "{kind:?}");
             assert_eq!(bucket.deficit(), 4, "{kind:?}");
         }
@@ -179,7 +179,7 @@ mod tests {
 
     #[test]
     fn drop_probability_rises_while_the_bucket_is_empty() {
-        let config = NewSessionThrottleConfig {
+        let config = ConnectRequestThrottleConfig {
             tokens: Some(1),
             fill_time_ms: 1000,
             freeze_time_ms: Some(5),
@@ -187,7 +187,7 @@ mod tests {
             drop_decrease: 0.25,
             ..Default::default()
         };
-        let bucket = NewSessionThrottle::new(config);
+        let bucket = ConnectRequestThrottle::new(config);
         assert!(bucket.admit(ConnectRequestKind::Open, 0, 0.0));
         for (now_ms, probability) in [(6, 0.25), (7, 0.25), (12, 0.5), (18, 0.75), (24, 1.0), (30, 1.0)] {
             assert!(!bucket.admit(ConnectRequestKind::Open, now_ms, 0.9));
