@@ -102,14 +102,18 @@ fn check_bounded_staleness(builder: ProcessEnsembleBuilder, learner: i64, stoppe
     let mut ensemble = builder.set("syncLimit", SYNC_LIMIT.0).prepare()?;
     let proxy = QuorumPortProxy::insert(&ensemble, learner, 3)?;
     start_with_leader_3(&mut ensemble)?;
-    let writes = outrun(&ensemble, learner, &proxy)?;
+    let writes = outrun(&ensemble, learner, &proxy).map_err(|error| format!("{error}\n{}", ensemble.log_tails()))?;
     assert!(ensemble.member(learner).health().is_none() && session(&ensemble, learner).is_err());
     stopped();
     proxy.set_slow(false);
+    // The leader may have closed the link by now. The learner sees that only after the backlog, so it can serve for a
+    // moment, and then close its client connections again.
+    let read = |ensemble: &ProcessEnsemble| {
+        let mut reader = session(ensemble, learner).ok()?;
+        sync(&mut reader).and_then(|()| read_version(&mut reader)).ok()
+    };
+    assert_eq!(ensemble.wait("the learner does not serve again", read)?, writes);
     ensemble.wait_until_all_serve()?;
-    let mut reader = session(&ensemble, learner)?;
-    sync(&mut reader)?;
-    assert_eq!(read_version(&mut reader)?, writes);
     Ok(())
 }
 
