@@ -338,8 +338,8 @@ mod tests {
         }
     }
 
-    /// Regression test: if IPv6 packets were dropped, every reconnect first spent 250 ms on each IPv6 address. The
-    /// previous server then lost its penalty, and won against slower ones although it had no quorum.
+    /// Regression test: if IPv6 packets were dropped, every reconnect first spent 250 ms on each IPv6 address. That
+    /// used up `PREVIOUS_ADDRESS_DELAY`, so the previous server won against slower ones although it had no quorum.
     #[tokio::test(start_paused = true)]
     async fn reconnect_starts_with_the_address_family_that_worked() {
         let (near, distant) = (SocketAddr::from(([10, 0, 0, 1], 1)), SocketAddr::from(([10, 0, 0, 2], 600)));

@@ -61,7 +61,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             search.probed = 0;
             search.delay = (search.delay * 2).min(MAX_PROBE_DELAY);
         }
-        // A probe also resolves the name and connects, so it may continue during the delay, which grows.
+        // A probe includes a DNS lookup and a TCP connect, so it can take longer than a handshake. Its result counts
+        // until the next probe starts.
         search.next_probe_at = now + handshake_timeout + search.delay;
         let host = self.hosts.advance();
         search.probing = Some((host.clone(), now));

@@ -57,6 +57,11 @@ impl FourLetterClient {
     }
 
     /// Opens a TCP connection to `address`. Tries IPv4 first, as members do, because IPv6 packets may be dropped.
+    ///
+    /// There is no timeout other than the operating system's.
+    ///
+    /// # Errors
+    /// The lookup fails, or no address accepts the connection.
     pub async fn connect_tcp(address: &HostPort) -> io::Result<TcpStream> {
         let addresses = bind::ipv4_first(lookup_host((address.host.as_str(), address.port)).await?);
         TcpStream::connect(addresses.as_slice()).await

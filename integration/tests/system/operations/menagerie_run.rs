@@ -185,7 +185,7 @@ fn cron_timeout_does_not_fail_a_command_that_has_exited() -> TestResult {
 fn check_after_pause(start: &str, verdict: &str) -> TestResult {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &[("maxSessionTimeout", "32000")])?;
     let pid = server.pid().ok_or("the server is not running")?;
-    // The server is paused until the runner has reaped the command, or a new `sync` could confirm the session first.
+    // Pause the server until the runner has reaped the command. Otherwise a new `sync` could confirm the session first.
     let script = format!(
         r"{HELPERS}
         echo 'echo $MENAGERIE_TICK $MENAGERIE_TASK >>runs; [ -e pid ] && exit 8' >job

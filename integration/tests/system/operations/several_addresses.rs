@@ -124,7 +124,7 @@ async fn leader_is_elected_while_host_names_do_not_resolve() -> TestResult {
     let names = tempfile::NamedTempFile::new()?;
     fs::write(&names, "127.0.0.1 member-1 member-2 member-3\n")?;
     let mut ensemble = with_host_names(names.path())?;
-    // With only two members, a leader proves that all election connections are open.
+    // Start only two members. Once they have a leader, the election connection between them must be open.
     ensemble.start_members(&[1, 2])?;
     let leader = block_in_place(|| ensemble.wait_until_all_serve())?;
     fs::write(&names, "")?;
