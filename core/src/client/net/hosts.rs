@@ -89,6 +89,12 @@ impl HostList {
         self.all.len()
     }
 
+    /// Returns whether `hosts` is this list, in any order. A host may be listed twice.
+    pub(crate) fn is_same_as(&self, hosts: &[HostPort]) -> bool {
+        let count = |list: &[HostPort], host: &HostPort| list.iter().filter(|listed| *listed == host).count();
+        hosts.len() == self.all.len() && hosts.iter().all(|host| count(hosts, host) == count(&self.all, host))
+    }
+
     /// Returns the next host to try.
     pub(crate) fn advance(&mut self) -> HostPort {
         let host = self.all[self.next].clone();

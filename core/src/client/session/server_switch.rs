@@ -71,7 +71,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
 
     /// Replaces the host list, and switches servers if rebalancing requires it.
     pub(super) fn set_hosts(&mut self, now: ClientSessionElapsedTime, hosts: Vec<HostPort>) {
-        if self.is_ended() || self.closing.is_some() {
+        if self.is_ended() || self.closing.is_some() || self.hosts.is_same_as(&hosts) {
             return;
         }
         // Neither a pending switch nor the probe in progress may lead to a host that has been removed.

@@ -198,6 +198,18 @@ fn attempt_to_a_removed_host_is_cancelled() {
     assert_eq!(harness.log()[..2], ["disconnect", "connect 4"], "connects after the pending backoff");
 }
 
+/// Regression test: `set_hosts` cancelled the connection attempts even if the list was unchanged, so a client whose
+/// list was refreshed often could not connect to distant servers.
+#[test]
+fn unchanged_host_list_cancels_no_attempt() {
+    let mut harness = SessionHarness::new(2);
+    harness.log();
+    for ports in [[1, 2], [2, 1]] {
+        harness.command(SessionCommand::SetHosts(hosts(&ports)));
+        assert_eq!(harness.log(), Vec::<String>::new());
+    }
+}
+
 /// Regression test: after `set_hosts`, the unavailable reason kept listing the failures of the old hosts.
 #[test]
 fn new_host_list_clears_the_published_failures() {
