@@ -9,10 +9,11 @@ use std::task::{Context, Poll, Waker};
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout};
 
 use super::login::{SaslExchange, SaslMechanism};
+use super::resolver::HostResolver;
 use crate::wire::HostPort;
 
 #[cfg(feature = "tls")]
@@ -59,6 +60,7 @@ pub(crate) struct ServerConnector {
     /// Address of the session's latest connection. It is tried last, because a new connection normally means that this
     /// server has failed.
     pub(crate) previous: Option<SocketAddr>,
+    pub(crate) resolver: Arc<HostResolver>,
 }
 
 /// A newly opened stream and the SASL exchange to run on it, if any.
@@ -119,10 +121,10 @@ impl ServerConnector {
     async fn open_transport(&self, host: HostPort) -> io::Result<ClientStream> {
         match &self.transport {
             None => {
-                let found = lookup_host((host.host.as_str(), host.port)).await;
-                // Resolver errors have no distinct `ErrorKind`, so mark them as `NotFound`.
-                let addresses: Vec<_> =
-                    found.map_err(|error| io::Error::new(io::ErrorKind::NotFound, error))?.collect();
+                let mut addresses = self.resolver.resolve(&host.host).await?;
+                for address in &mut addresses {
+                    address.set_port(host.port);
+                }
                 let stream = connect_to_any(addresses, self.previous, TcpStream::connect).await?;
                 // The client batches requests itself, so Nagle's algorithm would only add latency.
                 stream.set_nodelay(true)?;
@@ -279,6 +281,21 @@ impl AsyncWrite for ClientStream {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+
+    /// Regression test: every attempt queued another lookup in tokio's blocking pool. While DNS hung, they filled the
+    /// pool, and delayed all other lookups and the shutdown of the runtime.
+    #[test]
+    fn lookups_do_not_use_the_blocking_pool() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build();
+        runtime.unwrap().block_on(async {
+            let (_release, blocked) = std::sync::mpsc::channel::<()>();
+            let _busy = tokio::task::spawn_blocking(move || blocked.recv());
+            let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+            let host = HostPort { host: "localhost".to_owned(), port: listener.local_addr().unwrap().port() };
+            let connector = ServerConnector::default();
+            timeout(Duration::from_secs(30), connector.open_transport(host)).await.unwrap().unwrap();
+        });
+    }
 
     /// Regression test: if the first address of a host name never responded, the other addresses were never tried.
     #[tokio::test(start_paused = true)]

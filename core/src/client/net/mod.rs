@@ -7,5 +7,6 @@ pub(crate) mod hosts;
 #[cfg(feature = "kerberos")]
 pub(crate) mod kerberos;
 pub(crate) mod login;
+pub(crate) mod resolver;
 #[cfg(feature = "sasl")]
 pub(crate) mod sasl;

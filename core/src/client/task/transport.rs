@@ -158,7 +158,8 @@ impl SessionDriver {
         let UnstartedSession { config, shared, commands } = session;
         SessionDriver {
             slept: Duration::ZERO,
-            connector,
+            // Clones of a builder share a resolver, but may have different hosts.
+            connector: ServerConnector { resolver: Arc::default(), ..connector },
             delay: config.delay,
             session: ClientSession::new(config, ClientSessionElapsedTime::ZERO),
             shared,
