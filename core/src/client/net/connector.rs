@@ -61,6 +61,9 @@ pub(crate) struct ServerConnector {
     /// server has failed.
     pub(crate) previous: Option<SocketAddr>,
     pub(crate) resolver: Arc<HostResolver>,
+    /// Whether to use a host's last known addresses while DNS is down. Must be false for a new session,
+    /// because another ensemble may have these addresses by now.
+    pub(crate) uses_last_known: bool,
 }
 
 /// A newly opened stream and the SASL exchange to run on it, if any.
@@ -121,7 +124,11 @@ impl ServerConnector {
     async fn open_transport(&self, host: HostPort) -> io::Result<ClientStream> {
         match &self.transport {
             None => {
-                let mut addresses = self.resolver.resolve(&host.host).await?;
+                let mut addresses = if self.uses_last_known {
+                    self.resolver.resolve_or_last_known(&host.host).await?
+                } else {
+                    self.resolver.resolve(&host.host).await?
+                };
                 for address in &mut addresses {
                     address.set_port(host.port);
                 }

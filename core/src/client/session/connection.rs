@@ -172,10 +172,15 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         self.outputs.push_back(SessionOutput::Connect(host));
     }
 
+    /// Returns whether the next handshake resumes an existing session instead of creating one.
+    pub(in crate::client) fn is_resumable(&self) -> bool {
+        self.id != 0 && self.is_global
+    }
+
     /// Returns how long a host may take to respond once the connection is open.
     pub(super) fn handshake_timeout(&self) -> Duration {
         let hosts = self.hosts.count();
-        let is_known = self.id != 0 && self.is_global;
+        let is_known = self.is_resumable();
         let growth = 2_u32.pow((self.handshake_timeouts / hosts).min(6));
         if hosts == 1 {
             // One host may stand for several servers, through DNS or a load balancer. Starting at a quarter of the

@@ -270,6 +270,10 @@ impl SessionDriver {
                     tracing::warn!(session, waited_s = waited.as_secs(), "reconnected to a server after an outage");
                 }
                 SessionOutput::State(state) => {
+                    if state.is_connected() && self.connector.transport.is_none() {
+                        // DNS may be down by the time the session needs another server.
+                        self.connector.resolver.prefetch(&self.chain.hosts());
+                    }
                     self.shared.state.set(state);
                     match self.successor {
                         Some(_) => self.chain.state.report_renewal(),
@@ -284,7 +288,8 @@ impl SessionDriver {
 
     /// Starts a connection attempt in parallel with any others.
     fn open(&mut self, host: HostPort) {
-        let (connector, target) = (self.connector.clone(), host.clone());
+        let uses_last_known = self.session.is_resumable();
+        let (connector, target) = (ServerConnector { uses_last_known, ..self.connector.clone() }, host.clone());
         let opening = async move {
             let opened = tokio::time::timeout(ATTEMPT_TIMEOUT, connector.open_for_session(&target)).await;
             opened.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed)))

@@ -4,18 +4,22 @@
 use std::net::{Ipv6Addr, TcpListener};
 use std::path::Path;
 use std::process::Command;
+use std::time::Duration;
 use std::{env, fs};
 
+use menagerie_core::client::Client;
 use menagerie_core::server::FourLetterClient;
 use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::network::{ip, permitted};
 use menagerie_integration::harness::ensemble::{MemberProcess, MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
+use menagerie_integration::harness::wait;
 use tokio::task::block_in_place;
 
 /// Environment variable that marks the child process that runs the test inside the namespace.
 const IN_NAMESPACE_VAR: &str = "MENAGERIE_TEST_IN_NAMESPACE";
+const MINUTE: Duration = Duration::from_mins(1);
 
 #[tokio::test(flavor = "multi_thread")]
 async fn members_connect_when_one_of_two_addresses_is_unreachable() -> TestResult {
@@ -136,6 +140,25 @@ async fn leader_is_elected_while_host_names_do_not_resolve() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a client needed a DNS lookup to reconnect, so a restart of its server during a DNS outage expired
+/// its session.
+#[tokio::test(flavor = "multi_thread")]
+async fn client_reconnects_while_host_names_do_not_resolve() -> TestResult {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
+        return rerun_in_namespace("client_reconnects_while_host_names_do_not_resolve");
+    }
+    let names = tempfile::NamedTempFile::new()?;
+    let mut ensemble = start_with_client_names(names.path(), "127.0.0.1 zk\n")?;
+    let hosts = format!("zk:{}", ensemble.member(1).spec().client);
+    let client = Client::builder().hosts(hosts).session_timeout(MINUTE).wait_for_servers().connect().await?;
+    fs::write(&names, "")?;
+    let connections = client.status().connections;
+    ensemble.member_mut(1).kill9()?;
+    ensemble.member_mut(1).start()?;
+    assert!(block_in_place(|| wait::until(MINUTE, || client.status().connections > connections)));
+    Ok(())
+}
+
 /// Brings up the loopback interface, and lets members bind IP addresses that no interface has. Such addresses are
 /// unreachable.
 fn set_up_loopback() -> TestResult {
@@ -163,12 +186,28 @@ fn on_two_networks() -> TestResult<ProcessEnsemble> {
 
 /// Prepares three members with the hosts `member-N`, and mounts the file `names` over `/etc/hosts`.
 fn with_host_names(names: &Path) -> TestResult<ProcessEnsemble> {
-    // `ip netns exec` also creates a mount namespace, so only this test sees the bind mount.
-    let mounted = Command::new("mount").arg("--bind").arg(names).arg("/etc/hosts").status()?;
-    assert!(mounted.success());
+    mount_hosts_file(names)?;
     prepare_with_addresses(ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?, |spec, own| {
         own.replace("127.0.0.1", &format!("member-{}", spec.id))
     })
+}
+
+/// Starts three members that use IP addresses. Writes `entries` to the file `names`, and mounts it over `/etc/hosts`.
+fn start_with_client_names(names: &Path, entries: &str) -> TestResult<ProcessEnsemble> {
+    set_up_loopback()?;
+    fs::write(names, entries)?;
+    mount_hosts_file(names)?;
+    let mut ensemble = ProcessEnsembleBuilder::three(&ServerSoftware::menagerie()?)?.prepare()?;
+    ensemble.start_all()?;
+    block_in_place(|| ensemble.wait_until_all_serve())?;
+    Ok(ensemble)
+}
+
+fn mount_hosts_file(names: &Path) -> TestResult {
+    // `ip netns exec` also creates a mount namespace, so only this test sees the bind mount.
+    let mounted = Command::new("mount").arg("--bind").arg(names).arg("/etc/hosts").status()?;
+    assert!(mounted.success());
+    Ok(())
 }
 
 /// Prepares an ensemble and replaces the loopback addresses in each `server.N` line with the result of `rewrite`.
