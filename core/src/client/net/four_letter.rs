@@ -29,6 +29,8 @@ pub(crate) async fn probe_writable(connector: ServerConnector, host: HostPort) -
 
 /// Returns the server's state from `srvr`, or `None` if the probe fails or the command is disabled.
 pub(crate) async fn probe_state(connector: ServerConnector, host: HostPort) -> Option<ServingState> {
+    // The host has just accepted a connection, so its address is known. A slow lookup must not use up the timeout.
+    let connector = ServerConnector { uses_last_known: true, ..connector };
     let response = tokio::time::timeout(PROBE_TIMEOUT, send_command(connector, host, b"srvr")).await.ok()?.ok()?;
     parse_state(&String::from_utf8_lossy(&response))
 }

@@ -7,7 +7,7 @@ use std::process::Command;
 use std::time::Duration;
 use std::{env, fs};
 
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, ConnectFailure};
 use menagerie_core::server::FourLetterClient;
 use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::TestResult;
@@ -156,6 +156,10 @@ async fn client_reconnects_while_host_names_do_not_resolve() -> TestResult {
     ensemble.member_mut(1).kill9()?;
     ensemble.member_mut(1).start()?;
     assert!(block_in_place(|| wait::until(MINUTE, || client.status().connections > connections)));
+    // The `srvr` probe also needed a lookup, so the client did not report the missing quorum.
+    ensemble.kill_members(&[2, 3])?;
+    let has_reason = || client.status().connect_failure == Some(ConnectFailure::NoQuorum);
+    assert!(block_in_place(|| wait::until(MINUTE * 3, has_reason)));
     Ok(())
 }
 
