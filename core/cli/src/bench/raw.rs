@@ -8,11 +8,12 @@ use std::io;
 use std::time::{Duration, Instant};
 
 use bytes::{Bytes, BytesMut};
+use futures_util::future::select_ok;
 use menagerie_core::wire::jute::{Decode, Encode, JuteWrite};
 use menagerie_core::wire::proto::{ConnectRequest, ReplyHeader, RequestHeader};
 use menagerie_core::wire::{Acl, ErrorCode, OpCode, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 
 use super::BenchError;
 use super::options::SESSION_TIMEOUT;
@@ -112,7 +113,12 @@ impl RawBenchSession {
 
 /// Connects to `host` and establishes a new session.
 async fn handshake(host: &str) -> io::Result<TcpStream> {
-    let mut stream = TcpStream::connect(host).await?;
+    // Try all addresses in parallel, because some may drop packets.
+    let attempts: Vec<_> = lookup_host(host).await?.map(|address| Box::pin(TcpStream::connect(address))).collect();
+    if attempts.is_empty() {
+        return Err(io::Error::new(io::ErrorKind::NotFound, "the name has no address"));
+    }
+    let (mut stream, _) = select_ok(attempts).await?;
     stream.set_nodelay(true)?;
     let request = ConnectRequest { timeout_ms: SESSION_TIMEOUT.as_millis() as i32, ..ConnectRequest::default() };
     stream.write_all(&frame::encode(&request)).await?;

@@ -1,7 +1,7 @@
 //! Tests Menagerie members that have two addresses, one of which is or becomes unreachable, and members whose host name
 //! moves to a new address. The tests need a network namespace, and are skipped without permission to create one.
 
-use std::net::{Ipv6Addr, TcpListener};
+use std::net::{Ipv6Addr, SocketAddr, TcpListener, TcpStream};
 use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use menagerie_core::client::{Client, ConnectFailure};
 use menagerie_core::server::FourLetterClient;
 use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::TestResult;
+use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::ensemble::network::{ip, permitted};
 use menagerie_integration::harness::ensemble::{MemberProcess, MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
@@ -161,6 +162,33 @@ async fn client_reconnects_while_host_names_do_not_resolve() -> TestResult {
     let has_reason = || client.status().connect_failure == Some(ConnectFailure::NoQuorum);
     assert!(block_in_place(|| wait::until(MINUTE * 3, has_reason)));
     Ok(())
+}
+
+/// Regression test: `menagerie bench --raw` waited for the IPv6 address of a name until it timed out.
+#[tokio::test(flavor = "multi_thread")]
+async fn raw_bench_skips_a_silent_ipv6_address() -> TestResult {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
+        return rerun_in_namespace("raw_bench_skips_a_silent_ipv6_address");
+    }
+    let names = tempfile::NamedTempFile::new()?;
+    let ensemble = start_with_client_names(names.path(), "::1 zk\n127.0.0.1 zk\n")?;
+    let port = ensemble.member(1).spec().client;
+    let _silent = silence_ipv6_port(port);
+    let mut bench = binary(CargoProfile::Dev)?.command();
+    bench.args("bench create --raw --connections 1 --depth 1 --warmup 0 --seconds 1".split(' '));
+    let output = bench.env("MENAGERIE_CONNECT", format!("zk:{port}")).output()?;
+    assert!(output.status.success(), "{output:?}");
+    Ok(())
+}
+
+/// Makes `[::1]:port` drop connection attempts, by filling a listener's backlog. Returns `None` without IPv6.
+fn silence_ipv6_port(port: u16) -> Option<(tokio::net::TcpListener, Vec<TcpStream>)> {
+    let address = SocketAddr::from((Ipv6Addr::LOCALHOST, port));
+    let socket = tokio::net::TcpSocket::new_v6().ok()?;
+    socket.bind(address).ok()?;
+    let listener = socket.listen(1).ok()?;
+    let queued = (0..8).map_while(|_| TcpStream::connect_timeout(&address, Duration::from_secs(1)).ok()).collect();
+    Some((listener, queued))
 }
 
 /// Brings up the loopback interface, and lets members bind IP addresses that no interface has. Such addresses are
