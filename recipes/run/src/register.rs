@@ -1,11 +1,13 @@
 //! The subcommand `register`, which lists a command in service discovery while it runs.
 
+use std::future::ready;
 use std::time::Duration;
 
+use futures_util::stream::{FuturesUnordered, StreamExt};
 use menagerie_core::wire::path;
 use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry};
 use menagerie_recipes::{Error, NodeConflictPolicy};
-use tokio::net::TcpStream;
+use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::error::{SubcommandResult, exit_code};
@@ -15,6 +17,8 @@ use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
 const PROBE_INTERVAL: Duration = Duration::from_millis(100);
+/// How long a probe waits for an address that neither accepts nor refuses the connection.
+const PROBE_TIMEOUT: Duration = Duration::from_secs(2);
 /// How long the port may stay closed before a message says that the service is not registered.
 const PROBE_NOTICE_DELAY: Duration = Duration::from_secs(10);
 /// How long an unreachable server may delay the shutdown of the command.
@@ -78,9 +82,16 @@ impl RegisterServiceOptions {
 }
 
 async fn wait_for_port(address: &str, port: u16) {
-    while TcpStream::connect((address, port)).await.is_err() {
+    while !is_port_open(address, port).await {
         sleep(PROBE_INTERVAL).await;
     }
+}
+
+/// Probes all addresses of `host` in parallel, because some may drop packets.
+async fn is_port_open(host: &str, port: u16) -> bool {
+    let Ok(addresses) = lookup_host((host, port)).await else { return false };
+    let probes: FuturesUnordered<_> = addresses.map(TcpStream::connect).collect();
+    timeout(PROBE_TIMEOUT, probes.any(|probe| ready(probe.is_ok()))).await.unwrap_or(false)
 }
 
 pub(crate) async fn register(

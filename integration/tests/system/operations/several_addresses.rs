@@ -11,7 +11,7 @@ use menagerie_core::client::{Client, ConnectFailure};
 use menagerie_core::server::FourLetterClient;
 use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::binary::{CargoProfile, binary};
+use menagerie_integration::harness::binary::{CargoProfile, binary, menagerie_run};
 use menagerie_integration::harness::ensemble::network::{ip, permitted};
 use menagerie_integration::harness::ensemble::{MemberProcess, MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
@@ -179,6 +179,33 @@ async fn raw_bench_skips_a_silent_ipv6_address() -> TestResult {
     let output = bench.env("MENAGERIE_CONNECT", format!("zk:{port}")).output()?;
     assert!(output.status.success(), "{output:?}");
     Ok(())
+}
+
+/// Regression test: `menagerie-run register` waited for the IPv6 address of a name until the kernel's timeout, so a
+/// service was listed two minutes late.
+#[tokio::test(flavor = "multi_thread")]
+async fn register_skips_a_silent_ipv6_address() -> TestResult {
+    if env::var_os(IN_NAMESPACE_VAR).is_none() {
+        return rerun_in_namespace("register_skips_a_silent_ipv6_address");
+    }
+    let names = tempfile::NamedTempFile::new()?;
+    let ensemble = start_with_client_names(names.path(), "::1 web\n127.0.0.1 web\n")?;
+    // A member's client port stands in for the port of the service.
+    let port = ensemble.member(1).spec().client;
+    let _silent = silence_ipv6_port(port);
+    let client = ensemble.connect().await?;
+    let mut register = Command::new(menagerie_run()?);
+    register.args(format!("register web --address web --port {port} -- sleep 90").split(' '));
+    let mut runner = register.env("MENAGERIE_CONNECT", ensemble.connect_string()).spawn()?;
+    let registered = tokio::time::timeout(MINUTE, async {
+        while !matches!(client.exists("/services/web").await, Ok(Some(_))) {
+            tokio::time::sleep(Duration::from_millis(50)).await;
+        }
+    });
+    let registered = registered.await;
+    Command::new("sh").args(["-c", &format!("kill {}", runner.id())]).status()?;
+    runner.wait()?;
+    Ok(registered?)
 }
 
 /// Makes `[::1]:port` drop connection attempts, by filling a listener's backlog. Returns `None` without IPv6.
