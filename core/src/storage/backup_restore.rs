@@ -3,6 +3,7 @@
 //! ```text
 //!  restore-staged/snapshot.<zxid>   received from `menagerie restore --server`; has no effect until it is committed
 //!  restore/snapshot.<zxid>          committed; the next start completes the restore
+//!  restore/before-restore.<zxid>    an empty file; names the directory that the pending restore moves files to
 //!  before-restore.<zxid>/           the old snapshots and logs; never deleted automatically
 //!  snapshot.<zxid>                  the restored state
 //! ```
@@ -12,7 +13,7 @@ use std::path::{Path, PathBuf};
 use super::aside::move_aside;
 use super::backup::Backup;
 use super::damage::forget_history;
-use super::disk::{Disk, sync_dir};
+use super::disk::{Disk, remove_durably, sync_dir};
 use super::epoch_files::EpochFile;
 use super::error::Error;
 use super::file_names::{list_file_names, log_files, snapshot_files, snapshot_name};
@@ -21,6 +22,7 @@ use crate::wire::Zxid;
 
 const RESTORE_DIR: &str = "restore";
 const STAGING_DIR: &str = "restore-staged";
+const ASIDE_PREFIX: &str = "before-restore.";
 
 /// Durably writes `backup` to a subdirectory of `snap_dir`, replacing any backup staged earlier. The server's state is
 /// not affected until [`commit_staged_restore`].
@@ -89,8 +91,9 @@ pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
     install::finish(disk, snap_dir, log_dir)?;
     let snapshots: Vec<PathBuf> = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.path).collect();
     let logs: Vec<PathBuf> = log_files(disk, log_dir)?.into_iter().map(|(_, path)| path).collect();
+    let aside_name = reserve_aside_name(disk, snap_dir, log_dir, pending.zxid)?;
     for (parent, files) in [(snap_dir, snapshots), (log_dir, logs)] {
-        if let Some(aside) = move_aside(disk, parent, &format!("before-restore.{:x}", pending.zxid.0), &files)? {
+        if let Some(aside) = move_aside(disk, parent, &aside_name, &files)? {
             let (zxid, directory) = (pending.zxid, aside.display());
             tracing::warn!(%zxid, %directory, "restoring a backup; the old files stay until you delete them");
         } else {
@@ -98,6 +101,7 @@ pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
             sync_dir(disk, parent)?;
         }
     }
+    remove_durably(disk, &dir, &aside_name)?;
     forget_history(disk, snap_dir)?;
     let (epoch, accepted) = (pending.zxid.epoch(), EpochFile::accepted(snap_dir));
     // `acceptedEpoch` must never decrease.
@@ -110,4 +114,23 @@ pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
     sync_dir(disk, snap_dir)?;
     sync_dir(disk, &dir)?;
     Ok(())
+}
+
+/// Returns a directory name that no earlier restore has used in `snap_dir` or `log_dir`, so that two histories are
+/// never mixed. Records the name durably, so that an interrupted restore continues with the same directories.
+fn reserve_aside_name(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, zxid: Zxid) -> Result<String, Error> {
+    let dir = snap_dir.join(RESTORE_DIR);
+    if let Some(name) = list_file_names(disk, &dir)?.into_iter().find(|name| name.starts_with(ASIDE_PREFIX)) {
+        return Ok(name);
+    }
+    let has_files = |path: &Path| list_file_names(disk, path).map(|names| !names.is_empty());
+    let (mut name, mut attempt) = (format!("{ASIDE_PREFIX}{:x}", zxid.0), 1);
+    while has_files(&snap_dir.join(&name))? || has_files(&log_dir.join(&name))? {
+        attempt += 1;
+        name = format!("{ASIDE_PREFIX}{:x}.{attempt}", zxid.0);
+    }
+    let marker = dir.join(&name);
+    disk.create(&marker).map_err(Error::io("create", &marker))?;
+    sync_dir(disk, &dir)?;
+    Ok(name)
 }

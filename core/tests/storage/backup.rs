@@ -110,6 +110,29 @@ fn repeated_restore_keeps_the_files_that_were_moved_aside() {
     assert_eq!(disk.contents(&logs.join("before-restore.3.2/log.4")).unwrap(), b"two");
 }
 
+/// Regression test: a second restore of one backup added its old files to the directory of the first restore, unless a
+/// name was taken. Recovery from that directory then saw only one of the two histories.
+#[test]
+fn each_restore_has_one_directory_of_its_own_even_after_a_crash() {
+    for failing in 0..30 {
+        let ((disk, [snapshots, logs]), new) = (disk(), backup(3));
+        disk.insert_file(&logs.join("log.1"), b"one");
+        storage::commit_restore(&disk, snapshots, &new).unwrap();
+        storage::finish_restore(&disk, snapshots, logs).unwrap();
+        disk.insert_file(&logs.join("log.4"), b"two");
+        disk.insert_file(&logs.join("log.5"), b"two");
+        storage::commit_restore(&disk, snapshots, &new).unwrap();
+        disk.fail_after(failing, ErrorKind::Other);
+        let _ = storage::finish_restore(&disk, snapshots, logs);
+        disk.clear_fault();
+        disk.crash(|all| all / 2);
+        storage::finish_restore(&disk, snapshots, logs).unwrap();
+        assert_eq!(disk.list(&logs.join("before-restore.3")).unwrap(), ["log.1"], "at {failing}");
+        assert_eq!(disk.list(&logs.join("before-restore.3.2")).unwrap(), ["log.4", "log.5"], "at {failing}");
+        assert_eq!(disk.list(&snapshots.join("before-restore.3.2")).unwrap(), ["snapshot.3"], "at {failing}");
+    }
+}
+
 fn disk() -> (MemDisk, [&'static Path; 2]) {
     let (disk, dirs) = (MemDisk::new(), ["/data", "/logs"].map(Path::new));
     for dir in dirs {
