@@ -20,6 +20,8 @@ const ALERT_FREE_PERCENT: u64 = 20;
 /// How long a free-space measurement stays valid. Other programs may write to the same disk.
 pub(super) const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
 
+type StatsFn = fn(&Path) -> Option<[u64; 3]>;
+
 /// The disk thread's cached view of the free disk space.
 pub(crate) struct DiskSpaceMonitor {
     pub(super) gauge: FreeDiskSpaceProbe,
@@ -38,6 +40,8 @@ pub(super) struct FreeDiskSpaceProbe {
     reserve: Option<u64>,
     /// The directories whose reported number of free inodes is ignored.
     without_inode_count: Vec<PathBuf>,
+    /// Always `file_system_stats`, except in tests.
+    stats: StatsFn,
     /// The expected size in bytes of a snapshot that is being written to free space, or 0. Logs must leave room for it.
     pub(super) urgent_snapshot_bytes: Arc<AtomicU64>,
     /// The size in bytes of the log entries that are waiting for space, or 0.
@@ -157,13 +161,18 @@ impl DiskSpaceMonitor {
 
 impl FreeDiskSpaceProbe {
     pub(super) fn new(config: &ServerConfig) -> Self {
+        Self::with_stats(config, file_system_stats)
+    }
+
+    fn with_stats(config: &ServerConfig, stats: StatsFn) -> Self {
         let (snapshot_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
         let mut without_inode_count = vec![snapshot_dir.clone(), log_dir.clone()];
-        without_inode_count.retain(|directory| lacks_inode_count(directory));
+        without_inode_count.retain(|directory| lacks_inode_count(directory, stats));
         FreeDiskSpaceProbe {
             snapshot_dir,
             log_dir,
             without_inode_count,
+            stats,
             reserve: config.min_free_disk_kb.map(|kb| kb.saturating_mul(1024)),
             urgent_snapshot_bytes: Arc::default(),
             waiting_bytes: Arc::default(),
@@ -172,7 +181,7 @@ impl FreeDiskSpaceProbe {
 
     /// Measures the file system of `directory`. Returns `None` if the check is disabled or no size is reported.
     pub(super) fn measure<'a>(&self, directory: &'a Path) -> Option<FileSystemSpace<'a>> {
-        let [free, size, free_inodes] = file_system_stats(directory)?;
+        let [free, size, free_inodes] = (self.stats)(directory)?;
         let is_ignored = self.without_inode_count.iter().any(|ignored| ignored.as_path() == directory);
         let free_inodes = if is_ignored { u64::MAX } else { free_inodes };
         let default_reserve = DEFAULT_RESERVE.min(size / 20);
@@ -182,7 +191,7 @@ impl FreeDiskSpaceProbe {
 
     /// Updates the metrics of free space, even if the check is disabled.
     fn publish(&self, metrics: &ServerMetrics) {
-        let spaces = [&self.snapshot_dir, &self.log_dir].into_iter().filter_map(|dir| file_system_stats(dir));
+        let spaces = [&self.snapshot_dir, &self.log_dir].into_iter().filter_map(|dir| (self.stats)(dir));
         // Prefer a file system that should raise the alert, so that a smaller but emptier one does not hide it.
         let urgency = |&[free, size, _]: &[u64; 3]| (free >= size / 100 * ALERT_FREE_PERCENT, free);
         let [free, size, _] = spaces.min_by_key(urgency).unwrap_or_default();
@@ -201,8 +210,8 @@ fn file_system_stats(directory: &Path) -> Option<[u64; 3]> {
 
 /// Returns whether a file can be created in `directory` although its file system reports no free inodes. Some file
 /// systems allocate inodes on demand, and always report 0.
-fn lacks_inode_count(directory: &Path) -> bool {
-    if !matches!(file_system_stats(directory), Some([_, _, 0])) {
+fn lacks_inode_count(directory: &Path, stats: StatsFn) -> bool {
+    if !matches!(stats(directory), Some([_, _, 0])) {
         return false;
     }
     let probe = directory.join("tmp.writable");
@@ -241,6 +250,24 @@ impl FileSystemSpace<'_> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
+
+    /// Returns a monitor for a server in `home`, on a file system that reports `stats`.
+    fn monitor(home: &Path, stats: StatsFn) -> DiskSpaceMonitor {
+        let (data_dir, data_log_dir) = (home.to_owned(), home.to_owned());
+        let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
+        let gauge = FreeDiskSpaceProbe::with_stats(&config, stats);
+        DiskSpaceMonitor { gauge, allowance: 0, valid_until: Instant::now(), metrics: Arc::default() }
+    }
+
+    #[test]
+    fn zero_free_inodes_are_ignored_only_if_a_file_can_be_created() {
+        let home = tempfile::tempdir().unwrap();
+        let admits = || monitor(home.path(), |_| Some([1 << 40, 1 << 40, 0])).admit(1, || ());
+        assert!(!admits(), "no file can be created without the directory");
+        std::fs::create_dir(version_dir(home.path())).unwrap();
+        assert!(admits());
+        assert_eq!(std::fs::read_dir(version_dir(home.path())).unwrap().count(), 0);
+    }
 
     #[test]
     fn low_disk_space_triggers_a_purge_and_blocks_writes() {
