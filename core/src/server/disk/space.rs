@@ -67,9 +67,11 @@ impl DiskSpaceMonitor {
     }
 
     /// Returns whether `bytes` fit on the log's file system if the log may use the reserve (`minFreeDiskInKb`) too.
-    /// Only an eighth of the default reserve must stay free.
+    /// Only an eighth of the default reserve, and of the reserved inodes, must stay free.
     pub(super) fn fits_in_reserve(&self, bytes: u64) -> bool {
-        self.gauge.measure(&self.gauge.log_dir).is_none_or(|log| log.free > bytes + log.default_reserve / 8)
+        self.gauge
+            .measure(&self.gauge.log_dir)
+            .is_none_or(|log| log.free > bytes + log.default_reserve / 8 && log.free_inodes > RESERVED_INODES / 8)
     }
 
     /// Returns whether `bytes` may be written now, and subtracts them from the allowance. Calls `purge` before the
@@ -267,6 +269,15 @@ mod tests {
         std::fs::create_dir(version_dir(home.path())).unwrap();
         assert!(admits());
         assert_eq!(std::fs::read_dir(version_dir(home.path())).unwrap().count(), 0);
+    }
+
+    /// Regression test: log entries that a snapshot waited for were written even without a free inode, so the server
+    /// exited if they needed a new log file.
+    #[test]
+    fn reserve_is_not_used_without_free_inodes() {
+        let home = tempfile::tempdir().unwrap();
+        assert!(monitor(home.path(), |_| Some([1 << 40, 1 << 40, 8])).fits_in_reserve(1));
+        assert!(!monitor(home.path(), |_| Some([1 << 40, 1 << 40, 0])).fits_in_reserve(1));
     }
 
     #[test]
