@@ -21,17 +21,17 @@ struct AclSchemeUsage {
     path: String,
 }
 
-/// Returns a blocker for each ACL scheme that is in use but would be unavailable and for a log gap, and warnings for
-/// missing ACLs and for settings that the data needs.
+/// Returns a blocker for each ACL scheme that is in use but would be unavailable and for lost transactions, and
+/// warnings for missing ACLs and for settings that the data needs.
 ///
-/// All members have the same tree, so only the first readable one is checked. Each member can have its own log gap. If
+/// All members have the same tree, so only the first readable one is checked. Each member's log is checked. If
 /// no local member's files are readable, returns a blocker for each of them, because such a member could not restart.
 pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
     let (mut findings, mut unreadable, mut is_tree_checked) = (Vec::new(), Vec::new(), false);
     for (id, local) in &survey.local {
         match files::recover(&local.config) {
-            Ok(recovered) => {
-                findings.extend(files::describe_gap(&recovered).map(|gap| unrecoverable_finding(*id, &gap)));
+            Ok((recovered, loss)) => {
+                findings.extend(loss.map(|reason| unrecoverable_finding(*id, &reason)));
                 if !std::mem::replace(&mut is_tree_checked, true) {
                     findings.extend(schemes(&local.config, &recovered.tree));
                     findings.extend(missing_acls_finding(*id, recovered.report.missing_acls));

@@ -5,23 +5,29 @@ use std::sync::Arc;
 use menagerie_core::server::{ServerConfig, ServerError};
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::storage::{
-    Disk, RealDisk, RecoveredData, StorageRecoveryOptions, recover_from_snapshot, snapshot_files,
+    Disk, RealDisk, RecoveredData, StorageRecoveryOptions, durable_zxids, recover_from_snapshot, snapshot_files,
 };
+use menagerie_core::wire::Zxid;
 
 /// Recovers the tree from the newest readable snapshot and the log after it. The log is needed because the newest
-/// snapshot can be months old.
+/// snapshot can be months old. Also returns a description of the lost transactions, if there are any.
 ///
 /// # Errors
 /// If no snapshot can be recovered, returns the error for the newest one, or a message that there is none.
-pub(super) fn recover(config: &ServerConfig) -> Result<RecoveredData, String> {
+pub(super) fn recover(config: &ServerConfig) -> Result<(RecoveredData, Option<String>), String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let [snapshots, logs] = [&config.data_dir, &config.data_log_dir].map(|directory| directory.join("version-2"));
     let options =
         StorageRecoveryOptions { max_entry_bytes: config.max_entry_bytes(), ..StorageRecoveryOptions::default() };
+    // Read the durable zxid before the log, because a running server raises it only after it has written the log.
+    let durable = durable_zxids(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?.pop();
     let mut newest = None;
     for file in snapshot_files(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?.iter().rev() {
         match recover_from_snapshot(&disk, file, Some(&logs), &options) {
-            Ok(recovered) => return Ok(recovered),
+            Ok(recovered) => {
+                let loss = describe_loss(&recovered, durable);
+                return Ok((recovered, loss));
+            }
             // Try an older snapshot: a running server may still be writing this one, or may have purged it.
             Err(error) => newest = newest.or_else(|| Some(ServerError::from(error).to_string())),
         }
@@ -33,22 +39,27 @@ pub(super) fn recover(config: &ServerConfig) -> Result<RecoveredData, String> {
 /// the snapshot is harmless; it is normal after a SNAP sync.
 ///
 /// # Errors
-/// Fails if recovery fails or the log has a gap after the snapshot.
+/// Fails if recovery fails, or if the log has a gap after the snapshot or ends too early.
 pub(super) fn check(config: &ServerConfig) -> Result<DataTree, String> {
-    let recovered = recover(config)?;
-    describe_gap(&recovered).map_or(Ok(recovered.tree), Err)
+    let (recovered, loss) = recover(config)?;
+    loss.map_or(Ok(recovered.tree), Err)
 }
 
-/// Describes the first gap in the log after the snapshot, if there is one.
-pub(super) fn describe_gap(recovered: &RecoveredData) -> Option<String> {
-    let gap = recovered.report.gaps.first()?;
-    Some(format!("the log has a gap between {} and {}", gap.after, gap.before))
+/// Describes the first gap in the log after the snapshot, or else a log that ends before the zxid `durable`.
+fn describe_loss(recovered: &RecoveredData, durable: Option<Zxid>) -> Option<String> {
+    if let Some(gap) = recovered.report.gaps.first() {
+        return Some(format!("the log has a gap between {} and {}", gap.after, gap.before));
+    }
+    let end = durable.filter(|end| *end > recovered.last_zxid)?;
+    Some(format!("the log ends at {}, but the server had logged transactions up to {end}", recovered.last_zxid))
 }
 
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests panic on failure and create real files")]
     use std::path::Path;
+
+    use menagerie_core::storage::commit_marker;
 
     use super::*;
 
@@ -69,5 +80,24 @@ mod tests {
         // Simulate a SNAP sync that covers the gap. ZooKeeper keeps the older logs in that case.
         copy("snapshot.4b", "snapshot.4c");
         assert_eq!(check(&config).map(drop), Ok(()));
+    }
+
+    /// Regression test: the checks passed although the log had lost its end, so a rollback could start ZooKeeper on a
+    /// member that lacked acknowledged transactions.
+    #[test]
+    fn log_that_ends_too_early_is_damage() {
+        let home = tempfile::tempdir().unwrap();
+        let (data_dir, directory) = (home.path().to_owned(), home.path().join("version-2"));
+        std::fs::create_dir(&directory).unwrap();
+        let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linked/storage_vectors");
+        std::fs::copy(vectors.join("snapshot.4b"), directory.join("snapshot.4b")).unwrap();
+        let config = ServerConfig { data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() };
+        let check_after_commit = |zxid| {
+            commit_marker::write(&RealDisk, &directory, Zxid(zxid)).unwrap();
+            check(&config).map(drop)
+        };
+        assert_eq!(check_after_commit(0x4b), Ok(()));
+        let reason = check_after_commit(0x4c).unwrap_err();
+        assert_eq!(reason, "the log ends at 0x4b, but the server had logged transactions up to 0x4c");
     }
 }
