@@ -2,20 +2,19 @@
 
 use std::fmt;
 use std::future::pending;
-use std::pin::Pin;
 
 use futures_util::FutureExt;
-use futures_util::future::Shared;
+use futures_util::future::{BoxFuture, Shared};
+use tokio::time::Instant;
 
 /// A shutdown signal shared by all its clones. Once triggered, it stays triggered.
 #[derive(Clone)]
-pub(crate) struct ShutdownSignal(Shared<Pin<Box<dyn Future<Output = ()> + Send>>>);
+pub(crate) struct ShutdownSignal(Shared<BoxFuture<'static, Instant>>);
 
 impl ShutdownSignal {
     /// Creates a signal that is triggered when `trigger` resolves.
     pub(crate) fn from_future(trigger: impl Future<Output = ()> + Send + 'static) -> Self {
-        let trigger: Pin<Box<dyn Future<Output = ()> + Send>> = Box::pin(trigger);
-        ShutdownSignal(trigger.shared())
+        ShutdownSignal(trigger.map(|()| Instant::now()).boxed().shared())
     }
 
     pub(crate) fn never() -> Self {
@@ -24,6 +23,11 @@ impl ShutdownSignal {
 
     /// Returns a future that resolves when shutdown is requested.
     pub(crate) fn requested(&self) -> impl Future<Output = ()> + Send + use<> {
+        self.requested_at().map(drop)
+    }
+
+    /// Like [`ShutdownSignal::requested`], but resolves to the time at which a clone first saw the request.
+    pub(crate) fn requested_at(&self) -> impl Future<Output = Instant> + Send + use<> {
         self.0.clone()
     }
 

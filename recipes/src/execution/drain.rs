@@ -31,18 +31,21 @@ pub(crate) trait DrainableJobConsumer {
 }
 
 /// Runs `consumer` until `shutdown` is requested, then gives its running handlers `grace_period` to finish and cancels
-/// the rest. Returns at most `grace_period` plus [`FLUSH_TIMEOUT`] after the request.
+/// the rest. The grace period starts at the request, even if that was before this call. Returns at most
+/// [`FLUSH_TIMEOUT`] after the grace period, or after this call if that is later.
 pub(crate) async fn run_and_drain(
     consumer: &mut impl DrainableJobConsumer,
     shutdown: &ShutdownSignal,
     grace_period: Duration,
 ) -> Result<(), Error> {
-    if let Some(end) = shutdown.run_until_requested(consumer.run()).await {
-        return end;
-    }
+    let requested_at = tokio::select! {
+        biased;
+        at = shutdown.requested_at() => at,
+        end = consumer.run() => return end,
+    };
     consumer.stop_taking();
     if consumer.has_started_jobs() {
-        if let Ok(end) = timeout(grace_period, consumer.run()).await {
+        if let Ok(end) = timeout(grace_period.saturating_sub(requested_at.elapsed()), consumer.run()).await {
             return end;
         }
         warn!(?grace_period, "grace period elapsed; cancelling the running handlers");
@@ -64,5 +67,36 @@ pub(crate) async fn flush<T>(shutdown: &ShutdownSignal, cleanup: impl Future<Out
         biased;
         done = cleanup => Some(done),
         () = deadline => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A consumer that can never store the outcome of its job.
+    struct StuckConsumer;
+
+    impl DrainableJobConsumer for StuckConsumer {
+        fn run(&mut self) -> impl Future<Output = Result<(), Error>> + Send {
+            std::future::pending()
+        }
+
+        fn stop_taking(&mut self) {}
+
+        fn has_started_jobs(&self) -> bool {
+            true
+        }
+
+        fn cancel_running(&mut self) {}
+    }
+
+    /// Regression test: a worker that regained its registration during a shutdown got a whole new grace period.
+    #[tokio::test(start_paused = true)]
+    async fn resumed_drain_does_not_restart_the_grace_period() {
+        let shutdown = ShutdownSignal::from_future(async {});
+        let drain = async || run_and_drain(&mut StuckConsumer, &shutdown, DEFAULT_GRACE_PERIOD).await;
+        assert!(timeout(DEFAULT_GRACE_PERIOD / 2, drain()).await.is_err());
+        assert!(matches!(timeout(DEFAULT_GRACE_PERIOD, drain()).await, Ok(Ok(()))));
     }
 }
