@@ -28,8 +28,8 @@ pub(super) struct RequestRateLimitGate {
     limits: ConnectionRateLimiters,
     /// Set while the first request in the input is held back. Gives the time until the gate must be checked again.
     recheck_after: Option<Duration>,
-    /// The monotonic time since which a rate limit has held back the first request in the input, in milliseconds.
-    held_since_ms: Option<u64>,
+    /// The monotonic time at which the gate last answered a ping or let a request pass, in milliseconds.
+    progress_ms: u64,
     /// The number of bytes at the start of the input that have already been searched for pings, and contain none.
     scanned_bytes: usize,
     /// Whether the input buffer contains a `closeSession`. If so, the requests ahead of it bypass the rate limit.
@@ -97,7 +97,7 @@ impl ClientConnection {
                 self.answer_pings();
                 return false;
             }
-            self.gate.held_since_ms = None;
+            self.gate.progress_ms = self.host.now_ms;
             self.gate.scanned_bytes = self.gate.scanned_bytes.saturating_sub(length);
             if !is_action {
                 break;
@@ -116,11 +116,12 @@ impl ClientConnection {
         let now_ms = self.host.now_ms;
         let wait_ms = self.gate.limits.try_admit(now_ms).err()?;
         self.answer_pings();
-        // With a full input buffer, the client's pings cannot be read. So let the request pass after a third of the
-        // session timeout, because only its reply keeps the client from timing out.
-        let held_ms = now_ms.saturating_sub(*self.gate.held_since_ms.get_or_insert(now_ms));
-        let is_overdue = !self.can_read_ahead() && held_ms > self.host.handle.timeout_ms.load(Ordering::Relaxed) / 3;
-        (!self.gate.has_close && !is_overdue).then_some(wait_ms)
+        // Clients reconnect after two thirds of the session timeout without a reply, and there may be no ping to
+        // answer: a client that keeps sending requests sends none, and a full input buffer leaves them unread. So let
+        // the request pass after half of the timeout.
+        let replied_ms = self.gate.progress_ms.max(self.host.handle.stats().last_response_ms);
+        let due_ms = replied_ms + self.host.handle.timeout_ms.load(Ordering::Relaxed) / 2;
+        (!self.gate.has_close && now_ms < due_ms).then(|| wait_ms.min(due_ms - now_ms))
     }
 
     /// Answers the pings that are in the input behind a waiting request, so that the client does not reconnect. Clients
@@ -129,6 +130,7 @@ impl ClientConnection {
         let (pings, has_close) = extract_pings(&mut self.host.input, &mut self.gate.scanned_bytes);
         self.gate.has_close |= has_close;
         for _ in 0..pings {
+            self.gate.progress_ms = self.host.now_ms;
             self.count_received(RECORD_OFFSET);
             self.reply_with_code(xid::PING, ErrorCode::Ok);
         }

@@ -735,18 +735,49 @@ async fn requests_sent_before_eof_are_executed_in_order() {
     assert_eq!(done, [1, 2]);
 }
 
-/// Regression test: when a client shut down its sending side, the requests that a rate limit was holding were dropped.
-#[tokio::test]
-async fn rate_limited_requests_are_answered_after_eof() {
-    let (context, _events) = context(&ThrottleConfig::default());
+/// Sets a rate limit on the address of the test connections.
+fn limit_rate(context: &ServerContext, per_second: u32) {
     let mut tree = DataTree::new();
     for path in ["/zookeeper/limits", "/zookeeper/limits/ip:127.0.0.1"] {
-        let (path, data) = (path.to_owned(), Some(Bytes::from("10")));
+        let (path, data) = (path.to_owned(), Some(Bytes::from(per_second.to_string())));
         let create = CreateTxn { path, data, acl: Acl::read_only(), ephemeral: false, parent_cversion: -1 };
         tree.apply(&TxnHeader::default(), &Txn::Create(false, create), &mut Vec::new());
     }
     context.shared.replace(tree, BTreeMap::new());
-    let (mut client, _handle, serving) = spawn_connection(context).await;
+}
+
+/// Regression test: a client that keeps sending requests sends no pings. If many connections shared its rate limit, it
+/// received nothing until its read timeout, and all its queued requests failed.
+#[test]
+fn rate_limited_client_that_does_not_ping_gets_a_reply_in_time() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    limit_rate(&context, 1);
+    let send = |client: &mut ClientConnection, now_ms: u64, frame: Bytes| {
+        client.host.input.extend_from_slice(&frame);
+        client.host.now_ms = now_ms;
+        client.gate.begin_iteration(&client.host);
+        client.submit_requests(&mut LazyTreeGuard::new(&context.shared));
+        output_xids(client)
+    };
+    let mut clients: Vec<_> = (0..60).map(|_| connection(Arc::clone(&context))).collect();
+    for (client, handle) in &mut clients {
+        handle.timeout_ms.store(6_000, Ordering::Relaxed);
+        send(client, 0, read_request(1));
+    }
+    let (last, _) = clients.last_mut().unwrap();
+    assert!(send(last, 2_500, read_request(2)).is_empty());
+    assert_eq!(send(last, 3_500, read_request(3)), [1], "the client's read timeout is 4 s");
+    assert_eq!(send(last, 6_000, request(-2, OpCode::Ping, b"")), [-2]);
+    assert!(send(last, 7_000, read_request(4)).is_empty(), "the reply to the ping was enough");
+}
+
+/// Regression test: when a client shut down its sending side, the requests that a rate limit was holding were dropped.
+#[tokio::test]
+async fn rate_limited_requests_are_answered_after_eof() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    limit_rate(&context, 10);
+    let (mut client, handle, serving) = spawn_connection(context).await;
+    handle.timeout_ms.store(30_000, Ordering::Relaxed);
     client.write_all(&[1, 2, 3, 4, 5].map(read_request).concat()).await.unwrap();
     client.shutdown().await.unwrap();
     for xid in 1..=5 {
