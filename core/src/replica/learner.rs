@@ -248,9 +248,12 @@ impl Replica {
     /// Reports session activity to the leader. A session with no activity since its last report is skipped; otherwise
     /// it would never expire.
     pub(super) fn report_touches(&mut self, touched: &[(i64, u64)]) {
+        // The last ping of a closed connection counts too, because its client computes a deadline from the reply.
+        let mut disconnected = std::mem::take(&mut self.learning.disconnected);
         let mut touches = Vec::new();
         for (session, active_ms) in touched {
-            if let Some(SessionOwner::Local { timeout_ms, reported_ms, .. }) = self.clients.owners.get_mut(*session)
+            let owner = self.clients.owners.get_mut(*session).or(disconnected.get_mut(session));
+            if let Some(SessionOwner::Local { timeout_ms, reported_ms, .. }) = owner
                 && active_ms > reported_ms
             {
                 *reported_ms = *active_ms;

@@ -527,9 +527,11 @@ impl Replica {
     fn on_disconnected(&mut self, conn: ConnId) {
         if let Some(session) = self.clients.connections.remove(conn)
             && self.local_owner(session) == Some(conn)
+            && let Some(owner) = self.clients.owners.remove(session)
         {
-            self.clients.owners.remove(session);
-            if self.is_leader() && self.clients.sessions.check(session).is_ok() {
+            if matches!(self.role, ZabRole::Following { .. } | ZabRole::Observing { .. }) {
+                self.learning.disconnected.insert(session, owner);
+            } else if self.is_leader() && self.clients.sessions.check(session).is_ok() {
                 self.clients.owners.insert(session, SessionOwner::Disconnected);
             }
         }

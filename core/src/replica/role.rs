@@ -198,6 +198,8 @@ pub(super) struct ReplicaLearnerState {
     /// Connect requests whose password is checked again once this member has caught up with the leader.
     pub(super) catching_up: BTreeMap<ConnId, ConnectRequest>,
     pub(super) touch_timer: SessionTouchTimer,
+    /// The former owners of the sessions whose connections have closed since activity was last reported to the leader.
+    pub(super) disconnected: BTreeMap<i64, SessionOwner>,
 }
 
 impl ReplicaLearnerState {
@@ -208,6 +210,7 @@ impl ReplicaLearnerState {
             revalidating: PendingRevalidations::default(),
             catching_up: BTreeMap::new(),
             touch_timer: SessionTouchTimer::new(now, config),
+            disconnected: BTreeMap::new(),
         }
     }
 

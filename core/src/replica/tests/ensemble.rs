@@ -380,6 +380,23 @@ fn leader_expires_an_idle_session_on_a_follower() {
     ensemble.assert_same_digest();
 }
 
+/// Regression test: if a connection to a learner closed right after a ping, the leader never got that ping. The session
+/// expired up to a ping interval before the deadline that the client had computed from the reply.
+#[test]
+fn learner_reports_the_last_activity_of_a_closed_connection() {
+    let mut ensemble = TestEnsemble::new();
+    let follower = ensemble.follower();
+    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    (0..25).for_each(|_| ensemble.advance(100));
+    let ping_ms = ensemble.now.monotonic_ms;
+    ensemble.input(follower, ReplicaInput::Disconnected { conn: CONN });
+    ensemble.input(follower, ReplicaInput::Touched(vec![(session, ping_ms)]));
+    (0..39).for_each(|_| ensemble.advance(100));
+    assert!(ensemble.member(follower).shared.has_session(session), "the session timeout is 4 s");
+    (0..50).for_each(|_| ensemble.advance(100));
+    assert!(!ensemble.member(follower).shared.has_session(session));
+}
+
 #[test]
 fn without_its_leader_a_member_closes_its_connections_and_sessions_survive() {
     let mut ensemble = TestEnsemble::new();
