@@ -138,6 +138,20 @@ async fn combined_updates_have_separate_results_and_apply_once() -> TestResult {
     Ok(())
 }
 
+/// Regression test: if the outcome of a combined write was unknown, a compare-and-set that had not matched failed with
+/// `Indeterminate` too, although it had written nothing.
+#[tokio::test]
+async fn mismatched_compare_and_set_is_not_indeterminate() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let counter = Counter::at(service.path("count")).on(&client).without_receipts();
+    counter.set(10).await?;
+    proxy.inject(ProxyFault::BeforeReply(OpCode::SetData));
+    let (added, mismatch) = tokio::join!(counter.add(1), counter.compare_and_set(0, 5));
+    assert!(matches!(added, Err(Error::Indeterminate { .. })), "{added:?}");
+    assert_eq!(mismatch?, None);
+    Ok(())
+}
+
 #[tokio::test]
 async fn cancelled_update_does_not_affect_the_others() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

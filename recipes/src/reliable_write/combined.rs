@@ -41,8 +41,10 @@ type CasUpdateFn = Arc<dyn Fn(&Bytes) -> Option<Bytes> + Send + Sync>;
 struct CasBatchPlan {
     /// Each caller with the value that its update was applied to.
     inputs: Vec<(CombinerCallerId, Bytes)>,
-    /// The final value and the caller that produced it, or `None` if every update declined to write.
-    write: Option<(CombinerCallerId, Bytes)>,
+    /// The callers whose updates did not decline to write. The last one produced `data`.
+    writers: Vec<CombinerCallerId>,
+    /// The final value.
+    data: Bytes,
 }
 
 impl BatchingCasRegister {
@@ -99,20 +101,21 @@ async fn commit_batch(
         let updates = callers.waiting();
         let Some((creator, first)) = updates.first() else { return Ok(()) };
         let value = current.as_ref().map_or(&first.initial, |(data, _)| data);
-        let CasBatchPlan { inputs, write } = plan(value.clone(), &updates);
+        let CasBatchPlan { inputs, writers, data } = plan(value.clone(), &updates);
         *batch = updates.iter().map(|(id, _)| *id).collect();
-        let is_done = match (write, &current) {
-            (Some((writer, data)), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
+        let is_done = match (writers.last().copied(), &current) {
+            (Some(writer), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
                 // The value is too large, which concerns only the caller that produced it.
                 Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
                     *batch = vec![writer];
                     return Err(error.into());
                 }
-                applied => applied?,
+                // An update that declined had no part in the write. It stays queued for the next batch.
+                applied => applied.inspect_err(|_| *batch = writers)?,
             },
             // Create the znode with the initial value, not with `data`. A create may have no receipt, so after a lost
             // reply an update such as an increment would be applied twice.
-            (Some((_, data)), None) => match create_initial(register, first).await {
+            (Some(_), None) => match create_initial(register, first).await {
                 Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
                     *batch = vec![*creator];
                     return Err(error.into());
@@ -155,12 +158,13 @@ async fn create_initial(register: &ZnodeCasRegister<'_>, update: &CombinableCasR
 }
 
 fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CombinableCasRegisterUpdate)]) -> CasBatchPlan {
-    let (mut inputs, mut writer) = (Vec::with_capacity(updates.len()), None);
+    let (mut inputs, mut writers) = (Vec::with_capacity(updates.len()), Vec::new());
     for (id, update) in updates {
         inputs.push((*id, value.clone()));
         if let Some(next) = (update.apply)(&value) {
-            (value, writer) = (next, Some(*id));
+            value = next;
+            writers.push(*id);
         }
     }
-    CasBatchPlan { inputs, write: writer.map(|writer| (writer, value)) }
+    CasBatchPlan { inputs, writers, data: value }
 }
