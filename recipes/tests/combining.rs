@@ -152,6 +152,19 @@ async fn mismatched_compare_and_set_is_not_indeterminate() -> TestResult {
     Ok(())
 }
 
+/// Regression test: if the outcome of creating the znode was unknown, the updates that were queued behind the create
+/// failed with `Indeterminate` too, although they had not been sent.
+#[tokio::test]
+async fn update_behind_a_lost_create_is_not_indeterminate() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let counter = Counter::at(service.path("count")).on(&client).without_receipts();
+    proxy.inject(ProxyFault::BeforeReply(OpCode::Create2));
+    let (created, added) = tokio::join!(counter.set(0), counter.add(5));
+    assert!(matches!(created, Err(Error::Indeterminate { .. })), "{created:?}");
+    assert_eq!(added?, CounterUpdate { pre: 0, post: 5 });
+    Ok(())
+}
+
 #[tokio::test]
 async fn cancelled_update_does_not_affect_the_others() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

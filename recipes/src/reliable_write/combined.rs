@@ -106,9 +106,9 @@ async fn commit_batch(
         let is_done = match (writers.last().copied(), &current) {
             (Some(writer), Some((_, stat))) => match register.compare_and_set("", stat, &data).await {
                 // The value is too large, which concerns only the caller that produced it.
-                Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
+                Err(error) if is_too_large(&error) => {
                     *batch = vec![writer];
-                    return Err(error.into());
+                    return Err(error);
                 }
                 // An update that declined had no part in the write. It stays queued for the next batch.
                 applied => applied.inspect_err(|_| *batch = writers)?,
@@ -116,9 +116,10 @@ async fn commit_batch(
             // Create the znode with the initial value, not with `data`. A create may have no receipt, so after a lost
             // reply an update such as an increment would be applied twice.
             (Some(_), None) => match create_initial(register, first).await {
-                Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
+                // The create contains only the first caller's value.
+                Err(error) if is_too_large(&error) || matches!(error, Error::Indeterminate { .. }) => {
                     *batch = vec![*creator];
-                    return Err(error.into());
+                    return Err(error);
                 }
                 Err(error) => return Err(error),
                 Ok(false) => false,
@@ -155,6 +156,10 @@ async fn create_initial(register: &ZnodeCasRegister<'_>, update: &CombinableCasR
     } else {
         register.create_if_missing(&update.initial).await
     }
+}
+
+fn is_too_large(error: &Error) -> bool {
+    matches!(error, Error::Client(error) if error.code() == Some(ErrorCode::BadArguments))
 }
 
 fn plan(mut value: Bytes, updates: &[(CombinerCallerId, CombinableCasRegisterUpdate)]) -> CasBatchPlan {
