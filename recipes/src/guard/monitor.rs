@@ -60,6 +60,8 @@ pub(crate) fn valid_until(client: &Client) -> Option<Instant> {
 ///
 /// Each poll checks whether the guard's [deadline](crate::HeldResource::valid_until) has passed. Put this future first
 /// in a `biased` `select!`, so that the other branches do not resume if the process was paused beyond the deadline.
+/// Timers stop while the machine is suspended, so a task that waits for nothing else can wake up to a third of the
+/// session timeout after the machine resumes.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
