@@ -1,4 +1,4 @@
-//! Tests that a recipe that waits for a server logs a warning with the reason.
+//! Tests that a recipe that waits for a server, or stops in the background, logs a warning with the reason.
 //!
 //! The client's own tests cover the timing of these warnings in virtual time. These tests cover the details that the
 //! recipes add.
@@ -12,7 +12,8 @@ use menagerie_recipes::{Election, Error, Lock, ParentPolicy, Queue};
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
 use crate::support::{
-    FaultProxy, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually, expire_while_partitioned,
+    FaultProxy, LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually,
+    expire_while_partitioned,
 };
 
 async fn start(port: u16) -> TestResult<Server> {
@@ -139,4 +140,18 @@ async fn waiting_for_a_new_session_logs_the_reason() -> TestResult {
         logged = wait_for_log_line(&lines, &parts) => logged?,
     }
     Ok(())
+}
+
+/// Regression test: a watcher that stopped after an error kept returning its last value, and neither its stream nor the
+/// default log reported the error.
+#[tokio::test]
+async fn stopped_watcher_logs_the_reason() -> TestResult {
+    let lines = LogCapture::default();
+    let _guard = set_subscriber(lines.clone());
+    let service = TestService::start().await?;
+    let builder = Client::builder().dedicated_thread(false).hosts(service.hosts());
+    let (client, path) = (builder.session_timeout(LONG_SESSION_TIMEOUT).connect().await?, service.path("leader"));
+    let _watcher = Election::at(&path).on(&client).observe().await?;
+    let _held = Lock::acquire(&path).on(&client).await?;
+    wait_for_log_line(&lines, &["WARN", "/leader has children from another recipe"]).await
 }

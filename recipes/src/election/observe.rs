@@ -63,6 +63,7 @@ pub struct LeaderInfo {
 ///
 /// While disconnected, the watcher keeps its last value. After session expiry, it continues in a new session. The
 /// stream ends when the client is closed, the server rejects a read, or znodes of another recipe or profile appear.
+/// The last two causes are logged as a warning.
 ///
 /// The watches are removed once the watcher and all its receivers are dropped.
 ///

@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use futures_util::stream::{self, Stream, StreamExt};
 use menagerie_core::client::Client;
 use tokio::sync::watch;
-use tracing::debug;
+use tracing::warn;
 
 use crate::common::error::Error;
 
@@ -71,7 +71,12 @@ async fn run_watcher<S: WatchedStateReader>(mut source: S, sender: watch::Sender
     tokio::select! {
         biased;
         () = sender.closed() => {}
-        error = update_until_error(&mut source, &sender) => debug!(%error, "state watcher stopped"),
+        error = update_until_error(&mut source, &sender) => {
+            // Readers see only the end of the stream, so the log is the only place that shows the error.
+            if !error.is_session_over() {
+                warn!(%error, "watcher stopped; its value is no longer updated");
+            }
+        }
     }
 }
 
