@@ -107,13 +107,16 @@ impl Replica {
 
     /// Records session activity reported by a learner.
     pub(super) fn on_sessions_touched(&mut self, touches: Vec<SessionTouch>) {
+        let (sessions, now_ms) = (&mut self.clients.sessions, self.now.monotonic_ms);
         for SessionTouch { session, timeout_ms } in touches {
             // Ignore a touch for a session that has just ended.
-            let _ = self.clients.sessions.touch_with_timeout(
-                session,
-                u64::try_from(timeout_ms).unwrap_or(0),
-                self.now.monotonic_ms,
-            );
+            let _ = match self.clients.owners.get(session) {
+                // The session has moved to this leader, so the reported timeout is that of an earlier connection.
+                Some(SessionOwner::Local { .. } | SessionOwner::Disconnected) => sessions.touch(session, now_ms),
+                Some(SessionOwner::Learner(_)) | None => {
+                    sessions.touch_with_timeout(session, u64::try_from(timeout_ms).unwrap_or(0), now_ms)
+                }
+            };
         }
     }
 

@@ -283,6 +283,26 @@ fn resuming_a_session_elsewhere_closes_its_old_connection() {
     ensemble.assert_same_digest();
 }
 
+/// Regression test: a session moved to the leader and got a longer timeout. A follower's late report of the previous
+/// connection's activity restored the shorter one, so the session expired between two pings.
+#[test]
+fn late_touch_from_a_follower_does_not_restore_the_previous_timeout() {
+    let mut ensemble = TestEnsemble::new();
+    let (leader, follower) = (ensemble.leader(), ensemble.follower());
+    let ConnectResponse { session_id, password, .. } = ensemble.connect(follower, CONN, 0).unwrap();
+    let ping = |ensemble: &mut TestEnsemble, id| {
+        let at_ms = ensemble.now.monotonic_ms;
+        ensemble.input(id, ReplicaInput::Touched(vec![(session_id, at_ms)]));
+    };
+    ping(&mut ensemble, follower);
+    let request = ConnectRequest { timeout_ms: 20_000, session_id, password, ..ConnectRequest::default() };
+    ensemble.input(leader, ReplicaInput::Connect { conn: 8, request });
+    (0..100).for_each(|_| ensemble.advance(100));
+    ping(&mut ensemble, leader);
+    (0..199).for_each(|_| ensemble.advance(100));
+    assert!(ensemble.member(leader).shared.has_session(session_id));
+}
+
 /// Regression test: a resumed session could read that a write from its previous connection had not happened, and the
 /// write took effect afterwards.
 #[test]
