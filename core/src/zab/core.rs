@@ -15,8 +15,9 @@ use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{SessionTouch, TreeDigestVerdict, ZabPacket};
 
-/// The maximum number of session touches buffered between two PINGs.
-const MAX_TOUCHES: usize = 100_000;
+/// The maximum number of buffered session touches. A PING with this many has 600 kB, which is below the default
+/// `jute.maxbuffer`.
+const MAX_TOUCHES: usize = 50_000;
 
 #[derive(Debug)]
 pub(super) struct ZabPeerCore {
@@ -171,14 +172,15 @@ impl ZabPeerCore {
         self.disk_stall_deadline_ms().is_some_and(|at| at <= self.now_ms)
     }
 
-    pub(super) fn touch(&mut self, touches: Vec<SessionTouch>) {
-        for SessionTouch { session, timeout_ms } in touches {
-            // Dropping a touch when the buffer is full is like losing a packet: the session's next ping touches it
-            // again.
-            if self.touches.len() < MAX_TOUCHES || self.touches.contains_key(&session) {
-                self.touches.insert(session, timeout_ms);
-            }
+    /// Buffers `touch`, unless the buffer is full. A learner that serves clients empties a full buffer at once.
+    pub(super) fn touch(&mut self, touch: &SessionTouch) {
+        if !self.is_touch_buffer_full() {
+            self.touches.insert(touch.session, touch.timeout_ms);
         }
+    }
+
+    pub(super) fn is_touch_buffer_full(&self) -> bool {
+        self.touches.len() >= MAX_TOUCHES
     }
 
     pub(super) fn take_touches(&mut self) -> Vec<SessionTouch> {

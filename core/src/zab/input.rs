@@ -148,8 +148,8 @@ pub enum ZabInput {
     /// The tree does not match the digest in a transaction, so the members should compare their trees now.
     DigestMismatch,
 
-    /// Learner: these sessions were active. They are reported to the leader in the next PING reply, or at once while
-    /// reads from the leader are paused.
+    /// Learner: these sessions were active. They are reported to the leader in the next PING reply, or at once if
+    /// they fill a packet or reads from the leader are paused.
     Touched(
         /// The sessions and their timeouts.
         Vec<SessionTouch>,

@@ -405,10 +405,9 @@ impl ZabPeer {
     fn dispatch_to_role(&mut self, now_ms: u64, input: ZabInput) -> Result<(), RoleExitReason> {
         match (&mut self.state, input) {
             (ZabRoleState::Learning(learner), ZabInput::Touched(touches)) => {
-                self.core.touch(touches);
-                learner.report_touches_if_paused(&mut self.core);
+                learner.on_touched(&mut self.core, &touches);
             }
-            (_, ZabInput::Touched(touches)) => self.core.touch(touches),
+            (_, ZabInput::Touched(touches)) => touches.iter().for_each(|touch| self.core.touch(touch)),
             (_, ZabInput::Digest { zxid, digest }) => self.on_own_digest(zxid, digest),
             (_, ZabInput::DigestMismatch) => self.on_digest_mismatch(),
             (ZabRoleState::Learning(learner), ZabInput::ConnectFailed { leader }) => {

@@ -4,7 +4,7 @@ use super::*;
 use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeGuard, RequestPipeline};
 use crate::wire::proto::{PathWatchRequest, RequestHeader};
-use crate::wire::quorum::{ForwardedRequest, ZabPacket};
+use crate::wire::quorum::{ForwardedRequest, SessionTouch, ZabPacket};
 use crate::zab::{DiskWrite, Epochs, InMemoryTxnLogTail, LinkId};
 
 pub(super) struct TestEnsemble {
@@ -301,6 +301,20 @@ fn late_touch_from_a_follower_does_not_restore_the_previous_timeout() {
     ping(&mut ensemble, leader);
     (0..199).for_each(|_| ensemble.advance(100));
     assert!(ensemble.member(leader).shared.has_session(session_id));
+}
+
+/// Regression test: a learner reported at most 100,000 active sessions per PING and dropped the others, which expired
+/// although their pings were answered.
+#[test]
+fn learner_reports_any_number_of_active_sessions() {
+    let mut ensemble = TestEnsemble::new();
+    let follower = ensemble.follower();
+    let last = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    (0..25).for_each(|_| ensemble.advance(100));
+    let touches = (1..=100_000).chain([last]).map(|session| SessionTouch { session, timeout_ms: 4_000 });
+    ensemble.zab_input(follower, zab::ZabInput::Touched(touches.collect()));
+    (0..39).for_each(|_| ensemble.advance(100));
+    assert!(ensemble.member(follower).shared.has_session(last));
 }
 
 /// Regression test: a resumed session could read that a write from its previous connection had not happened, and the

@@ -3,7 +3,9 @@
 
 use super::{Learner, LearnerStage};
 use crate::wire::Zxid;
-use crate::wire::quorum::{PROBE_SESSION, TreeDigestMessage, TreeDigestVerdict, UNSOLICITED_PING_ZXID, ZabPacket};
+use crate::wire::quorum::{
+    PROBE_SESSION, SessionTouch, TreeDigestMessage, TreeDigestVerdict, UNSOLICITED_PING_ZXID, ZabPacket,
+};
 use crate::zab::core::ZabPeerCore;
 use crate::zab::recent_log::follows;
 use crate::zab::{RoleExitReason, ZabOutput};
@@ -70,10 +72,22 @@ impl Learner {
         }
     }
 
-    /// Sends the buffered session touches now if reads are paused. No PING arrives meanwhile, and the leader would
-    /// expire the sessions of clients that this learner still serves.
-    pub(in crate::zab) fn report_touches_if_paused(&self, core: &mut ZabPeerCore) {
-        if !self.is_reading && self.stage == LearnerStage::Active {
+    /// Buffers `touches` for the next PING reply. Sends them now if the buffer is full, or if reads are paused, so that
+    /// no PING arrives. The leader would otherwise expire the sessions of clients that this learner still serves.
+    pub(in crate::zab) fn on_touched(&self, core: &mut ZabPeerCore, touches: &[SessionTouch]) {
+        for touch in touches {
+            core.touch(touch);
+            if core.is_touch_buffer_full() {
+                self.send_touches(core);
+            }
+        }
+        if !self.is_reading {
+            self.send_touches(core);
+        }
+    }
+
+    fn send_touches(&self, core: &mut ZabPeerCore) {
+        if self.stage == LearnerStage::Active {
             let touches = core.take_touches();
             if !touches.is_empty() {
                 self.send_to_leader(core, ZabPacket::Ping { zxid: UNSOLICITED_PING_ZXID, touches: Some(touches) });
