@@ -375,6 +375,26 @@ async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a consumer remembered the name of an oversized item forever. After the queue was deleted and its
+/// sequence numbers restarted, the consumer silently skipped the new item with that name.
+#[tokio::test]
+async fn new_item_with_the_name_of_an_oversized_one_is_delivered() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("queue");
+    service.create_znode(&path).await?;
+    let data = vec![b'x'; 1_048_300];
+    let oversized = client.create(&format!("{path}/qn-"), data, CreateMode::PersistentSequential).await?.path;
+    let queue = queue(&client, &path, QueueLayout::ZooKeeper);
+    put(&queue, &["next"]).await?;
+    take(&queue).await?.ack().await?;
+    client.multi().delete(&oversized, Version::Any).delete(&path, Version::Any).commit().await?;
+    put(&queue, &["new"]).await?;
+    let delivery = take(&queue).await?;
+    assert_eq!(delivery.item(), oversized);
+    assert_eq!(delivery.payload(), "new");
+    Ok(())
+}
+
 /// Regression test: after a lost reply, a producer that may not list the queue got `NOAUTH`, although its item had been
 /// added.
 #[tokio::test]

@@ -122,7 +122,7 @@ impl LocalItemReservation {
         self.backlog.state().missed.insert(self.name.clone());
     }
 
-    /// Records that the request to claim the item exceeds the size limit, so this backlog never picks it again.
+    /// Records that the request to claim the item exceeds the size limit, so it is skipped until the next listing.
     pub(super) fn mark_oversized(&self) {
         self.backlog.state().oversized.insert(self.name.clone());
     }
@@ -190,6 +190,8 @@ impl QueueBacklogCache {
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
+            // Item names repeat if the directory has been recreated.
+            state.oversized.clear();
             return Ok(Err(QueueStateToFetch::Lists(view)));
         }
         if view.index.has_delayed() && now_ms.is_none() {
