@@ -99,7 +99,7 @@ async fn revoke_after_notifies_the_holder_and_releases_the_lock() -> TestResult 
     Ok(())
 }
 
-/// A lock's lease ends without the holder's cooperation, so the lock is released even if the holder hangs.
+/// When the lease ends, a background task in the holder's process releases the lock, even if the guard is kept.
 #[tokio::test]
 async fn lease_expiry_notifies_the_holder_and_releases_the_lock() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -244,9 +244,9 @@ pub struct TrafficRates {
     pub requests_per_s: f64,
     /// Writes per second. They are also counted in `requests_per_s`.
     pub writes_per_s: f64,
-    /// Bytes of requests, replies and watch events.
+    /// Bytes of requests, replies and watch events per second.
     pub bytes_per_s: f64,
-    /// Watch events sent to clients.
+    /// Watch events sent to clients per second.
     pub watch_events_per_s: f64,
 }
 

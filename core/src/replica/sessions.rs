@@ -223,7 +223,8 @@ struct PendingSessionClose {
     origin: TxnOrigin,
     /// Whether the session timed out.
     expired: bool,
-    /// Whether the `CLOSING_MARKER_TIMEOUT_MS` marker has been proposed for the session.
+    /// Whether the transaction that marks the session as closing has been proposed. It lets a new leader resume the
+    /// close; see `CLOSING_MARKER_TIMEOUT_MS`.
     is_marked: bool,
     /// Requests for the session that arrived after the close was queued. They are rejected, in order, once the close is
     /// proposed.

@@ -95,7 +95,7 @@ impl<'a> DiscardedHistoryDir<'a> {
                 DiscardedHistoryRetention::Latest => tracing::warn!(
                     %directory,
                     files,
-                    "moved data aside to sync with the leader; it is superseded, and is deleted automatically"
+                    "moved data aside to sync with the leader; it is superseded, and a later purge or sync deletes it"
                 ),
             }
         }

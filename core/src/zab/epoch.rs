@@ -63,7 +63,7 @@ pub(super) enum ProposedEpochDecision {
     Stale,
 }
 
-/// A member's `acceptedEpoch` and `currentEpoch`.
+/// A member's `acceptedEpoch` and `currentEpoch`, and whether its history is intact.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 pub struct Epochs {
     accepted: u32,

@@ -20,8 +20,10 @@ impl ZabPeer {
         }
     }
 
-    /// Makes a member whose `acceptedEpoch` is 0 stop voting if it is empty and a voter's notification shows that an
-    /// epoch has begun. A member without history also accepts that epoch.
+    /// Handles a voter's notification that an epoch has begun, if this member's `acceptedEpoch` is 0.
+    ///
+    /// An empty member marks its history as lost, and stops voting. A member whose history was lost, now or earlier,
+    /// records the epoch as its `acceptedEpoch` if the epoch is plausible.
     ///
     /// An empty member is either new or wiped. It may help to start a new ensemble. But if the ensemble has had a
     /// leader, this member may have acknowledged transactions that the other members of a new quorum lack.

@@ -7,6 +7,7 @@ use menagerie_integration::TestResult;
 use menagerie_integration::bench::handover::contenders::{self, LockBenchClient, SESSION_TIMEOUT};
 use zookeeper_client::{Acls, Client, CreateMode, LockOptions, LockPrefix, OwnedLockClient};
 
+/// A client of the lock benchmark that uses the `zookeeper-client` crate.
 struct ZooKeeperClientContender(Client);
 
 impl LockBenchClient for ZooKeeperClientContender {

@@ -63,7 +63,7 @@ pub(super) struct TaskAttemptHistory {
 }
 
 impl TaskAttemptHistory {
-    /// Returns the number of attempts that have ended.
+    /// Returns the number of attempts that failed or whose worker died.
     pub(super) fn attempts(&self) -> u32 {
         self.failures.saturating_add(self.deaths)
     }

@@ -10,7 +10,7 @@ use crate::security::tls::TlsHandshakeFailureReason;
 /// The reason a host did not establish a session. See
 /// [`SessionStatus::connect_failure`](crate::client::SessionStatus::connect_failure).
 ///
-/// Variants are ordered by how far the attempt got. Among several hosts, the greatest failure is the most informative.
+/// Variants are ordered from least to most informative. If several hosts fail, the greatest failure is reported.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, PartialOrd, Ord)]
 #[non_exhaustive]
 pub enum ConnectFailure {

@@ -162,7 +162,7 @@ impl RuntimeThread {
     }
 }
 
-/// Spawns a thread with its own runtime. The thread stops when `parent` shuts down, at the latest.
+/// Spawns a thread with its own runtime. The thread stops at most `MAX_CLOSE_DELAY` after `parent` shuts down.
 fn spawn_thread(name: &str, parent: &Handle, close_delays: CloseDelayGuardCounter) -> io::Result<RuntimeThread> {
     let (handle_tx, handle_rx) = mpsc::channel();
     let (keep_alive_tx, keep_alive_rx) = oneshot::channel::<Infallible>();

@@ -104,6 +104,7 @@ enum ServerProbeResult {
     State(Option<ServingState>),
 }
 
+/// The session task's connection to a server.
 enum ClientStreamState {
     /// Not connected. Holds the attempts in progress, oldest first.
     Down(Vec<ConnectAttempt>),

@@ -354,8 +354,8 @@ impl EventLoop {
         Some(self.clock.monotonic_ms() + (deadline - now).as_micros().div_ceil(1_000) as u64)
     }
 
-    /// Ends an iteration: wakes the connection and peer tasks that have output, and submits the buffered disk tasks
-    /// unless they are held for a group commit.
+    /// Ends an iteration: wakes the connection and peer tasks that have output. Unless a group commit delays them,
+    /// also sends the held packets and submits the buffered disk tasks.
     fn flush(&mut self) -> Result<(), EventLoopStoppedError> {
         self.registry.wake();
         let hold_until_ms = self.hold_until_ms();

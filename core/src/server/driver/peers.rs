@@ -36,7 +36,7 @@ pub(crate) struct LocalReconfigResources {
     pub(crate) write_throttle: WriteThrottle,
 }
 
-/// The connections to the other members, and the resources for syncing with them.
+/// Executes Zab's network and reconfiguration outputs, and holds received snapshots until they are installed.
 pub(crate) struct ZabNetworkDriver {
     quorum: Arc<QuorumTransport>,
     received: Arc<DiskReceivedSnapshotStore>,
@@ -130,7 +130,11 @@ impl ZabNetworkDriver {
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
                 let marker = storage::MemberMarkerFile::UnconfirmedCopy;
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, is_copy) {
-                    tracing::error!(%error, "cannot update the unconfirmedCopy file; stopping the server");
+                    tracing::error!(
+                        %error,
+                        "cannot record whether this member's tree is a verified copy of the leader's; stopping the \
+                         server; check that dataDir is writable"
+                    );
                     return Err(EventLoopStoppedError);
                 }
             }

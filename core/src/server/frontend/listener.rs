@@ -54,7 +54,7 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPorts) {
             Ok(accepted) => accepted,
             Err(error) => {
                 // Usually the process is out of file descriptors. Existing connections continue and new ones wait.
-                tracing::warn!(%error, "cannot accept a connection");
+                tracing::warn!(%error, "cannot accept a client connection");
                 tokio::time::sleep(Duration::from_millis(100)).await;
                 continue;
             }

@@ -49,13 +49,13 @@ impl<R: Read> SnappyReader<R> {
         }
         let length = u32::from_be_bytes(length) as usize;
         if length > max_compress_len(MAX_BLOCK_BYTES) {
-            return Err(invalid(format!("a block of the unreasonable length {length}")));
+            return Err(invalid(format!("compressed block length {length} exceeds the limit")));
         }
         self.compressed.resize(length, 0);
         self.reader.read_exact(&mut self.compressed)?;
         let plain = decompress_len(&self.compressed).map_err(invalid)?;
         if plain > MAX_BLOCK_BYTES {
-            return Err(invalid(format!("a block of the unreasonable length {plain}")));
+            return Err(invalid(format!("uncompressed block length {plain} exceeds the limit")));
         }
         self.block.resize(plain, 0);
         Decoder::new().decompress(&self.compressed, &mut self.block).map_err(invalid)?;

@@ -58,7 +58,7 @@ struct ElectionStallPeriod {
     confirmed_ms: u64,
 }
 
-/// Evidence that a quorum has reached a winner that did not become the established leader.
+/// How far an election's winner got before it failed to become the established leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
 pub(in crate::zab) enum FailedLeaderStartupProgress {
     /// The winner has copied at least a part of a learner's more recent history.

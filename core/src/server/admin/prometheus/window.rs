@@ -17,7 +17,7 @@ pub(super) struct QuantileWindow {
 }
 
 impl QuantileWindow {
-    /// Returns the part of the cumulative bucket `counts` that was recorded within the window.
+    /// Returns how much each bucket has grown within the window. `counts` has the running total of each bucket.
     pub(super) fn recent(&mut self, mut counts: Vec<u64>, now_ms: u64) -> Vec<u64> {
         let was_reset =
             |earlier: &[u64]| earlier.len() > counts.len() || earlier.iter().zip(&counts).any(|(then, now)| then > now);

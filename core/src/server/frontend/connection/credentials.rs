@@ -51,7 +51,8 @@ impl ClientConnection {
             self.host.context.metrics.auth_failed.add(1);
             tracing::warn!(
                 remote = %self.host.handle.remote,
-                "auth request has an unsupported scheme, no credentials or too many identities; closing connection"
+                "auth request has an unsupported scheme or no credentials, or exceeds the limits on identities; \
+                 closing connection"
             );
             self.pipeline.close();
             ErrorCode::AuthFailed

@@ -52,7 +52,7 @@ impl ClientConnection {
     /// If SASL is not configured, the reply is a null token, as in ZooKeeper. Clients then report a failed login.
     pub(super) fn handle_sasl(&mut self, xid: i32, body: &Bytes) {
         let Ok(SaslToken { token: Some(token) }) = SaslToken::from_bytes(body) else {
-            tracing::warn!(remote = %self.host.handle.remote, "SASL request has no token; closing connection");
+            tracing::warn!(remote = %self.host.handle.remote, "SASL request is malformed or has no token; closing connection");
             self.pipeline.close();
             return;
         };

@@ -278,8 +278,8 @@ impl ClientTrafficEvent<'_> {
 
 /// The message counts of one connection since the last `flush`, which adds them to the [`RequestActivityMetrics`].
 ///
-/// Each message is sampled independently of earlier ones, so an idle connection can drop its flushed batch without
-/// biasing the samples.
+/// Each message is sampled independently of earlier ones, so an idle connection can drop this value after a `flush`
+/// without biasing the samples.
 #[derive(Debug, Default)]
 pub(crate) struct ConnectionActivityCounts {
     random: fastrand::Rng,

@@ -83,7 +83,7 @@ pub(super) struct ExportFileReader {
     name: String,
     input: BufReader<std::fs::File>,
     line_number: u64,
-    /// Text appended to each error message to explain its consequence or cause.
+    /// Text appended to each error about a line, to explain its consequence or cause.
     error_suffix: &'static str,
 }
 
