@@ -36,7 +36,7 @@ use menagerie_core::wire::quorum::{ElectionGreeting, QuorumAuthPacket, VoteNotif
 use menagerie_core::wire::quota::Quota;
 use menagerie_core::wire::txn::{Txn, TxnRecord};
 use menagerie_core::wire::{Acl, Id, OpCode, Perms, WatchEventType, Zxid, frame, path};
-use menagerie_core::zab::DiskWrite;
+use menagerie_core::zab::ZabDiskWrite;
 
 /// A fuzz target, called with one input.
 pub(crate) type FuzzTarget = fn(&[u8]);
@@ -204,7 +204,7 @@ impl ReplicaHarness {
     fn feed(&mut self, input: ReplicaInput) {
         self.replica.handle(self.now, input);
         while let Some(output) = self.replica.poll_output() {
-            if let ReplicaOutput::Persist { seq, write: DiskWrite::Append { zxid, payload } } = output {
+            if let ReplicaOutput::Persist { seq, write: ZabDiskWrite::Append { zxid, payload } } = output {
                 assert!(TxnRecord::from_bytes(&payload).is_ok(), "cannot decode the logged transaction {zxid}");
                 self.replica.handle(self.now, ReplicaInput::Persisted { through: seq });
             }

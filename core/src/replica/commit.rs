@@ -360,11 +360,11 @@ impl Replica {
         match output {
             zab::ZabOutput::Persist { seq, write } => {
                 let replaces = match &write {
-                    zab::DiskWrite::InstallSnapshot { .. } => {
+                    zab::ZabDiskWrite::InstallSnapshot { .. } => {
                         self.shared.set_committed(Zxid::ZERO);
                         true
                     }
-                    zab::DiskWrite::Truncate { to } => self.pending_reload.is_some() || *to < self.applied,
+                    zab::ZabDiskWrite::Truncate { to } => self.pending_reload.is_some() || *to < self.applied,
                     _ => false,
                 };
                 self.outputs.push_back(ReplicaOutput::Persist { seq, write });
@@ -435,8 +435,10 @@ impl Replica {
 fn is_barrier(output: &zab::ZabOutput) -> bool {
     matches!(
         output,
-        zab::ZabOutput::Persist { write: zab::DiskWrite::Truncate { .. } | zab::DiskWrite::InstallSnapshot { .. }, .. }
-            | zab::ZabOutput::Activated(_)
+        zab::ZabOutput::Persist {
+            write: zab::ZabDiskWrite::Truncate { .. } | zab::ZabDiskWrite::InstallSnapshot { .. },
+            ..
+        } | zab::ZabOutput::Activated(_)
     )
 }
 

@@ -25,7 +25,7 @@ pub(super) struct TreeDigestCheckState {
     pub(super) is_fuzzy: bool,
     /// Whether new clients are refused: the leader's comparison of the members' trees is outstanding, or has found this
     /// member's tree to be wrong.
-    pub(super) awaits_verdict: bool,
+    pub(super) refuses_new_clients: bool,
     is_disputed: bool,
     /// Set while the latest digest in a transaction differs from the tree's.
     mismatches: Option<DigestMismatchStreak>,
@@ -126,7 +126,7 @@ impl Replica {
                  and run setAcl on each"
             );
         }
-        self.digests.awaits_verdict = false;
+        self.digests.refuses_new_clients = false;
         if let Some(run) = &mut self.digests.mismatches {
             *run = DigestMismatchStreak { since_ms: self.now.monotonic_ms, ..DigestMismatchStreak::default() };
             self.request_verdict();
@@ -136,7 +136,7 @@ impl Replica {
 
     fn request_verdict(&mut self) {
         if self.peer.compares_digests() {
-            self.digests.awaits_verdict = true;
+            self.digests.refuses_new_clients = true;
             self.peer.handle(self.now.monotonic_ms, ZabInput::DigestMismatch);
         }
     }
@@ -149,7 +149,7 @@ impl Replica {
     }
 
     pub(super) fn on_digest_verdict(&mut self, zxid: Zxid, verdict: TreeDigestVerdict) {
-        self.digests.awaits_verdict = verdict == TreeDigestVerdict::Outvoted;
+        self.digests.refuses_new_clients = verdict == TreeDigestVerdict::Outvoted;
         match verdict {
             TreeDigestVerdict::NotCompared => {}
             TreeDigestVerdict::Confirmed | TreeDigestVerdict::Unopposed => {

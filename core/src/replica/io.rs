@@ -67,7 +67,7 @@ pub enum ReplicaOutput {
         /// The write's sequence number, one higher than that of the previous write.
         seq: DiskWriteSeq,
         /// The write to perform.
-        write: zab::DiskWrite,
+        write: zab::ZabDiskWrite,
     },
     /// Reload the state from disk exactly as of the preceding write, call [`super::SharedReplicaState::replace`], and
     /// then send [`ReplicaInput::StateReplaced`]. No client is served in the meantime.

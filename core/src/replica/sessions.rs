@@ -46,7 +46,7 @@ impl Replica {
         if self.role == ZabRole::Looking {
             return self.connect_read_only(conn, request, timeout_ms);
         }
-        let is_current = self.shared.is_fresh(now.monotonic_ms) && !self.digests.awaits_verdict;
+        let is_current = self.shared.is_fresh(now.monotonic_ms) && !self.digests.refuses_new_clients;
         if self.backlog.has_role_change() || !is_current || (self.is_leader() && !self.config.leader_serves) {
             // The role is about to change, the tree is stale or suspect, or this is a leader with `leaderServes` off.
             // The client will try another member.

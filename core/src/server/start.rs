@@ -20,7 +20,7 @@ use super::context::damage::{self, DataLossReporter};
 use super::context::registry::{ConnectionRegistry, ReplyAndWatchEventRouter};
 use super::context::stored_membership;
 use super::context::throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
-use super::disk::dispatch::SharedDiskWorker;
+use super::disk::dispatch::SharedDiskWriter;
 use super::disk::history::{LearnerLogReaders, TxnLogReadSettings};
 use super::disk::missing::MissingFileCheck;
 use super::disk::queue::DiskTaskSender;
@@ -29,12 +29,12 @@ use super::disk::recover::{RecoveredState, directories, recover, recover_options
 use super::disk::scrubber::{DiskScrubber, ScrubberContext};
 use super::disk::snapshotter::Snapshotter;
 use super::disk::space::DiskSpaceMonitor;
-use super::disk::writer::DiskWorker;
+use super::disk::writer::DiskWriter;
 use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::GroupCommitPolicy;
 use super::driver::held_proposals::GroupCommitProposalBuffer;
 use super::driver::loop_task;
-use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigResources, ZabNetworkDriver};
+use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigResources, ZabOutputExecutor};
 use super::frontend::client_port::ClientPorts;
 use super::frontend::listener;
 use super::mailbox::{self, EventLoopInput, EventLoopInputReceiver, EventLoopInputSender};
@@ -284,7 +284,7 @@ async fn open_quorum(
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
     executor: &TaskSpawner,
-) -> Result<ZabNetworkDriver, ServerError> {
+) -> Result<ZabOutputExecutor, ServerError> {
     let snapshots =
         DiskReceivedSnapshotStore::new(version_dir(&config.data_dir), recover_options(config), events.clone());
     let snapshots = Arc::new(snapshots);
@@ -304,7 +304,7 @@ async fn open_quorum(
     let readers = LearnerLogReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
     let own = LocalReconfigResources { id: config.server_id, files, client_port, write_throttle };
-    Ok(ZabNetworkDriver::new(quorum, snapshots, history, own))
+    Ok(ZabOutputExecutor::new(quorum, snapshots, history, own))
 }
 
 fn assemble(
@@ -312,7 +312,7 @@ fn assemble(
     member: Option<ZabAndTransportSettings>,
     resources: ServerStartupResources,
     recovered: RecoveredState,
-    peers: Option<ZabNetworkDriver>,
+    peers: Option<ZabOutputExecutor>,
     write_throttle: WriteThrottle,
 ) -> Result<Server, ServerError> {
     let ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
@@ -324,7 +324,7 @@ fn assemble(
     let (replica, shared, writer) = open_replica(&config, member, recovered, sink, clock, &metrics, &events)?;
     let restart_requested = writer.restart_requested.clone().unwrap_or_default();
     let ((role, roles), read_only) = (watch::channel(replica.role()), Arc::default());
-    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(ZabNetworkDriver::quorum);
+    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(ZabOutputExecutor::quorum);
     let (snapshotter, (scrubbing, stop_scrubbing)) = (Arc::clone(&writer.snapshotter), mpsc::channel());
     let event_loop = EventLoop {
         replica,
@@ -396,7 +396,7 @@ fn open_replica(
     clock: UptimeClock,
     metrics: &Arc<ServerMetrics>,
     events: &EventLoopInputSender,
-) -> Result<(Replica, Arc<SharedReplicaState>, DiskWorker), ServerError> {
+) -> Result<(Replica, Arc<SharedReplicaState>, DiskWriter), ServerError> {
     let RecoveredState { tree, sessions, needs_snapshot, history, locks, store, purge, commits, .. } = recovered;
     let restart_requested = member.is_some().then(Arc::default);
     let shared = build_shared_state(config, tree, sessions, sink);
@@ -404,7 +404,7 @@ fn open_replica(
     let snapshotter = Arc::new(Snapshotter::new(config, purge, Arc::clone(&shared), Arc::clone(metrics)));
     finish_recovery(config, &snapshotter, needs_snapshot)?;
     let space = DiskSpaceMonitor::new(config, Arc::clone(metrics));
-    let mut writer = DiskWorker {
+    let mut writer = DiskWriter {
         queue: Arc::default(),
         events: events.clone(),
         is_concurrent: false,
@@ -545,10 +545,10 @@ fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {
 fn start_write_path(
     executor: &TaskSpawner,
     (event_loop, event_receiver): (EventLoop, EventLoopInputReceiver),
-    writer: DiskWorker,
+    writer: DiskWriter,
     failed: &CancellationToken,
 ) -> Result<std::thread::JoinHandle<()>, ServerError> {
-    let (disk, disk_failed) = (SharedDiskWorker::new(writer), failed.clone().drop_guard());
+    let (disk, disk_failed) = (SharedDiskWriter::new(writer), failed.clone().drop_guard());
     executor.spawn(ExecutorTaskClass::Log, disk.clone().run_log_task(executor.clone()));
     let disk_thread = spawn("menagerie-disk", move || {
         let _failed = disk_failed;

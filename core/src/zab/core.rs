@@ -10,7 +10,7 @@ use super::epoch::{Epochs, NO_HISTORY};
 use super::members::MembershipState;
 use super::pending_writes::PendingDiskWrites;
 use super::recent_log::{InMemoryTxnLogTail, LogEntry};
-use super::{DiskWrite, DiskWriteSeq, LinkId, ZabConfig, ZabOutput};
+use super::{DiskWriteSeq, LinkId, ZabConfig, ZabDiskWrite, ZabOutput};
 use crate::wire::Zxid;
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::{SessionTouch, TreeDigestVerdict, ZabPacket};
@@ -69,8 +69,8 @@ impl ZabPeerCore {
         self.outputs.push_back(ZabOutput::Send { link, packet });
     }
 
-    fn persist(&mut self, write: DiskWrite) -> DiskWriteSeq {
-        let bytes = if let DiskWrite::Append { payload, .. } = &write { payload.len() } else { 0 };
+    fn persist(&mut self, write: ZabDiskWrite) -> DiskWriteSeq {
+        let bytes = if let ZabDiskWrite::Append { payload, .. } = &write { payload.len() } else { 0 };
         let seq = self.disk.issue(self.now_ms, bytes);
         self.outputs.push_back(ZabOutput::Persist { seq, write });
         seq
@@ -79,7 +79,7 @@ impl ZabPeerCore {
     /// Raises `acceptedEpoch` to `epoch`. It must not be sent to other members until the returned write is durable.
     pub(super) fn accept_epoch(&mut self, epoch: u32) -> DiskWriteSeq {
         self.epochs.accept(epoch);
-        self.persist(DiskWrite::AcceptedEpoch(epoch))
+        self.persist(ZabDiskWrite::AcceptedEpoch(epoch))
     }
 
     /// Sets `currentEpoch` to `epoch`, recording that the log now holds the initial history of that epoch's leader.
@@ -88,13 +88,13 @@ impl ZabPeerCore {
             return self.disk.last_seq();
         }
         self.epochs.set_current(epoch);
-        self.persist(DiskWrite::CurrentEpoch(epoch))
+        self.persist(ZabDiskWrite::CurrentEpoch(epoch))
     }
 
     /// Records that the log may be incomplete. Only a snapshot from a leader restores the history.
     pub(super) fn lose_history(&mut self, reason: String) {
         self.epochs = self.epochs.with_history_lost();
-        self.persist(DiskWrite::HistoryLost { reason });
+        self.persist(ZabDiskWrite::HistoryLost { reason });
     }
 
     pub(super) fn append(&mut self, zxid: Zxid, payload: Bytes) -> DiskWriteSeq {
@@ -102,13 +102,13 @@ impl ZabPeerCore {
         if let Some(members) = self.members_in(zxid, &payload) {
             self.propose_members(members);
         }
-        self.persist(DiskWrite::Append { zxid, payload })
+        self.persist(ZabDiskWrite::Append { zxid, payload })
     }
 
     pub(super) fn truncate(&mut self, to: Zxid) {
         self.log.truncate(to);
         self.truncate_members(to);
-        self.persist(DiskWrite::Truncate { to });
+        self.persist(ZabDiskWrite::Truncate { to });
     }
 
     /// Replaces the log with a snapshot. `members` is the configuration stored in the snapshot.
@@ -120,7 +120,7 @@ impl ZabPeerCore {
         if self.config.compares_digests {
             self.emit(ZabOutput::UnconfirmedCopy(true));
         }
-        self.persist(DiskWrite::InstallSnapshot { link, zxid });
+        self.persist(ZabDiskWrite::InstallSnapshot { link, zxid });
     }
 
     /// Commits the log up to `zxid` and emits the transactions that were not yet delivered.

@@ -28,8 +28,9 @@ pub enum ZabInput {
         to: Option<ServerId>,
     },
     /// This member's state or files cannot be trusted. The member leaves its role, records the loss with
-    /// [`super::DiskWrite::HistoryLost`], and neither serves nor votes until a leader has sent it a snapshot. Ignored
-    /// by a standalone server, which has no leader to sync with, and by a member that has already lost its history.
+    /// [`super::ZabDiskWrite::HistoryLost`], and neither serves nor votes until a leader has sent it a snapshot.
+    /// Ignored by a standalone server, which has no leader to sync with, and by a member that has already lost its
+    /// history.
     Damaged {
         /// A description of the damage, for the operator.
         reason: String,
@@ -90,8 +91,8 @@ pub enum ZabInput {
         link: LinkId,
     },
     /// The snapshot after a SNAP packet arrived completely, including its signature. The caller keeps it until
-    /// [`super::DiskWrite::InstallSnapshot`] names the link, or until the link has closed and all outputs so far have
-    /// been executed.
+    /// [`super::ZabDiskWrite::InstallSnapshot`] names the link, or until the link has closed and all outputs so far
+    /// have been executed.
     SnapshotReceived {
         /// The connection on which the snapshot arrived.
         link: LinkId,

@@ -17,9 +17,9 @@
 //! ```
 //!
 //! Safety rests on four durability rules:
-//! - An epoch is durable before it is acknowledged to any member ([`DiskWrite::AcceptedEpoch`]).
-//! - A history is durable before its epoch is ([`DiskWrite::CurrentEpoch`]), and both are durable before NEWLEADER is
-//!   acknowledged.
+//! - An epoch is durable before it is acknowledged to any member ([`ZabDiskWrite::AcceptedEpoch`]).
+//! - A history is durable before its epoch is ([`ZabDiskWrite::CurrentEpoch`]), and both are durable before NEWLEADER
+//!   is acknowledged.
 //! - A proposal is durable before it is acknowledged.
 //! - A proposal commits once a quorum has acknowledged it to the leader of its own epoch and all earlier proposals have
 //!   committed.
@@ -56,7 +56,7 @@ pub use epoch::{EpochError, Epochs};
 pub use error::ProposeError;
 pub use input::ZabInput;
 pub use leader::{AggregateLearnerStats, LeadershipTransferError, LearnerProgress};
-pub use output::{DiskWrite, ZabOutput, ZabRole};
+pub use output::{ZabDiskWrite, ZabOutput, ZabRole};
 pub use peer::{RecoveredZabState, ZabPeer};
 pub use quorum::{QuorumVerifier, RequiredQuorums};
 pub use recent_log::{InMemoryTxnLogTail, LogEntry};

@@ -35,7 +35,7 @@ pub enum ZabRole {
 
 /// A change to the member's durable state.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub enum DiskWrite {
+pub enum ZabDiskWrite {
     /// Write the `acceptedEpoch` file.
     AcceptedEpoch(
         /// The new epoch.
@@ -47,7 +47,7 @@ pub enum DiskWrite {
         u32,
     ),
     /// Record that the member may have lost transactions, so that it starts without history until the next
-    /// [`DiskWrite::CurrentEpoch`].
+    /// [`ZabDiskWrite::CurrentEpoch`].
     HistoryLost {
         /// A description of the cause, for the operator.
         reason: String,
@@ -84,7 +84,7 @@ pub enum ZabOutput {
         /// The write's sequence number, one higher than that of the previous write.
         seq: DiskWriteSeq,
         /// The write to perform.
-        write: DiskWrite,
+        write: ZabDiskWrite,
     },
 
     /// Send a notification to a server's election port, connecting if necessary. Only the newest notification per

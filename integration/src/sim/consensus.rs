@@ -6,7 +6,7 @@ use bytes::Bytes;
 use menagerie_core::wire::ensemble::{self, EnsembleConfig};
 use menagerie_core::wire::quorum::{ServerState, ZabPacket};
 use menagerie_core::zab::{
-    DiskWrite, DiskWriteSeq, LinkId, QuorumVerifier, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
+    DiskWriteSeq, LinkId, QuorumVerifier, ZabConfig, ZabDiskWrite, ZabInput, ZabOutput, ZabPeer, ZabRole,
 };
 
 use super::command::RunnableSimulation;
@@ -374,25 +374,25 @@ impl SimWorld<ConsensusSimState> {
     }
 
     /// Queues a disk write. Its effect on the applied state is immediate.
-    fn persist(&mut self, at: SimMemberIndex, seq: DiskWriteSeq, write: DiskWrite) -> Result<(), SimViolation> {
+    fn persist(&mut self, at: SimMemberIndex, seq: DiskWriteSeq, write: ZabDiskWrite) -> Result<(), SimViolation> {
         let bug = self.options.planted_bug;
         let Some(process) = &mut self.members[at].running else { return Ok(()) };
         let is_elected = process.peer.server_state() == ServerState::Leading;
         let is_dropped = bug.is_some_and(|bug| bug.drops(&write, is_elected));
         let mut snapshot = Vec::new();
         match &write {
-            DiskWrite::CurrentEpoch(epoch) if is_elected => {
+            ZabDiskWrite::CurrentEpoch(epoch) if is_elected => {
                 self.oracle.check_epoch_quorum(self.now_ms, &self.members, at, *epoch)?;
             }
-            DiskWrite::Append { zxid, payload } if bug == Some(ConsensusBug::AppliedBeforeCommit) => {
+            ZabDiskWrite::Append { zxid, payload } if bug == Some(ConsensusBug::AppliedBeforeCommit) => {
                 process.applied.push((*zxid, payload.clone()));
                 self.verify(at)?;
             }
-            DiskWrite::Truncate { to } if !is_dropped => {
+            ZabDiskWrite::Truncate { to } if !is_dropped => {
                 process.applied.retain(|(zxid, _)| zxid <= to);
                 process.verified = process.verified.min(process.applied.len());
             }
-            DiskWrite::InstallSnapshot { link, .. } => {
+            ZabDiskWrite::InstallSnapshot { link, .. } => {
                 snapshot = process.snapshots.remove(link).unwrap_or_default();
                 (process.applied, process.verified) = (snapshot.clone(), 0);
             }

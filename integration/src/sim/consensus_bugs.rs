@@ -4,7 +4,7 @@
 
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::quorum::{VoteNotification, ZabPacket};
-use menagerie_core::zab::DiskWrite;
+use menagerie_core::zab::ZabDiskWrite;
 
 /// A bug that can be planted in the consensus simulation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
@@ -56,23 +56,23 @@ pub enum ConsensusBug {
 
 impl ConsensusBug {
     /// Returns true if this bug reports `write` as durable before the fsync.
-    pub fn acks_before_sync(self, write: &DiskWrite) -> bool {
+    pub fn acks_before_sync(self, write: &ZabDiskWrite) -> bool {
         match self {
-            ConsensusBug::AckBeforeSync => matches!(write, DiskWrite::Append { .. }),
-            ConsensusBug::HistoryNotPersisted => matches!(write, DiskWrite::CurrentEpoch(_)),
+            ConsensusBug::AckBeforeSync => matches!(write, ZabDiskWrite::Append { .. }),
+            ConsensusBug::HistoryNotPersisted => matches!(write, ZabDiskWrite::CurrentEpoch(_)),
             _ => false,
         }
     }
 
     /// Returns true if this bug drops `write`. `is_leader` is true if the writing member won the election.
-    pub fn drops(self, write: &DiskWrite, is_leader: bool) -> bool {
+    pub fn drops(self, write: &ZabDiskWrite, is_leader: bool) -> bool {
         match self {
-            ConsensusBug::EpochNotPersisted => matches!(write, DiskWrite::AcceptedEpoch(_)),
-            ConsensusBug::CurrentEpochNotPersisted => matches!(write, DiskWrite::CurrentEpoch(_)),
+            ConsensusBug::EpochNotPersisted => matches!(write, ZabDiskWrite::AcceptedEpoch(_)),
+            ConsensusBug::CurrentEpochNotPersisted => matches!(write, ZabDiskWrite::CurrentEpoch(_)),
             ConsensusBug::ZxidReused => {
-                is_leader && matches!(write, DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_))
+                is_leader && matches!(write, ZabDiskWrite::AcceptedEpoch(_) | ZabDiskWrite::CurrentEpoch(_))
             }
-            ConsensusBug::TruncSkipped => matches!(write, DiskWrite::Truncate { .. }),
+            ConsensusBug::TruncSkipped => matches!(write, ZabDiskWrite::Truncate { .. }),
             _ => false,
         }
     }

@@ -4,7 +4,7 @@ use std::collections::{BTreeSet, VecDeque};
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{DiskWrite, DiskWriteSeq, Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState};
+use menagerie_core::zab::{DiskWriteSeq, Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabDiskWrite};
 
 use super::consensus_bugs::ConsensusBug;
 
@@ -60,8 +60,8 @@ pub struct RecoveredEpochsAndZxid {
 struct SimUnsyncedDiskWrite {
     seq: DiskWriteSeq,
     /// The write, or `None` if a planted bug dropped it.
-    write: Option<DiskWrite>,
-    /// The snapshot's transactions, for `DiskWrite::InstallSnapshot`.
+    write: Option<ZabDiskWrite>,
+    /// The snapshot's transactions, for `ZabDiskWrite::InstallSnapshot`.
     state: Vec<EncodedTxn>,
 }
 
@@ -88,7 +88,7 @@ impl SimDisk {
     }
 
     /// Queues a write. `state` holds the snapshot's transactions if the write installs a snapshot.
-    pub fn write(&mut self, seq: DiskWriteSeq, write: Option<DiskWrite>, state: Vec<EncodedTxn>) {
+    pub fn write(&mut self, seq: DiskWriteSeq, write: Option<ZabDiskWrite>, state: Vec<EncodedTxn>) {
         self.queue.push_back(SimUnsyncedDiskWrite { seq, write, state });
     }
 
@@ -113,8 +113,8 @@ impl SimDisk {
         }
         let lost = std::mem::take(&mut self.queue);
         if self.planted_bug == Some(ConsensusBug::EpochBeforeHistory) {
-            let epochs = |write: &Option<DiskWrite>| {
-                matches!(write, Some(DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_)))
+            let epochs = |write: &Option<ZabDiskWrite>| {
+                matches!(write, Some(ZabDiskWrite::AcceptedEpoch(_) | ZabDiskWrite::CurrentEpoch(_)))
             };
             lost.into_iter().filter(|queued| epochs(&queued.write)).for_each(|queued| self.apply(queued));
         }
@@ -124,7 +124,7 @@ impl SimDisk {
     }
 
     /// Returns the unsynced writes up to and including `through`, each with the snapshot that it installs, if any.
-    pub fn unsynced_writes(&self, through: DiskWriteSeq) -> Vec<(DiskWrite, Vec<EncodedTxn>)> {
+    pub fn unsynced_writes(&self, through: DiskWriteSeq) -> Vec<(ZabDiskWrite, Vec<EncodedTxn>)> {
         let due = self.queue.iter().take_while(|queued| queued.seq <= through);
         due.filter_map(|queued| Some((queued.write.clone()?, queued.state.clone()))).collect()
     }
@@ -134,7 +134,7 @@ impl SimDisk {
     pub fn crash_to(&mut self, found: RecoveredEpochsAndZxid) -> bool {
         while !self.durable.matches(found) {
             let Some(next) = self.queue.pop_front() else { return false };
-            if let Some(DiskWrite::Truncate { to }) = next.write
+            if let Some(ZabDiskWrite::Truncate { to }) = next.write
                 && self.durable.matches(RecoveredEpochsAndZxid { last: self.durable.last(), ..found })
                 && (to..self.durable.last()).contains(&found.last)
             {
@@ -160,7 +160,7 @@ impl SimDisk {
     /// Returns true if the member has lost data and has not received a leader's history since. That history need not be
     /// durable yet, because all later writes, including a new epoch, are queued behind it.
     pub fn has_forgotten(&self) -> bool {
-        self.has_forgotten && !self.queue.iter().any(|it| matches!(it.write, Some(DiskWrite::CurrentEpoch(_))))
+        self.has_forgotten && !self.queue.iter().any(|it| matches!(it.write, Some(ZabDiskWrite::CurrentEpoch(_))))
     }
 
     /// Returns true if the member has durably accepted an epoch.
@@ -175,7 +175,7 @@ impl SimDisk {
 
     /// Returns true if the member has recorded on disk that it lost data, or has queued that write.
     pub fn may_be_marked_lost(&self) -> bool {
-        self.durable.is_lost || self.queue.iter().any(|it| matches!(it.write, Some(DiskWrite::HistoryLost { .. })))
+        self.durable.is_lost || self.queue.iter().any(|it| matches!(it.write, Some(ZabDiskWrite::HistoryLost { .. })))
     }
 
     /// Records that the leader of `epoch` has learned of this member's data loss, and so must not count its
@@ -270,18 +270,18 @@ impl SimDisk {
         let durable = &mut self.durable;
         let Some(write) = write else { return };
         match write {
-            DiskWrite::AcceptedEpoch(epoch) => durable.accepted = epoch,
-            DiskWrite::CurrentEpoch(epoch) => {
+            ZabDiskWrite::AcceptedEpoch(epoch) => durable.accepted = epoch,
+            ZabDiskWrite::CurrentEpoch(epoch) => {
                 (durable.current, durable.is_lost, self.has_forgotten) = (epoch, false, false);
             }
-            DiskWrite::HistoryLost { .. } => durable.is_lost = true,
-            DiskWrite::Append { zxid, payload } => durable.log.push((zxid, payload)),
-            DiskWrite::Truncate { to } if to < durable.oldest_state() => {
+            ZabDiskWrite::HistoryLost { .. } => durable.is_lost = true,
+            ZabDiskWrite::Append { zxid, payload } => durable.log.push((zxid, payload)),
+            ZabDiskWrite::Truncate { to } if to < durable.oldest_state() => {
                 self.write_error =
                     Some(format!("cannot truncate the log to {to}: the snapshot ends at {}", durable.oldest_state()));
             }
-            DiskWrite::Truncate { to } => durable.truncate(to),
-            DiskWrite::InstallSnapshot { .. } => {
+            ZabDiskWrite::Truncate { to } => durable.truncate(to),
+            ZabDiskWrite::InstallSnapshot { .. } => {
                 if self.planted_bug != Some(ConsensusBug::SnapshotKeepsLog) {
                     durable.log.clear();
                 }

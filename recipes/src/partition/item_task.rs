@@ -33,7 +33,7 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type PartitionShareSender = mpsc::UnboundedSender<Result<PartitionShareOffer, Error>>;
+pub(super) type PartitionShareOfferSender = mpsc::UnboundedSender<Result<PartitionShareOffer, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemTask {
@@ -41,7 +41,7 @@ pub(super) struct PartitionItemTask {
     pub(super) item: String,
     pub(super) options: Arc<PartitionMemberOptions>,
     pub(super) recall: PartitionShareRecallSignal,
-    pub(super) offers: PartitionShareSender,
+    pub(super) offers: PartitionShareOfferSender,
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.

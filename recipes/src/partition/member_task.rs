@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
 use super::assignment::{MemberPartitionAssignment, assign_items};
-use super::item_task::{PartitionItemTask, PartitionMemberOptions, PartitionShareSender};
+use super::item_task::{PartitionItemTask, PartitionMemberOptions, PartitionShareOfferSender};
 use super::membership::{MembershipStream, PartitionGroupMembers};
 use super::share::PartitionShareRecallSignal;
 use crate::common::error::{Error, LossReason};
@@ -44,7 +44,7 @@ pub(super) struct PartitionMemberTask {
 /// The running `PartitionItemTask`s of one member.
 pub(super) struct PartitionItemTasks {
     /// The channel that delivers shares to the application.
-    pub(super) offers: PartitionShareSender,
+    pub(super) offers: PartitionShareOfferSender,
     /// The items currently assigned to this member.
     assigned_items: BTreeSet<String>,
     running: FuturesUnordered<PartitionItemTaskFuture>,
@@ -53,7 +53,7 @@ pub(super) struct PartitionItemTasks {
 }
 
 impl PartitionItemTasks {
-    pub(super) fn new(offers: PartitionShareSender) -> Self {
+    pub(super) fn new(offers: PartitionShareOfferSender) -> Self {
         PartitionItemTasks {
             offers,
             assigned_items: BTreeSet::new(),

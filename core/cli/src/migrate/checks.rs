@@ -10,7 +10,7 @@ use menagerie_core::zab::QuorumVerifier;
 
 use super::finding::{FindingSeverity, MigrationFinding};
 use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
-use super::survey::{EnsembleSurvey, MemberConfigAndDiskUsage, MemberStatus, is_wildcard_for};
+use super::survey::{EnsembleSurvey, LocalMemberMigrationSurvey, MemberStatus, is_wildcard_for};
 use super::{digests, features, rollback_settings};
 
 /// Number of outstanding requests on a member above which the operator is advised to wait for lower load.
@@ -368,7 +368,7 @@ impl FindingCollector {
         &mut self,
         survey: &EnsembleSurvey,
         id: i64,
-        local: &MemberConfigAndDiskUsage,
+        local: &LocalMemberMigrationSurvey,
         goal: ServerImplementation,
     ) {
         let info = survey.members.get(&id).and_then(MemberStatus::info);
@@ -380,7 +380,7 @@ impl FindingCollector {
         }
     }
 
-    fn check_local_member(&mut self, id: i64, local: &MemberConfigAndDiskUsage, goal: ServerImplementation) {
+    fn check_local_member(&mut self, id: i64, local: &LocalMemberMigrationSurvey, goal: ServerImplementation) {
         let disk = &local.disk;
         for (path, reason) in &disk.unreadable {
             let description = format!("{} cannot be read: {reason}", path.display());
@@ -457,7 +457,7 @@ impl FindingCollector {
 }
 
 /// Returns the keys of a member's `zoo.cfg` whose value is a relative path, each with that path.
-fn relative_paths(local: &MemberConfigAndDiskUsage) -> impl Iterator<Item = (&str, &str)> {
+fn relative_paths(local: &LocalMemberMigrationSurvey) -> impl Iterator<Item = (&str, &str)> {
     local.keys.iter().map(|(key, value)| (key.as_str(), value.trim())).filter(|(key, value)| {
         let path = if key.ends_with(JAAS_FILE_KEY) { JaasConfig::file_path(value) } else { PathBuf::from(*value) };
         PATH_KEY_ENDINGS.iter().any(|ending| key.ends_with(ending)) && !value.is_empty() && path.is_relative()

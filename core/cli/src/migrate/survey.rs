@@ -21,7 +21,7 @@ pub(super) struct EnsembleSurvey {
     /// Queried addresses that could not be matched to a member id, with their responses.
     pub(super) unidentified: Vec<(HostPort, FourLetterQueryResult)>,
     /// The members configured on this host, by id.
-    pub(super) local: BTreeMap<i64, MemberConfigAndDiskUsage>,
+    pub(super) local: BTreeMap<i64, LocalMemberMigrationSurvey>,
     /// The problem with each configuration file that could not be loaded, or that repeats another file's server id.
     pub(super) invalid_files: Vec<String>,
 }
@@ -39,7 +39,7 @@ pub(super) struct MemberStatus {
 
 /// The configuration and disk usage of a member on this host.
 #[derive(Clone, Debug)]
-pub(super) struct MemberConfigAndDiskUsage {
+pub(super) struct LocalMemberMigrationSurvey {
     /// Path of the member's `zoo.cfg`.
     pub(super) file: PathBuf,
     /// The parsed configuration.

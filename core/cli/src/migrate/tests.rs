@@ -15,7 +15,7 @@ use super::finding::{FindingSeverity, MigrationFinding};
 use super::server_info::{
     ConfResponse, FourLetterQueryResult, FourLetterServerInfo, MntrResponse, ServerImplementation, digests,
 };
-use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, MemberConfigAndDiskUsage, MemberStatus};
+use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, LocalMemberMigrationSurvey, MemberStatus};
 use super::{json, plan, text};
 
 const MEMBERS: &str = "server.1=zk1:2888:3888:participant;2181\nserver.2=zk2:2888:3888:participant;2181\n\
@@ -63,7 +63,7 @@ fn healthy() -> EnsembleSurvey {
         ..ServerConfig::default()
     };
     let disk = DataDirAccessAndSpace { free_bytes: Some(1 << 40), ..DataDirAccessAndSpace::default() };
-    let local = MemberConfigAndDiskUsage {
+    let local = LocalMemberMigrationSurvey {
         file: PathBuf::from("/etc/zookeeper/zoo.cfg"),
         config,
         keys: Vec::new(),

@@ -5,7 +5,7 @@ use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeGuard, RequestPipeline};
 use crate::wire::proto::{PathWatchRequest, RequestHeader};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, ZabPacket};
-use crate::zab::{DiskWrite, Epochs, InMemoryTxnLogTail, LinkId};
+use crate::zab::{Epochs, InMemoryTxnLogTail, LinkId, ZabDiskWrite};
 
 pub(super) struct TestEnsemble {
     pub(super) members: BTreeMap<i64, TestReplica>,
@@ -119,7 +119,7 @@ impl TestEnsemble {
         };
         match output {
             ReplicaOutput::Persist { seq, write } => {
-                let plain = !matches!(write, DiskWrite::Truncate { .. } | DiskWrite::InstallSnapshot { .. });
+                let plain = !matches!(write, ZabDiskWrite::Truncate { .. } | ZabDiskWrite::InstallSnapshot { .. });
                 assert!(plain, "unexpected TRUNC or SNAP: members start empty and never lag");
                 self.input(id, ReplicaInput::Persisted { through: seq });
             }

@@ -435,7 +435,7 @@ fn close_of_a_session_with_many_ephemerals_fits_in_the_log() {
     let outputs = member.run_until_idle();
     assert!(member.replies().iter().any(|reply| reply.close));
     for output in outputs {
-        if let ReplicaOutput::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
+        if let ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } = output {
             assert!(payload.len() <= 400, "{} bytes", payload.len());
         }
     }
@@ -467,7 +467,7 @@ fn close_of_a_session_with_many_ephemerals_replays_over_a_fuzzy_snapshot() {
     copy_until(&member.shared.tree(), None);
     let mut recovered = loader.finish(cursor.start()).unwrap();
     for output in outputs {
-        if let ReplicaOutput::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
+        if let ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } = output {
             let record = TxnRecord::from_bytes(&payload).unwrap();
             recovered.apply(&record.header, &record.txn, &mut Vec::new());
         }
@@ -489,7 +489,7 @@ fn no_write_is_proposed_that_the_log_cannot_hold() {
         let data = Some(Bytes::from(vec![0; length]));
         member.send(CONN, session, OpCode::Create, &CreateRequest { data, ..create("/s", 2) });
         for output in member.run_until_idle() {
-            if let ReplicaOutput::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } = output {
+            if let ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } = output {
                 assert!(payload.len() <= 300, "{} bytes", payload.len());
             }
         }
@@ -752,7 +752,7 @@ fn close_session_txn_lists_ephemerals_only_when_enabled() {
         member.send(CONN, session, OpCode::CloseSession, &0);
         let outputs = member.run_until_idle();
         let entry = outputs.iter().find_map(|output| match output {
-            ReplicaOutput::Persist { write: zab::DiskWrite::Append { payload, .. }, .. } => Some(payload.clone()),
+            ReplicaOutput::Persist { write: zab::ZabDiskWrite::Append { payload, .. }, .. } => Some(payload.clone()),
             _ => None,
         });
         let record = TxnRecord::from_bytes(&entry.unwrap()).unwrap();

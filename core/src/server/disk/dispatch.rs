@@ -8,21 +8,21 @@ use std::sync::{Arc, Mutex};
 
 use super::commits::RECORD_INTERVAL;
 use super::queue::DiskQueue;
-use super::writer::{DiskThreadExit, DiskWorker};
+use super::writer::{DiskThreadExit, DiskWriter};
 use crate::executor::TaskSpawner;
 use crate::storage::Error;
 
-/// A [`DiskWorker`] shared by the log task and the disk thread. Only one of them uses it at a time.
+/// A [`DiskWriter`] shared by the log task and the disk thread. Only one of them uses it at a time.
 #[derive(Clone)]
-pub(crate) struct SharedDiskWorker {
+pub(crate) struct SharedDiskWriter {
     /// `None` after the disk thread has exited.
-    worker: Arc<Mutex<Option<DiskWorker>>>,
+    writer: Arc<Mutex<Option<DiskWriter>>>,
     queue: Arc<DiskQueue>,
 }
 
-impl SharedDiskWorker {
-    pub(crate) fn new(worker: DiskWorker) -> Self {
-        SharedDiskWorker { queue: Arc::clone(&worker.queue), worker: Arc::new(Mutex::new(Some(worker))) }
+impl SharedDiskWriter {
+    pub(crate) fn new(writer: DiskWriter) -> Self {
+        SharedDiskWriter { queue: Arc::clone(&writer.queue), writer: Arc::new(Mutex::new(Some(writer))) }
     }
 
     /// Runs the log task until the event loop or the disk thread exits. This task performs short appends on the
@@ -31,7 +31,7 @@ impl SharedDiskWorker {
         let _close = DiskQueueCloseGuard(&self.queue);
         while self.queue.pushed().await {
             let is_done = !executor.is_busy()
-                && self.worker.try_lock().is_ok_and(|mut worker| worker.as_mut().is_some_and(DiskWorker::log_inline));
+                && self.writer.try_lock().is_ok_and(|mut writer| writer.as_mut().is_some_and(DiskWriter::log_inline));
             if !is_done {
                 self.queue.wake_thread();
             }
@@ -51,13 +51,13 @@ impl SharedDiskWorker {
         loop {
             let is_open = self.queue.wait_for_tasks(keeps_tasks, RECORD_INTERVAL);
             // A poisoned lock means that the log task has panicked. The state of the log is then unknown.
-            let Ok(mut slot) = self.worker.lock() else { return Err(Error::Stopped) };
-            let Some(worker) = slot.as_mut() else { return Ok(()) };
-            let exit = worker.run_queued().err().or((!is_open).then_some(DiskThreadExit::EventLoopStopped));
+            let Ok(mut slot) = self.writer.lock() else { return Err(Error::Stopped) };
+            let Some(writer) = slot.as_mut() else { return Ok(()) };
+            let exit = writer.run_queued().err().or((!is_open).then_some(DiskThreadExit::EventLoopStopped));
             if let Some(exit) = exit {
-                return slot.take().map_or(Ok(()), |worker| worker.finish(exit));
+                return slot.take().map_or(Ok(()), |writer| writer.finish(exit));
             }
-            keeps_tasks = worker.needs_thread();
+            keeps_tasks = writer.needs_thread();
         }
     }
 }

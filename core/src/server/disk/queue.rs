@@ -1,7 +1,7 @@
 //! The queue of disk tasks, which the event loop fills.
 //!
 //! Two consumers share it: the log task for short writes, and the disk thread for everything else. Only the holder of
-//! the `DiskWorker` takes tasks, so they run in order.
+//! the `DiskWriter` takes tasks, so they run in order.
 
 use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
@@ -25,7 +25,7 @@ pub(crate) enum DiskTask {
     Operation {
         /// The write sequence number of the operation.
         seq: DiskWriteSeq,
-        operation: DiskWorkerOperation,
+        operation: DiskWriterOperation,
         /// Whether to reload the tree and sessions after the operation.
         reload: bool,
     },
@@ -45,7 +45,7 @@ pub(crate) struct TxnLogBatch {
 
 /// A disk operation other than a log append.
 #[derive(Debug)]
-pub(crate) enum DiskWorkerOperation {
+pub(crate) enum DiskWriterOperation {
     AcceptedEpoch(u32),
     CurrentEpoch(u32),
     HistoryLost { reason: String },

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
 use super::missing::MissingFileCheck;
-use super::queue::{DiskQueue, DiskTask, DiskWorkerOperation, TxnLogBatch};
+use super::queue::{DiskQueue, DiskTask, DiskWriterOperation, TxnLogBatch};
 use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
@@ -37,7 +37,7 @@ const RECLAIM_POLL_INTERVAL: Duration = Duration::from_millis(10);
 type TreeAndSessions = (DataTree, BTreeMap<i64, i32>);
 
 /// The open files of a server, and the state for writing them.
-pub(crate) struct DiskWorker {
+pub(crate) struct DiskWriter {
     pub(crate) queue: Arc<DiskQueue>,
     pub(crate) events: EventLoopInputSender,
     /// Whether the executor has other work during a typical fsync: packets of other members, or further writes. If so,
@@ -81,7 +81,7 @@ impl From<Error> for DiskThreadExit {
     }
 }
 
-impl DiskWorker {
+impl DiskWriter {
     /// Appends and fsyncs the queued entries on the calling thread, if that is likely to be quick. Returns false if the
     /// disk thread must run, either for these entries or for follow-up work.
     pub(super) fn log_inline(&mut self) -> bool {
@@ -98,7 +98,7 @@ impl DiskWorker {
         self.inline_exit.is_none() && self.due == RollOrSnapshotDecision::No && Instant::now() < self.next_maintenance
     }
 
-    /// Returns true if the next group of entries is unlikely to suit [`DiskWorker::log_inline`].
+    /// Returns true if the next group of entries is unlikely to suit [`DiskWriter::log_inline`].
     pub(super) fn needs_thread(&self) -> bool {
         self.queue.fsync_time.is_slow() || self.is_concurrent
     }
@@ -342,21 +342,21 @@ impl DiskWorker {
 
     /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
     /// would keep the leader waiting.
-    fn perform(&mut self, operation: DiskWorkerOperation) -> Result<Option<TreeAndSessions>, Error> {
+    fn perform(&mut self, operation: DiskWriterOperation) -> Result<Option<TreeAndSessions>, Error> {
         self.check_files()?;
         self.prepare_for(&operation);
         match operation {
-            DiskWorkerOperation::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
-            DiskWorkerOperation::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
-            DiskWorkerOperation::HistoryLost { reason } => self.store.mark_history_lost(&reason)?,
-            DiskWorkerOperation::Truncate { to } => {
+            DiskWriterOperation::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
+            DiskWriterOperation::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
+            DiskWriterOperation::HistoryLost { reason } => self.store.mark_history_lost(&reason)?,
+            DiskWriterOperation::Truncate { to } => {
                 tracing::info!(%to, "truncating the transaction log to match the leader");
                 let snapshotter = Arc::clone(&self.snapshotter);
                 // Update the durable zxid under the lock, so that the scrub thread sees it together with the files.
                 snapshotter
                     .with_exclusive_files(|| self.store.truncate(to).inspect(|()| snapshotter.set_durable(to)))?;
             }
-            DiskWorkerOperation::Install(mut snapshot, _) => {
+            DiskWriterOperation::Install(mut snapshot, _) => {
                 tracing::info!(zxid = %snapshot.zxid(), "installing the leader's snapshot");
                 let snapshotter = Arc::clone(&self.snapshotter);
                 snapshotter.with_exclusive_files(|| {
@@ -370,12 +370,12 @@ impl DiskWorker {
 
     /// Sets how long the data that `operation` removes is kept, and notifies `self.commits` if the operation loses,
     /// restores or replaces this member's history.
-    fn prepare_for(&mut self, operation: &DiskWorkerOperation) {
+    fn prepare_for(&mut self, operation: &DiskWriterOperation) {
         let is_superseded = self.commits.knows_committed_end()
             && matches!(
                 operation,
-                DiskWorkerOperation::Truncate { .. }
-                    | DiskWorkerOperation::Install(_, SnapshotLineageCheckResult::Descendant)
+                DiskWriterOperation::Truncate { .. }
+                    | DiskWriterOperation::Install(_, SnapshotLineageCheckResult::Descendant)
             );
         let may_purge = is_superseded && self.snapshotter.retained_snapshots().is_some();
         self.store.set_retention(if may_purge {
@@ -384,9 +384,9 @@ impl DiskWorker {
             DiscardedHistoryRetention::Permanent
         });
         match operation {
-            DiskWorkerOperation::CurrentEpoch(_) => self.commits.has_history = true,
-            DiskWorkerOperation::HistoryLost { .. } => self.commits.has_history = false,
-            DiskWorkerOperation::Install(..) => self.commits.on_install(),
+            DiskWriterOperation::CurrentEpoch(_) => self.commits.has_history = true,
+            DiskWriterOperation::HistoryLost { .. } => self.commits.has_history = false,
+            DiskWriterOperation::Install(..) => self.commits.on_install(),
             _ => {}
         }
     }
@@ -523,15 +523,15 @@ mod tests {
     use crate::server::mailbox;
     use crate::storage::SnapshotPolicy;
 
-    /// Returns the worker of a new standalone server in `home`. Purging is on.
-    fn new_worker(home: &Path, min_free_disk_kb: Option<u64>, events: EventLoopInputSender) -> DiskWorker {
+    /// Returns the writer of a new standalone server in `home`. Purging is on.
+    fn new_writer(home: &Path, min_free_disk_kb: Option<u64>, events: EventLoopInputSender) -> DiskWriter {
         let (data_dir, data_log_dir) = (home.to_owned(), home.to_owned());
         let config = ServerConfig { data_dir, data_log_dir, min_free_disk_kb, ..ServerConfig::default() };
         let recovered = recover(&config, None).unwrap();
         let (shared, metrics) = (Arc::new(SharedReplicaState::for_tests()), Arc::new(ServerMetrics::default()));
         let snapshotter = Snapshotter::new(&config, recovered.purge, Arc::clone(&shared), Arc::clone(&metrics));
         let space = DiskSpaceMonitor::new(&config, Arc::clone(&metrics));
-        DiskWorker {
+        DiskWriter {
             queue: Arc::default(),
             events,
             is_concurrent: false,
@@ -554,9 +554,9 @@ mod tests {
         }
     }
 
-    /// Queues `entries` for `worker` as one batch. Dropping the returned sender closes the queue.
-    fn queue_batch(worker: &DiskWorker, entries: Vec<(Zxid, Bytes)>) -> DiskTaskSender {
-        let sender = DiskTaskSender(Arc::clone(&worker.queue));
+    /// Queues `entries` for `writer` as one batch. Dropping the returned sender closes the queue.
+    fn queue_batch(writer: &DiskWriter, entries: Vec<(Zxid, Bytes)>) -> DiskTaskSender {
+        let sender = DiskTaskSender(Arc::clone(&writer.queue));
         sender.send(&mut vec![DiskTask::Append(TxnLogBatch { entries, through: 1, sent_ms: 0 })]).unwrap();
         sender
     }
@@ -567,11 +567,11 @@ mod tests {
     fn inline_writes_trigger_a_space_check_before_the_timer_does() {
         for (logged_kb, wakes_thread) in [(0, false), (255, true), (256, false), (511, true)] {
             let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-            let mut worker = new_worker(home.path(), Some(0), events);
-            worker.reclaimer.record_logged(logged_kb * 1024);
-            let _sender = queue_batch(&worker, vec![(Zxid(1), Bytes::from(vec![1_u8; 2048]))]);
-            assert_eq!(!worker.log_inline(), wakes_thread, "after {logged_kb} KiB");
-            assert_eq!(worker.snapshotter.durable(), Zxid(1));
+            let mut writer = new_writer(home.path(), Some(0), events);
+            writer.reclaimer.record_logged(logged_kb * 1024);
+            let _sender = queue_batch(&writer, vec![(Zxid(1), Bytes::from(vec![1_u8; 2048]))]);
+            assert_eq!(!writer.log_inline(), wakes_thread, "after {logged_kb} KiB");
+            assert_eq!(writer.snapshotter.durable(), Zxid(1));
         }
     }
 
@@ -580,19 +580,19 @@ mod tests {
     #[test]
     fn member_restarts_if_its_snapshot_waits_for_entries_that_do_not_fit() {
         let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
-        let mut worker = new_worker(home.path(), None, events);
-        if worker.space.fits_in_reserve(100_000 * (64 << 20)) {
+        let mut writer = new_writer(home.path(), None, events);
+        if writer.space.fits_in_reserve(100_000 * (64 << 20)) {
             eprintln!("skipped: the temporary directory has over 6 TiB of free space");
             return;
         }
         let restart_requested = Arc::new(AtomicBool::new(false));
-        worker.restart_requested = Some(Arc::clone(&restart_requested));
+        writer.restart_requested = Some(Arc::clone(&restart_requested));
         // The empty tree is at zxid 0, so this puts the log behind the tree.
-        worker.snapshotter.set_durable(Zxid(-1));
-        worker.snapshotter.start();
+        writer.snapshotter.set_durable(Zxid(-1));
+        writer.snapshotter.start();
         // About 6 TiB of entries. They share one buffer, which is never read.
         let payload = Bytes::from(vec![0_u8; 64 << 20]);
-        let sender = queue_batch(&worker, (0..100_000).map(|zxid| (Zxid(zxid), payload.clone())).collect());
+        let sender = queue_batch(&writer, (0..100_000).map(|zxid| (Zxid(zxid), payload.clone())).collect());
         let (done, finished) = std::sync::mpsc::channel::<()>();
         let close_queue_if_stuck = move || {
             let _ = finished.recv_timeout(Duration::from_mins(1));
@@ -600,10 +600,10 @@ mod tests {
         };
         let watchdog = std::thread::Builder::new().spawn(close_queue_if_stuck).unwrap();
 
-        let exit = worker.run_queued();
+        let exit = writer.run_queued();
         drop(done);
         watchdog.join().unwrap();
-        worker.snapshotter.shutdown();
+        writer.snapshotter.shutdown();
         assert!(matches!(exit, Err(DiskThreadExit::RestartRequested)));
         assert!(restart_requested.load(Ordering::Acquire));
     }

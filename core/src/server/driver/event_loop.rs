@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 use super::event_queues::EventLoopInputQueues;
 use super::group_commit::{GroupCommitPolicy, UncommittedProposalCounts};
 use super::held_proposals::GroupCommitProposalBuffer;
-use super::peers::ZabNetworkDriver;
+use super::peers::ZabOutputExecutor;
 use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
 use crate::server::context::damage::DataLossReporter;
 use crate::server::context::registry::{ConnectionOutboxMessage, ConnectionRegistry};
@@ -21,7 +21,7 @@ use crate::server::mailbox::{EventLoopInput, EventLoopStoppedError};
 use crate::server::telemetry::clock::UptimeClock;
 use crate::server::telemetry::metrics::{ServerMetrics, ZabMetricsRecorder, ZabProgress};
 use crate::wire::quorum::ZabPacket;
-use crate::zab::{self, DiskWrite, DiskWriteSeq, ZabRole};
+use crate::zab::{self, DiskWriteSeq, ZabDiskWrite, ZabRole};
 
 /// The state of the event loop.
 pub(crate) struct EventLoop {
@@ -34,7 +34,7 @@ pub(crate) struct EventLoop {
     pub(crate) snapshotter: Arc<Snapshotter>,
     pub(crate) damage: DataLossReporter,
     /// Access to the other members. `None` for a standalone server.
-    pub(crate) peers: Option<ZabNetworkDriver>,
+    pub(crate) peers: Option<ZabOutputExecutor>,
     /// Publishes this member's current role.
     pub(crate) role: watch::Sender<ZabRole>,
     pub(crate) disk: DiskTaskSender,
@@ -288,9 +288,9 @@ impl EventLoop {
         }
     }
 
-    fn persist(&mut self, seq: DiskWriteSeq, write: DiskWrite) -> Result<(), EventLoopStoppedError> {
-        let DiskWrite::Append { zxid, payload } = write else {
-            if let DiskWrite::HistoryLost { reason } = &write {
+    fn persist(&mut self, seq: DiskWriteSeq, write: ZabDiskWrite) -> Result<(), EventLoopStoppedError> {
+        let ZabDiskWrite::Append { zxid, payload } = write else {
+            if let ZabDiskWrite::HistoryLost { reason } = &write {
                 self.damage.reason.clone_from(reason);
             }
             let operation = self.peers.as_ref().ok_or_else(no_peers)?.to_disk_operation(&write)?;

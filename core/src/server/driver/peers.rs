@@ -15,7 +15,7 @@ use crate::server::context::stored_membership;
 use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
 use crate::server::disk::missing::MissingFileCheckState;
-use crate::server::disk::queue::DiskWorkerOperation;
+use crate::server::disk::queue::DiskWriterOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
 use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineageCheckResult};
@@ -23,7 +23,7 @@ use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::quorum::ZabPacket;
 use crate::wire::{HostPort, Zxid};
-use crate::zab::{self, DiskWrite, LinkId, ServerId};
+use crate::zab::{self, LinkId, ServerId, ZabDiskWrite};
 
 /// This server's own ID, and the local resources that a reconfiguration updates.
 pub(crate) struct LocalReconfigResources {
@@ -37,25 +37,25 @@ pub(crate) struct LocalReconfigResources {
 }
 
 /// Executes Zab's network and reconfiguration outputs, and holds received snapshots until they are installed.
-pub(crate) struct ZabNetworkDriver {
+pub(crate) struct ZabOutputExecutor {
     quorum: Arc<QuorumTransport>,
     received: Arc<DiskReceivedSnapshotStore>,
     history: LearnerLogReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
     own: LocalReconfigResources,
-    /// Closed links that wait for [`ZabNetworkDriver::release_closed_links`].
+    /// Closed links that wait for [`ZabOutputExecutor::release_closed_links`].
     closed_links: Vec<LinkId>,
 }
 
-impl ZabNetworkDriver {
+impl ZabOutputExecutor {
     pub(crate) fn new(
         quorum: Arc<QuorumTransport>,
         received: Arc<DiskReceivedSnapshotStore>,
         (history, snapshot_size_factor): (LearnerLogReaders, f64),
         own: LocalReconfigResources,
     ) -> Self {
-        ZabNetworkDriver { quorum, received, history, snapshot_size_factor, own, closed_links: Vec::new() }
+        ZabOutputExecutor { quorum, received, history, snapshot_size_factor, own, closed_links: Vec::new() }
     }
 
     /// Returns the quorum transport.
@@ -68,7 +68,7 @@ impl ZabNetworkDriver {
         self.received.shared.get_or_init(|| Arc::clone(shared));
     }
 
-    /// Wakes the tasks that send the packets queued by [`ZabNetworkDriver::execute`].
+    /// Wakes the tasks that send the packets queued by [`ZabOutputExecutor::execute`].
     pub(crate) fn wake(&self) {
         self.quorum.wake();
     }
@@ -200,16 +200,16 @@ impl ZabNetworkDriver {
     }
 
     /// Converts a Zab write, other than a log append, into a disk operation.
-    pub(crate) fn to_disk_operation(&self, write: &DiskWrite) -> Result<DiskWorkerOperation, EventLoopStoppedError> {
+    pub(crate) fn to_disk_operation(&self, write: &ZabDiskWrite) -> Result<DiskWriterOperation, EventLoopStoppedError> {
         match *write {
-            DiskWrite::AcceptedEpoch(epoch) => Ok(DiskWorkerOperation::AcceptedEpoch(epoch)),
-            DiskWrite::CurrentEpoch(epoch) => Ok(DiskWorkerOperation::CurrentEpoch(epoch)),
-            DiskWrite::HistoryLost { ref reason } => Ok(DiskWorkerOperation::HistoryLost { reason: reason.clone() }),
-            DiskWrite::Truncate { to } => Ok(DiskWorkerOperation::Truncate { to }),
-            DiskWrite::InstallSnapshot { link, zxid } => {
+            ZabDiskWrite::AcceptedEpoch(epoch) => Ok(DiskWriterOperation::AcceptedEpoch(epoch)),
+            ZabDiskWrite::CurrentEpoch(epoch) => Ok(DiskWriterOperation::CurrentEpoch(epoch)),
+            ZabDiskWrite::HistoryLost { ref reason } => Ok(DiskWriterOperation::HistoryLost { reason: reason.clone() }),
+            ZabDiskWrite::Truncate { to } => Ok(DiskWriterOperation::Truncate { to }),
+            ZabDiskWrite::InstallSnapshot { link, zxid } => {
                 let received = self.received.take(link).filter(|(snapshot, _)| snapshot.zxid() == zxid);
                 received
-                    .map(|(snapshot, lineage)| DiskWorkerOperation::Install(Box::new(snapshot), lineage))
+                    .map(|(snapshot, lineage)| DiskWriterOperation::Install(Box::new(snapshot), lineage))
                     .ok_or_else(|| {
                         tracing::error!(
                             link,
@@ -219,7 +219,7 @@ impl ZabNetworkDriver {
                         EventLoopStoppedError
                     })
             }
-            DiskWrite::Append { .. } => {
+            ZabDiskWrite::Append { .. } => {
                 tracing::error!("internal error: log append submitted as another disk operation; stopping the server");
                 Err(EventLoopStoppedError)
             }
@@ -380,7 +380,7 @@ mod tests {
     }
 
     /// Returns a driver whose member list is empty, so that it opens no ports.
-    async fn driver(directory: &Path) -> ZabNetworkDriver {
+    async fn driver(directory: &Path) -> ZabOutputExecutor {
         let (events, _) = crate::server::mailbox::open();
         let received =
             DiskReceivedSnapshotStore::new(directory.to_owned(), StorageRecoveryOptions::default(), events.clone());
@@ -411,7 +411,7 @@ mod tests {
         let write_throttle = WriteThrottle::new(&ServerConfig::default().throttle);
         let own =
             LocalReconfigResources { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };
-        ZabNetworkDriver::new(Arc::new(quorum), received, (LearnerLogReaders::new(location, events), 0.0), own)
+        ZabOutputExecutor::new(Arc::new(quorum), received, (LearnerLogReaders::new(location, events), 0.0), own)
     }
 
     /// Regression test: the replica delays `InstallSnapshot` until it has applied its backlog. If the link closed in
@@ -424,7 +424,7 @@ mod tests {
         driver.received.receive(LINK, zxid, &mut &image(&DataTree::new())[..]).unwrap();
         driver.on_input(&zab::ZabInput::SnapshotReceived { link: LINK });
         driver.on_input(&zab::ZabInput::LinkClosed { link: LINK });
-        assert!(driver.to_disk_operation(&DiskWrite::InstallSnapshot { link: LINK, zxid }).is_ok());
+        assert!(driver.to_disk_operation(&ZabDiskWrite::InstallSnapshot { link: LINK, zxid }).is_ok());
     }
 
     #[tokio::test]

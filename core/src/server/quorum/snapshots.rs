@@ -19,7 +19,7 @@ pub(crate) trait SnapshotSource: Send + 'static {
 /// Stores received snapshots, keyed by the link they arrived on.
 pub(crate) trait ReceivedSnapshotStore: Send + Sync + 'static {
     /// Reads the snapshot at `zxid` from `image` and keeps it for
-    /// [`DiskWrite::InstallSnapshot`](crate::zab::DiskWrite::InstallSnapshot).
+    /// [`ZabDiskWrite::InstallSnapshot`](crate::zab::ZabDiskWrite::InstallSnapshot).
     ///
     /// Must not read past the end of the snapshot, because the signature and further packets follow. `image` is
     /// buffered, so small reads are cheap. If the leader disconnects, `image` ends early, like a truncated file.

@@ -7,7 +7,7 @@ use menagerie_core::wire::quorum::{
     ForwardedRequest, LearnerInfo, PROTOCOL_VERSION, ServerState, SessionTouch, VoteNotification, ZabPacket,
     version_flags,
 };
-use menagerie_core::zab::{DiskWrite, LogEntry, ZabInput, ZabOutput, ZabRole};
+use menagerie_core::zab::{LogEntry, ZabDiskWrite, ZabInput, ZabOutput, ZabRole};
 
 /// The whitespace-separated tokens of one script line.
 pub(crate) struct ScriptTokens<'a>(std::str::SplitWhitespace<'a>);
@@ -267,14 +267,14 @@ pub(crate) fn output(output: &ZabOutput) -> String {
     let text = |payload: &Bytes| String::from_utf8_lossy(payload).into_owned();
     match output {
         ZabOutput::Persist { seq, write } => match write {
-            DiskWrite::AcceptedEpoch(epoch) => format!("persist {seq}: acceptedEpoch {epoch}"),
-            DiskWrite::HistoryLost { .. } => format!("persist {seq}: history lost"),
-            DiskWrite::CurrentEpoch(epoch) => format!("persist {seq}: currentEpoch {epoch}"),
-            DiskWrite::Append { zxid, payload } => {
+            ZabDiskWrite::AcceptedEpoch(epoch) => format!("persist {seq}: acceptedEpoch {epoch}"),
+            ZabDiskWrite::HistoryLost { .. } => format!("persist {seq}: history lost"),
+            ZabDiskWrite::CurrentEpoch(epoch) => format!("persist {seq}: currentEpoch {epoch}"),
+            ZabDiskWrite::Append { zxid, payload } => {
                 format!("persist {seq}: append {} {}", show(*zxid), text(payload))
             }
-            DiskWrite::Truncate { to } => format!("persist {seq}: truncate to {}", show(*to)),
-            DiskWrite::InstallSnapshot { link, zxid } => {
+            ZabDiskWrite::Truncate { to } => format!("persist {seq}: truncate to {}", show(*to)),
+            ZabDiskWrite::InstallSnapshot { link, zxid } => {
                 format!("persist {seq}: install the snapshot of link {link} at {}", show(*zxid))
             }
         },

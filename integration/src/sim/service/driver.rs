@@ -7,7 +7,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::quorum::{PROBE_SESSION, ServerState, ZabPacket};
 use menagerie_core::wire::txn::Txn;
-use menagerie_core::zab::{self, DiskWrite, DiskWriteSeq, LinkId, ZabRole};
+use menagerie_core::zab::{self, DiskWriteSeq, LinkId, ZabDiskWrite, ZabRole};
 
 use super::damage::StorageFaultStep;
 use super::member::SimMemberVolatileState;
@@ -279,12 +279,13 @@ impl ServerSimWorld {
     fn output(&mut self, at: SimMemberIndex, output: ReplicaOutput) -> Result<(), SimViolation> {
         match output {
             ReplicaOutput::Persist { seq, write } => {
-                let acks_early = self.has_bug(ServerSimBug::AckBeforeSync) && matches!(write, DiskWrite::Append { .. });
+                let acks_early =
+                    self.has_bug(ServerSimBug::AckBeforeSync) && matches!(write, ZabDiskWrite::Append { .. });
                 let is_elected = |it: &SimMemberVolatileState| it.replica.peer().server_state() == ServerState::Leading;
                 if self.members[at].running.as_ref().is_some_and(is_elected) {
                     self.check_may_vote(at)?;
                 }
-                if let DiskWrite::InstallSnapshot { link, .. } = write {
+                if let ZabDiskWrite::InstallSnapshot { link, .. } = write {
                     self.install_image(at, link);
                 }
                 self.members[at].persist(seq, write);

@@ -7,7 +7,7 @@ use menagerie_core::replica::{
     self, ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, SharedReplicaState, TreeIntegrityStatus,
 };
 use menagerie_core::state::auth::AuthConfig;
-use menagerie_core::zab::{self, DiskWrite, DiskWriteSeq, LinkId, ZabRole};
+use menagerie_core::zab::{self, DiskWriteSeq, LinkId, ZabDiskWrite, ZabRole};
 
 use super::ServerSimState;
 use super::file_damage::FileDamage;
@@ -162,8 +162,11 @@ impl ServerSimMember {
         let (log, _) = self.disk.recover(RECENT_LOG_ENTRIES)?;
         let epoch = last_zxid_of(&log).epoch();
         let to = last_zxid_of(&log[..log.partition_point(|(zxid, _)| zxid.epoch() < epoch)]);
-        let writes =
-            [DiskWrite::Truncate { to }, DiskWrite::CurrentEpoch(to.epoch()), DiskWrite::AcceptedEpoch(to.epoch())];
+        let writes = [
+            ZabDiskWrite::Truncate { to },
+            ZabDiskWrite::CurrentEpoch(to.epoch()),
+            ZabDiskWrite::AcceptedEpoch(to.epoch()),
+        ];
         for write in writes {
             self.disk.write(DiskWriteSeq::MAX, Some(write), Vec::new());
         }
@@ -214,7 +217,7 @@ impl ServerSimMember {
         // After a truncation or snapshot installation, a member reloads its state from the files.
         if writes
             .iter()
-            .any(|(write, _)| matches!(write, DiskWrite::Truncate { .. } | DiskWrite::InstallSnapshot { .. }))
+            .any(|(write, _)| matches!(write, ZabDiskWrite::Truncate { .. } | ZabDiskWrite::InstallSnapshot { .. }))
         {
             return storage.check(&self.disk.durable_txns());
         }
@@ -222,17 +225,17 @@ impl ServerSimMember {
     }
 
     /// Applies a write to the in-memory log, and queues it for the disk.
-    pub fn persist(&mut self, seq: DiskWriteSeq, write: DiskWrite) {
+    pub fn persist(&mut self, seq: DiskWriteSeq, write: ZabDiskWrite) {
         let Some(running) = &mut self.running else { return };
         let mut installed = Vec::new();
         match &write {
-            DiskWrite::Append { zxid, payload } => running.log.push((*zxid, payload.clone())),
-            DiskWrite::Truncate { to } => running.log.retain(|(zxid, _)| zxid <= to),
-            DiskWrite::InstallSnapshot { link, .. } => {
+            ZabDiskWrite::Append { zxid, payload } => running.log.push((*zxid, payload.clone())),
+            ZabDiskWrite::Truncate { to } => running.log.retain(|(zxid, _)| zxid <= to),
+            ZabDiskWrite::InstallSnapshot { link, .. } => {
                 installed = running.received_snapshots.remove(link).unwrap_or_default();
                 running.log.clone_from(&installed);
             }
-            DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_) | DiskWrite::HistoryLost { .. } => {}
+            ZabDiskWrite::AcceptedEpoch(_) | ZabDiskWrite::CurrentEpoch(_) | ZabDiskWrite::HistoryLost { .. } => {}
         }
         self.disk.write(seq, Some(write), installed);
     }

@@ -16,7 +16,7 @@ use menagerie_core::storage::{
     RecoveredData, StorageRecoveryOptions, StorageStartOptions, StorageStartupOutput, TxnLogOptions, WATERMARKS_FILE,
 };
 use menagerie_core::wire::Zxid;
-use menagerie_core::zab::{self, DiskWrite, Epochs, InMemoryTxnLogTail, LogEntry};
+use menagerie_core::zab::{self, Epochs, InMemoryTxnLogTail, LogEntry, ZabDiskWrite};
 
 use super::file_damage::{self, FileDamage};
 use super::options::{ServerSimBug, ServerSimOptions};
@@ -141,7 +141,7 @@ impl SimMemberDataDir {
     /// occasionally, and only if `may_fail` is true.
     pub fn sync(
         &mut self,
-        writes: &[(DiskWrite, Vec<EncodedTxn>)],
+        writes: &[(ZabDiskWrite, Vec<EncodedTxn>)],
         shared: &SharedReplicaState,
         may_snapshot: bool,
         may_fail: bool,
@@ -190,7 +190,7 @@ impl SimMemberDataDir {
     /// Simulates a process crash or power loss during `writes`, followed by `damage`.
     pub fn crash(
         &mut self,
-        writes: &[(DiskWrite, Vec<EncodedTxn>)],
+        writes: &[(ZabDiskWrite, Vec<EncodedTxn>)],
         shared: Option<&SharedReplicaState>,
         damage: Option<FileDamage>,
     ) -> Result<CrashRecoveryOutcome, String> {
@@ -289,27 +289,27 @@ impl SimMemberDataDir {
 
     fn perform_writes(
         &mut self,
-        writes: &[(DiskWrite, Vec<EncodedTxn>)],
+        writes: &[(ZabDiskWrite, Vec<EncodedTxn>)],
         shared: &SharedReplicaState,
     ) -> Result<(), Error> {
         for (write, state) in writes {
             // A truncation or snapshot installation must wait for the snapshot in progress.
-            if matches!(write, DiskWrite::Truncate { .. } | DiskWrite::InstallSnapshot { .. }) {
+            if matches!(write, ZabDiskWrite::Truncate { .. } | ZabDiskWrite::InstallSnapshot { .. }) {
                 self.finish_snapshot(shared)?;
             }
             let received = match write {
-                DiskWrite::InstallSnapshot { zxid, .. } => Some(self.receive_snapshot(*zxid, state)?),
+                ZabDiskWrite::InstallSnapshot { zxid, .. } => Some(self.receive_snapshot(*zxid, state)?),
                 _ => None,
             };
             let store = self.store.as_mut().ok_or(Error::Stopped)?;
             match write {
-                DiskWrite::Append { zxid, payload } => store.append(*zxid, payload)?,
-                DiskWrite::AcceptedEpoch(epoch) => store.set_accepted_epoch(*epoch)?,
-                DiskWrite::CurrentEpoch(epoch) => store.set_current_epoch(*epoch)?,
-                DiskWrite::HistoryLost { .. } if self.planted_bug == Some(ServerSimBug::LossNotPersisted) => {}
-                DiskWrite::HistoryLost { reason } => store.mark_history_lost(reason)?,
-                DiskWrite::Truncate { to } => store.truncate(*to)?,
-                DiskWrite::InstallSnapshot { .. } => {
+                ZabDiskWrite::Append { zxid, payload } => store.append(*zxid, payload)?,
+                ZabDiskWrite::AcceptedEpoch(epoch) => store.set_accepted_epoch(*epoch)?,
+                ZabDiskWrite::CurrentEpoch(epoch) => store.set_current_epoch(*epoch)?,
+                ZabDiskWrite::HistoryLost { .. } if self.planted_bug == Some(ServerSimBug::LossNotPersisted) => {}
+                ZabDiskWrite::HistoryLost { reason } => store.mark_history_lost(reason)?,
+                ZabDiskWrite::Truncate { to } => store.truncate(*to)?,
+                ZabDiskWrite::InstallSnapshot { .. } => {
                     received.as_ref().map_or(Ok(()), |received| store.install(received))?;
                     self.damages.clear();
                 }
@@ -317,10 +317,10 @@ impl SimMemberDataDir {
         }
         self.store.as_mut().ok_or(Error::Stopped)?.sync()?;
         let last = writes.iter().rev().find_map(|(write, _)| match write {
-            DiskWrite::Append { zxid, .. }
-            | DiskWrite::InstallSnapshot { zxid, .. }
-            | DiskWrite::Truncate { to: zxid } => Some(*zxid),
-            DiskWrite::AcceptedEpoch(_) | DiskWrite::CurrentEpoch(_) | DiskWrite::HistoryLost { .. } => None,
+            ZabDiskWrite::Append { zxid, .. }
+            | ZabDiskWrite::InstallSnapshot { zxid, .. }
+            | ZabDiskWrite::Truncate { to: zxid } => Some(*zxid),
+            ZabDiskWrite::AcceptedEpoch(_) | ZabDiskWrite::CurrentEpoch(_) | ZabDiskWrite::HistoryLost { .. } => None,
         });
         self.last_logged_zxid = last.unwrap_or(self.last_logged_zxid);
         Ok(())

@@ -101,11 +101,11 @@ struct ZnodeDifference {
 struct SubtreeDiffCursor {
     contents: ZnodeContentsWalk,
     root: String,
-    next: Option<SubtreeDiffEntry>,
+    next: Option<SubtreeZnode>,
 }
 
 /// A znode's path relative to the subtree root, and its contents (`None` if the session may not read it).
-struct SubtreeDiffEntry {
+struct SubtreeZnode {
     path: String,
     znode: Option<ZnodeContents>,
 }
@@ -120,15 +120,15 @@ impl SubtreeDiffCursor {
         if self.next.is_none() {
             self.next = self.contents.next().await?.map(|content| match content {
                 ZnodeWalkItem::Znode(znode) => {
-                    SubtreeDiffEntry { path: relative_to(&self.root, &znode.path), znode: Some(znode) }
+                    SubtreeZnode { path: relative_to(&self.root, &znode.path), znode: Some(znode) }
                 }
-                ZnodeWalkItem::Denied(path) => SubtreeDiffEntry { path: relative_to(&self.root, &path), znode: None },
+                ZnodeWalkItem::Denied(path) => SubtreeZnode { path: relative_to(&self.root, &path), znode: None },
             });
         }
         Ok(self.next.as_ref().map(|found| found.path.as_str()))
     }
 
-    fn take(&mut self) -> Option<SubtreeDiffEntry> {
+    fn take(&mut self) -> Option<SubtreeZnode> {
         self.next.take()
     }
 }
@@ -144,9 +144,8 @@ fn components(path: &str) -> impl Iterator<Item = &str> {
     path.split('/').filter(|part| !part.is_empty())
 }
 
-fn difference(left: Option<&SubtreeDiffEntry>, right: Option<&SubtreeDiffEntry>) -> Option<ZnodeDifference> {
-    let of =
-        |sign, found: &SubtreeDiffEntry, details| Some(ZnodeDifference { sign, path: found.path.clone(), details });
+fn difference(left: Option<&SubtreeZnode>, right: Option<&SubtreeZnode>) -> Option<ZnodeDifference> {
+    let of = |sign, found: &SubtreeZnode, details| Some(ZnodeDifference { sign, path: found.path.clone(), details });
     match (left, right) {
         (None, None) => None,
         (Some(found), None) => of('-', found, Vec::new()),
@@ -206,15 +205,15 @@ mod tests {
     use super::*;
     use menagerie_core::wire::{Perms, Stat};
 
-    fn found(path: &str, data: &'static str, owner: i64) -> SubtreeDiffEntry {
+    fn found(path: &str, data: &'static str, owner: i64) -> SubtreeZnode {
         let stat = Stat { ephemeral_owner: owner, ..Stat::default() };
         let znode = ZnodeContents { path: path.to_owned(), stat, data: data.into(), acl: Acl::open() };
-        SubtreeDiffEntry { path: path.to_owned(), znode: Some(znode) }
+        SubtreeZnode { path: path.to_owned(), znode: Some(znode) }
     }
 
     #[test]
     fn data_acl_and_kind_are_compared() {
-        let of = |left: &SubtreeDiffEntry, right: &SubtreeDiffEntry| {
+        let of = |left: &SubtreeZnode, right: &SubtreeZnode| {
             difference(Some(left), Some(right)).map(|found| found.details.join(", "))
         };
         let plain = found("/a", "x", 0);
