@@ -102,6 +102,13 @@ impl ClientStream {
 }
 
 impl ServerConnector {
+    /// Looks up `hosts` in the background, because DNS may be down by the time the session needs another server.
+    pub(crate) fn prefetch(&self, hosts: &[HostPort]) {
+        if self.transport.is_none() {
+            self.resolver.prefetch(hosts);
+        }
+    }
+
     pub(crate) async fn open_for_session(&self, host: &HostPort) -> io::Result<StreamAndSaslExchange> {
         let stream = self.open(host.clone(), &host.host).await?;
         match &self.login {

@@ -18,12 +18,12 @@ use super::clock::SleepAwareInstant;
 use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
 use super::published::SessionTaskStatus;
-use super::shared::{SessionDriverCommandReceiver, SharedSessionState, UnstartedSession};
+use super::shared::{SessionDriverCommand, SessionDriverCommandReceiver, SharedSessionState, UnstartedSession};
 use crate::client::SessionState;
 use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, ServerConnector, StreamAndSaslExchange, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
-use crate::client::session::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
+use crate::client::session::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, SessionCommand};
 use crate::client::session::{ClientSession, SessionOutput, SessionStateSnapshot};
 use crate::wire::HostPort;
 
@@ -189,7 +189,7 @@ impl SessionDriver {
             self.adjust_for_sleep();
             for _ in 0..MAX_COMMANDS_PER_ITERATION {
                 let Ok(command) = self.commands.try_recv() else { break };
-                self.session.handle(self.now(), command);
+                self.on_command(command);
             }
             self.drain_outputs();
             if self.session.is_ended() {
@@ -207,9 +207,16 @@ impl SessionDriver {
                 },
                 () = timer.as_mut() => self.session.handle_timeout(self.now()),
                 // The channel stays open, because `shared` holds a sender. The last handle sends `Close` instead.
-                Some(command) = self.commands.recv() => self.session.handle(self.now(), command),
+                Some(command) = self.commands.recv() => self.on_command(command),
             }
         }
+    }
+
+    fn on_command(&mut self, command: SessionDriverCommand) {
+        if let SessionCommand::SetHosts(hosts) = &command {
+            self.connector.prefetch(hosts);
+        }
+        self.session.handle(self.now(), command);
     }
 
     /// Installs the client's next session if this one has just expired.
@@ -249,6 +256,7 @@ impl SessionDriver {
     fn drain_outputs(&mut self) {
         self.renew_if_expired();
         self.publish();
+        self.connector.uses_last_known = self.session.is_resumable();
         while let Some(output) = self.session.poll_output() {
             match output {
                 SessionOutput::Connect(host) => self.open(host),
@@ -271,9 +279,8 @@ impl SessionDriver {
                     tracing::warn!(session, waited_s = waited.as_secs(), "reconnected to a server after an outage");
                 }
                 SessionOutput::State(state) => {
-                    if state.is_connected() && self.connector.transport.is_none() {
-                        // DNS may be down by the time the session needs another server.
-                        self.connector.resolver.prefetch(&self.chain.hosts());
+                    if state.is_connected() {
+                        self.connector.prefetch(&self.chain.hosts());
                     }
                     self.shared.state.set(state);
                     match self.successor {
@@ -289,8 +296,7 @@ impl SessionDriver {
 
     /// Starts a connection attempt in parallel with any others.
     fn open(&mut self, host: HostPort) {
-        let uses_last_known = self.session.is_resumable();
-        let (connector, target) = (ServerConnector { uses_last_known, ..self.connector.clone() }, host.clone());
+        let (connector, target) = (self.connector.clone(), host.clone());
         let opening = async move {
             let opened = tokio::time::timeout(ATTEMPT_TIMEOUT, connector.open_for_session(&target)).await;
             opened.unwrap_or_else(|elapsed| Err(io::Error::from(elapsed)))
