@@ -2,7 +2,7 @@
 # ClickHouse 26.11.1.1 (PyPI's chdb-core 26.11.1) on ZooKeeper 3.8.0 (Debian): `generateSerialID` returns the same ID
 # twice if one query names a series with a column and the next query names it with a literal. There is one client, and
 # the queries run one after another. The function's reference still asks for a constant name, but ClickHouse's pull
-# request 88270 added support for other names as a feature.
+# request 88270 added support for other names.
 #
 # The counter of a series is a znode. With a constant name, the IDs start at the stored value. With a name from a
 # column, they start at the stored value plus one, so the last ID equals the new counter. Observed on 2026-12-30:

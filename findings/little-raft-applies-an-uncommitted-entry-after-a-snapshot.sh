@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# The crate little_raft 0.2.0 (crates.io): with snapshots enabled, a former leader applies an entry that it accepted
-# during a partition and that was never committed. It skips the committed entry at that index, so the replicas diverge.
+# The crate little_raft 0.2.0 (crates.io): with snapshots enabled, a former leader applies entries that it accepted
+# during a partition and that were never committed. It skips the committed ones there, so the replicas diverge.
 # Without snapshots, the same steps end with equal replicas.
 #
 # To remove conflicting entries, a follower truncates its vector of entries at the Raft index. After a snapshot, the
