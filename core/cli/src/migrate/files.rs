@@ -63,22 +63,27 @@ mod tests {
 
     use super::*;
 
-    /// Regression test: `migrate --apply` left healthy members stopped because it reported their logs as damaged. The
-    /// logs had a gap covered by a snapshot from the leader, or entries that need a larger `jute.maxbuffer`.
-    #[test]
-    fn log_gap_covered_by_a_snapshot_is_not_damage() {
+    /// Returns a data directory with copies of the storage test vectors `files`, and a configuration that uses it.
+    fn member_with_files(files: &[&str]) -> (tempfile::TempDir, ServerConfig) {
         let home = tempfile::tempdir().unwrap();
         let (data_dir, directory) = (home.path().to_owned(), home.path().join("version-2"));
         std::fs::create_dir(&directory).unwrap();
         let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linked/storage_vectors");
-        let copy = |from: &str, to: &str| std::fs::copy(vectors.join(from), directory.join(to)).unwrap();
-        for file in ["log.1", "log.4d", "snapshot.4b"] {
-            copy(file, file);
+        for file in files {
+            std::fs::copy(vectors.join(file), directory.join(file)).unwrap();
         }
-        let config = ServerConfig { data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() };
+        (home, ServerConfig { data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() })
+    }
+
+    /// Regression test: `migrate --apply` left healthy members stopped because it reported their logs as damaged. The
+    /// logs had a gap covered by a snapshot from the leader, or entries that need a larger `jute.maxbuffer`.
+    #[test]
+    fn log_gap_covered_by_a_snapshot_is_not_damage() {
+        let (home, config) = member_with_files(&["log.1", "log.4d", "snapshot.4b"]);
+        let directory = home.path().join("version-2");
         assert_eq!(check(&config).map(drop).unwrap_err(), "the log has a gap between 0x4b and 0x4d");
         // Simulate a SNAP sync that covers the gap. ZooKeeper keeps the older logs in that case.
-        copy("snapshot.4b", "snapshot.4c");
+        std::fs::copy(directory.join("snapshot.4b"), directory.join("snapshot.4c")).unwrap();
         assert_eq!(check(&config).map(drop), Ok(()));
     }
 
@@ -86,12 +91,8 @@ mod tests {
     /// member that lacked acknowledged transactions.
     #[test]
     fn log_that_ends_too_early_is_damage() {
-        let home = tempfile::tempdir().unwrap();
-        let (data_dir, directory) = (home.path().to_owned(), home.path().join("version-2"));
-        std::fs::create_dir(&directory).unwrap();
-        let vectors = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linked/storage_vectors");
-        std::fs::copy(vectors.join("snapshot.4b"), directory.join("snapshot.4b")).unwrap();
-        let config = ServerConfig { data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() };
+        let (home, config) = member_with_files(&["snapshot.4b"]);
+        let directory = home.path().join("version-2");
         let check_after_commit = |zxid| {
             commit_marker::write(&RealDisk, &directory, Zxid(zxid)).unwrap();
             check(&config).map(drop)
