@@ -76,9 +76,10 @@ impl ClientBuilder {
     /// quorum. The address of the previous connection is tried last, once the others have failed or had 700 ms. If a
     /// server can take longer than that to accept, list the servers separately instead of under one name.
     ///
-    /// Once connected, the client also looks up the other hosts. If later the lookups of all host names fail or take
-    /// over 250 ms, an existing session reconnects to the last known addresses. Another ensemble may have these
-    /// addresses by then, and would report the session as expired. A new session always needs a successful lookup.
+    /// Once connected, the client also looks up the other hosts. If DNS later fails or takes over 250 ms for every host
+    /// name, an existing session reconnects to the last known addresses. If another ensemble has such an address by
+    /// then, it receives the session's ID and password, and reports the session as expired. A new session always needs
+    /// a successful lookup.
     ///
     /// The chroot appears once, after the last host. If it does not exist, the client [reports
     /// that](super::Client::unavailable_reason).

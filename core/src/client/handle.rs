@@ -309,7 +309,7 @@ impl Client {
     }
 
     /// Replaces the list of servers, for example after a reconfiguration. The format is that of [`Client::connect`],
-    /// without a chroot. Later sessions use the new list too. The current list, in any order, has no effect.
+    /// without a chroot. Later sessions use the new list too. Passing the same hosts again has no effect.
     ///
     /// If all clients get the same list, they rebalance evenly with as few moves as possible. A client that moves first
     /// waits up to a third of the session timeout for its outstanding replies, so calls do not normally fail. It is

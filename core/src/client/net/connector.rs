@@ -61,7 +61,7 @@ pub(crate) struct ServerConnector {
     /// server has failed.
     pub(crate) previous: Option<SocketAddr>,
     pub(crate) resolver: Arc<HostResolver>,
-    /// Whether to use a host's last known addresses while DNS is down. Must be false for a new session,
+    /// Whether to use a host's last known addresses while DNS is down. Must be false when a session is created,
     /// because another ensemble may have these addresses by now.
     pub(crate) uses_last_known: bool,
 }

@@ -182,7 +182,7 @@ async fn raw_bench_skips_a_silent_ipv6_address() -> TestResult {
 }
 
 /// Regression test: `menagerie-run register` waited for the IPv6 address of a name until the kernel's timeout, so a
-/// service was listed two minutes late.
+/// service was listed over a minute late.
 #[tokio::test(flavor = "multi_thread")]
 async fn register_skips_a_silent_ipv6_address() -> TestResult {
     if env::var_os(IN_NAMESPACE_VAR).is_none() {
