@@ -160,6 +160,15 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
+    impl HostResolver {
+        /// Waits until a lookup of `name` has succeeded, and makes all later ones hang. Starts no lookup itself.
+        pub(crate) async fn hang_once_resolved(&self, name: &str) {
+            let channel = self.channel(name);
+            channel.subscribe().wait_for(|state| !state.addresses.is_empty()).await.unwrap();
+            channel.send_modify(|state| state.running += MAX_LOOKUPS_PER_NAME);
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn hung_lookups_are_shared() {
         let resolver = HostResolver::default();
@@ -200,11 +209,10 @@ mod tests {
     #[tokio::test]
     async fn prefetched_addresses_replace_a_hung_lookup() {
         let resolver = HostResolver::default();
-        let channel = resolver.channel("localhost");
-        let mut completed = channel.subscribe();
         resolver.prefetch(&[HostPort { host: "localhost".to_owned(), port: 2181 }]);
-        completed.changed().await.unwrap();
-        channel.send_modify(|state| state.running = MAX_LOOKUPS_PER_NAME);
+        resolver.hang_once_resolved("localhost").await;
         assert!(resolver.resolve_or_last_known("localhost").await.unwrap()[0].ip().is_loopback());
+        resolver.prefetch(&[]);
+        assert!(resolver.channel("localhost").borrow().addresses.is_empty(), "a removed host is forgotten");
     }
 }

@@ -496,9 +496,17 @@ async fn next_probe_result(probe: &mut Option<ServerProbeFuture>) -> ServerProbe
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use std::io::Cursor;
 
+    use tokio::io::AsyncWriteExt;
+
     use super::*;
+    use crate::client::SessionCredentials;
+    use crate::client::session::SessionConfig;
+    use crate::client::settings::SessionConfigTemplate;
+    use crate::client::task::clock::SystemSuspendClock;
+    use crate::wire::Zxid;
 
     /// Regression test: a stream whose writes returned 0 made the session task spin forever.
     #[tokio::test]
@@ -507,5 +515,32 @@ mod tests {
         let mut stream_state = ServerConnectionState::Open(ClientStream::Other(Box::new(full)));
         let event = stream_state.next_event(b"request", &mut BytesMut::new()).await;
         assert!(matches!(event, SessionIoEvent::Failed(error) if error.kind() == io::ErrorKind::WriteZero));
+    }
+
+    #[tokio::test]
+    async fn isro_probe_reaches_a_host_from_set_hosts_while_dns_hangs() {
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let added = HostPort { host: "localhost".to_owned(), port: listener.local_addr().unwrap().port() };
+        let hosts = vec![HostPort { host: "127.0.0.1".to_owned(), port: 1 }];
+        let timeout = Duration::from_mins(1);
+        let mut settings =
+            SessionConfigTemplate { hosts, auths: Vec::new(), session_timeout: timeout, read_only: true, seed: 0 };
+        let resume = Some(SessionCredentials { id: 1, password: [0; 16], last_zxid: Zxid::ZERO });
+        let first = UnstartedSession::new(SessionConfig { resume, ..settings.next_config() });
+        let chain = CrossSessionClientState::new(Arc::clone(&first.shared), settings, SystemSuspendClock::system());
+        let mut driver =
+            SessionDriver::new(first, Arc::new(chain), ServerConnector::default(), SessionRenewalPolicy::Never);
+        // The driver does not run, so only the prefetch can look up the name.
+        driver.on_command(SessionCommand::SetHosts(vec![added.clone()]));
+        driver.drain_outputs();
+        tokio::time::timeout(timeout, driver.connector.resolver.hang_once_resolved("localhost")).await.unwrap();
+        let server = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            stream.read_exact(&mut [0; 4]).await.unwrap();
+            stream.write_all(b"rw").await.unwrap();
+        };
+        let probe = four_letter::probe_writable(driver.connector.clone(), added);
+        let (is_writable, ()) = tokio::time::timeout(timeout, async { tokio::join!(probe, server) }).await.unwrap();
+        assert!(is_writable);
     }
 }
