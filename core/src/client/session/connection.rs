@@ -225,6 +225,12 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         self.is_global |= !read_only;
         let timeout = Duration::from_millis(response.timeout_ms.unsigned_abs().into());
         if timeout != self.timeout {
+            tracing::info!(
+                session = format_args!("0x{:x}", self.id),
+                from = ?self.timeout,
+                to = ?timeout,
+                "server changed the session timeout"
+            );
             // ZooKeeper applies a shorter timeout at once, even if the session then expires earlier than before.
             self.valid_until = self.valid_until.map(|until| until.min(sent_at + timeout));
             self.timeout = timeout;
