@@ -169,8 +169,9 @@ fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path
     if stored.has_other_participant(member.server_id) {
         return Ok(stored.version > member.ensemble.version);
     }
-    // A crash just after that reconfig can leave `ensembleMember` behind. The stored list is outdated if the member has
-    // run with a static list since.
+    // A reconfig may have removed all other voters, and a crash may have prevented the deletion of the `ensembleMember`
+    // marker file. Trust the stored list only if that reconfig also wrote the configured list, and if the last start
+    // had `reconfigEnabled`. Otherwise the stored list may be outdated.
     let is_same_reconfig = stored.version == member.ensemble.version && Zxid(stored.version).counter() != 0;
     Ok(is_same_reconfig && MemberMarkerFile::DynamicMembership.exists(disk().as_ref(), directory)?)
 }

@@ -152,7 +152,11 @@ impl ZabOutputExecutor {
                 let has_other_voters = self.own.id.is_some_and(|id| members.has_other_participant(id));
                 let marker = storage::MemberMarkerFile::EnsembleMember;
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, has_other_voters) {
-                    tracing::warn!(%error, "cannot update the ensembleMember file");
+                    tracing::warn!(
+                        %error,
+                        "cannot update the ensembleMember file, so the next start may not notice voters that are \
+                         missing from zoo.cfg; check that dataDir is writable"
+                    );
                 }
                 self.move_client_port(&members);
                 self.own.write_throttle.set_member_count(members.members.len());

@@ -416,7 +416,7 @@ impl PreSessionConnection<'_> {
         context.metrics.connections_rejected.add(1);
         tracing::warn!(
             remote = %self.handle.remote,
-            "rejecting session: rate limit reached (connection_throttle_tokens)"
+            "rejecting connect request: rate limit reached (connection_throttle_tokens)"
         );
         Err(ConnectionCloseInitiator::Server)
     }
