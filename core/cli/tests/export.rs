@@ -6,7 +6,7 @@ use std::process::Output;
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
-use menagerie_core::wire::{CreateMode, OpCode};
+use menagerie_core::wire::{CreateMode, OpCode, Perms};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -366,6 +366,83 @@ async fn import_keeps_an_existing_acl_for_its_own_address() {
     for args in ["getAcl /a/open", "getAcl /a/changed"] {
         let output = checked_output(&server, home.path(), args, 0);
         assert!(String::from_utf8_lossy(&output.stdout).contains("127.0.0.1"), "{args}: {output:?}");
+    }
+}
+
+/// Regression test: `import -o` wrote protected data while the znode still had its old, wider ACL. The data stayed
+/// readable if the import was interrupted, or if it could not set the exported ACL.
+#[tokio::test(flavor = "multi_thread")]
+async fn import_does_not_write_data_under_a_wider_acl() {
+    let (server, home) = start_with_protected_znode().await;
+    for args in [
+        "--auth-file bob create /source private auth::cdrwa,ip:127.0.0.1:r",
+        "--auth-file bob export /source full.jsonl",
+        "export /source masked.jsonl",
+        "create /open old",
+        "create /no-admin old world:anyone:rw",
+    ] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let output = interrupted_output(&server, home.path(), "import -o full.jsonl /open", OpCode::SetAcl, 1).await;
+    assert!(!output.status.success(), "{output:?}");
+    assert_eq!(client.get_data("/open").await.unwrap().0, "old");
+    for (file, path) in [("masked.jsonl", "/open"), ("full.jsonl", "/no-admin")] {
+        let output = checked_output(&server, home.path(), &format!("import -o {file} {path}"), 1);
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "created 0 znodes, 0 bytes\n1 failed\n", "{file}");
+        assert_eq!(client.get_data(path).await.unwrap().0, "old", "{file}");
+    }
+    // The exported ACL does not let this session write.
+    assert_exit_code(&server, home.path(), "import -o full.jsonl /open", 0);
+    assert_exit_code(&server, home.path(), "--auth-file bob diff /source /open", 0);
+}
+
+/// While `import -o` replaces a znode's data, the exported readers must be able to read, or they miss their watch
+/// events. Writers must not be locked out either, and an interrupted import must be able to resume.
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_overwrite_keeps_the_exported_readers_and_resumes() {
+    let (server, home) = start_with_protected_znode().await;
+    for args in ["--auth-file bob create /source private auth::cdrwa", "--auth-file bob export /source a.jsonl"] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    for (path, op, nth) in [("/before-data", OpCode::SetData, 1), ("/after-data", OpCode::SetAcl, 2)] {
+        client.create(path, "old", CreateMode::Persistent).await.unwrap();
+        let import = format!("import -o a.jsonl {path}");
+        let output = interrupted_output(&server, home.path(), &import, op, nth).await;
+        assert!(!output.status.success(), "{output:?}");
+        let (acl, _) = client.get_acl(path).await.unwrap();
+        let grants = |scheme: &str, perms| acl.iter().any(|e| e.id.scheme == scheme && e.perms.intersects(perms));
+        assert!(grants("digest", Perms::READ) && !grants("world", Perms::READ), "{path}: {acl:?}");
+        assert!(grants("world", Perms::WRITE), "{path}: {acl:?}");
+        assert_exit_code(&server, home.path(), &import, 0);
+        assert_exit_code(&server, home.path(), &format!("--auth-file bob diff /source {path}"), 0);
+    }
+}
+
+/// Regression test: if `import -o` could not read or write a znode's data, it still set the exported ACL, which exposed
+/// the old data to the exported readers.
+#[tokio::test(flavor = "multi_thread")]
+async fn failed_overwrite_keeps_the_existing_acl() {
+    let (server, home) = start_with_protected_znode().await;
+    for args in [
+        "--auth-file bob export /a public.jsonl",
+        "--auth-file bob create /source private auth::cdrwa",
+        "--auth-file bob export /source private.jsonl",
+    ] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    for (file, path, acl) in [
+        ("public.jsonl", "/unreadable", "ip:127.0.0.1:wa"),
+        ("public.jsonl", "/unwritable", "ip:127.0.0.1:ra"),
+        ("private.jsonl", "/more-readers", "world:anyone:ra"),
+    ] {
+        assert_exit_code(&server, home.path(), &format!("create {path} kept {acl}"), 0);
+        let (before, _) = client.get_acl(path).await.unwrap();
+        let output = checked_output(&server, home.path(), &format!("import -o {file} {path}"), 1);
+        assert_eq!(String::from_utf8_lossy(&output.stdout), "created 0 znodes, 0 bytes\n1 failed\n", "{path}");
+        assert_eq!(client.get_acl(path).await.unwrap().0, before, "{path}");
     }
 }
 

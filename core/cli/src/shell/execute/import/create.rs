@@ -1,16 +1,18 @@
 //! The second pass of an import, which creates the znodes with their data.
 
 use std::collections::VecDeque;
+use std::slice;
 use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Call, CreateOptions, CreatedNode, Error, Version};
 use menagerie_core::wire::path::parent;
-use menagerie_core::wire::{ErrorCode, Stat};
+use menagerie_core::wire::{Acl, ErrorCode, Perms, Stat};
 
 use super::super::super::contents::has_masked_digest;
 use super::super::super::progress::show_totals;
 use super::super::super::record::ExportedZnode;
+use super::super::diff::may_differ_only_in_masked_digests;
 use super::{ImportJob, ShellExecutionError, ZnodeImportOutcome};
 use crate::shell::error::ShellError;
 
@@ -24,6 +26,7 @@ struct PendingZnodeImport {
     index: usize,
     path: String,
     data: Vec<u8>,
+    acl: Vec<Acl>,
     request: ZnodeImportCall,
 }
 
@@ -51,14 +54,15 @@ impl ImportJob<'_> {
             }
             let data = record.data().map_err(ShellError::refused)?;
             bytes += data.len();
-            let request = if record.acl().is_ok_and(|acl| has_masked_digest(&acl)) {
+            let acl = record.acl().map_err(ShellError::refused)?;
+            let request = if has_masked_digest(&acl) {
                 ZnodeImportCall::CompareMasked(self.client.get_data(&path))
             } else if self.options.dry_run {
                 ZnodeImportCall::Compare(self.client.get_data(&path), None)
             } else {
-                self.create(&record, &path, &data)?
+                self.create(&record, &path, &data, &acl)
             };
-            inflight.push_back(PendingZnodeImport { index, path, data, request });
+            inflight.push_back(PendingZnodeImport { index, path, data, acl, request });
             index += 1;
             show_totals(&progress, "importing", self.totals.created, self.totals.bytes);
         }
@@ -68,16 +72,15 @@ impl ImportJob<'_> {
         Ok(())
     }
 
-    fn create(&self, record: &ExportedZnode, path: &str, data: &[u8]) -> Result<ZnodeImportCall, ShellError> {
-        let acl = record.acl().map_err(ShellError::refused)?;
+    fn create(&self, record: &ExportedZnode, path: &str, data: &[u8], acl: &[Acl]) -> ZnodeImportCall {
         let mut options = CreateOptions::new(record.mode());
         if let Some(ttl) = record.ttl {
             options = options.ttl(Duration::from_millis(ttl));
         }
-        if acl != menagerie_core::wire::Acl::open() {
-            options = options.acl(self.interim_acl.clone().unwrap_or(acl));
+        if acl != Acl::open() {
+            options = options.acl(self.interim_acl.clone().unwrap_or_else(|| acl.to_vec()));
         }
-        Ok(ZnodeImportCall::Create(self.client.create(path, data.to_vec(), options)))
+        ZnodeImportCall::Create(self.client.create(path, data.to_vec(), options))
     }
 
     /// Waits for the oldest request in flight. Returns the znode's data length, or 0 if a follow-up request was queued.
@@ -85,7 +88,7 @@ impl ImportJob<'_> {
         &mut self,
         inflight: &mut VecDeque<PendingZnodeImport>,
     ) -> Result<usize, ShellExecutionError> {
-        let Some(PendingZnodeImport { index, path, data, request }) = inflight.pop_front() else { return Ok(0) };
+        let Some(PendingZnodeImport { index, path, data, acl, request }) = inflight.pop_front() else { return Ok(0) };
         let length = data.len();
         match request {
             ZnodeImportCall::Create(call) => match call.await {
@@ -93,13 +96,13 @@ impl ImportJob<'_> {
                 // The server checks the parent's ACL before existence, so `NOAUTH` can also mean that the znode exists.
                 Err(error) if error.is_node_exists() || error.code() == Some(ErrorCode::NoAuth) => {
                     let request = ZnodeImportCall::Compare(self.client.get_data(&path), Some(error));
-                    inflight.push_back(PendingZnodeImport { index, path, data, request });
+                    inflight.push_back(PendingZnodeImport { index, path, data, acl, request });
                     return Ok(0);
                 }
                 Err(error) => self.record_failure(index, &path, error)?,
             },
             ZnodeImportCall::Compare(call, create_error) => match (call.await, create_error) {
-                (Ok((existing, stat)), _) => self.compare(index, &path, data, &existing, &stat).await?,
+                (Ok((existing, stat)), _) => self.compare(index, &path, data, &acl, &existing, &stat).await?,
                 // A dry run completes its requests in file order, so the parent's outcome is already known.
                 (Err(error), None) if error.is_no_node() && self.uncreatable.contains(parent(&path)) => {
                     self.record_missing_parent(index, path);
@@ -111,7 +114,7 @@ impl ImportJob<'_> {
                 (Err(error), _) => self.record_failure(index, &path, error)?,
             },
             ZnodeImportCall::CompareMasked(call) => match call.await {
-                Ok((existing, stat)) => self.compare(index, &path, data, &existing, &stat).await?,
+                Ok((existing, stat)) => self.compare(index, &path, data, &acl, &existing, &stat).await?,
                 Err(error) if error.is_no_node() => {
                     self.record_masked_digest(index, &path);
                     self.uncreatable.insert(path);
@@ -133,6 +136,7 @@ impl ImportJob<'_> {
         index: usize,
         path: &str,
         data: Vec<u8>,
+        acl: &[Acl],
         existing: &Bytes,
         stat: &Stat,
     ) -> Result<(), ShellExecutionError> {
@@ -148,12 +152,79 @@ impl ImportJob<'_> {
             self.record_conflict(index, path, "data");
             return Ok(());
         }
+        self.overwrite(index, path, data, acl, stat.version).await
+    }
+
+    /// Replaces an existing znode's data. Readers that the exported ACL, `wanted`, does not have lose access first.
+    async fn overwrite(
+        &mut self,
+        index: usize,
+        path: &str,
+        data: Vec<u8>,
+        wanted: &[Acl],
+        version: i32,
+    ) -> Result<(), ShellExecutionError> {
+        let mut replaced = None;
+        match self.acl_with_other_readers(path, wanted).await {
+            Ok(None) => {}
+            // The third pass reports a masked digest.
+            Ok(Some(_)) if has_masked_digest(wanted) => return Ok(()),
+            Ok(Some((existing, _))) if self.options.dry_run => {
+                if has_masked_digest(&existing) {
+                    return Ok(());
+                }
+            }
+            Ok(Some((existing, aversion))) => {
+                match self.client.set_acl(path, self.overwrite_acl(&existing, wanted), aversion).await {
+                    Ok(stat) => replaced = Some((existing, stat.aversion)),
+                    Err(error) => return self.record_failure(index, path, error),
+                }
+            }
+            Err(error) => return self.record_failure(index, path, error),
+        }
         if !self.options.dry_run
-            && let Err(error) = self.client.set_data(path, data, Version::Is(stat.version)).await
+            && let Err(error) = self.client.set_data(path, data, Version::Is(version)).await
         {
-            return self.record_failure(index, path, error);
+            // This returns early if the write may have been applied, so the old readers never get the new data.
+            self.record_failure(index, path, error)?;
+            if let Some((existing, aversion)) = replaced
+                && let Err(error) = self.client.set_acl(path, existing, aversion).await
+            {
+                self.record_failure(index, path, error)?;
+            }
+            return Ok(());
         }
         self.count(index, ZnodeImportOutcome::Updated);
         Ok(())
     }
+
+    /// Returns a znode's ACL and its version if that ACL has a reader that `wanted` does not have.
+    async fn acl_with_other_readers(&self, path: &str, wanted: &[Acl]) -> Result<Option<(Vec<Acl>, i32)>, Error> {
+        let allowed = readers(wanted);
+        if allowed.contains(&Acl::world(Perms::READ)) {
+            return Ok(None);
+        }
+        let (existing, stat) = self.client.get_acl(path).await?;
+        let is_allowed = |reader: &Acl| {
+            let may_match = |other| may_differ_only_in_masked_digests(slice::from_ref(reader), slice::from_ref(other));
+            allowed.contains(reader) || allowed.iter().any(may_match)
+        };
+        let has_others = !readers(&existing).iter().all(is_allowed);
+        Ok(has_others.then_some((existing, stat.aversion)))
+    }
+
+    /// Returns the ACL that an overwritten znode has until the third pass. The readers of `wanted` may read, because
+    /// they would otherwise miss their watch events. So may this session's address, to resume an interrupted import.
+    /// The other permissions stay as in `existing`, because `wanted` may not let this session finish the import.
+    fn overwrite_acl(&self, existing: &[Acl], wanted: &[Acl]) -> Vec<Acl> {
+        let without_read = |entry: &Acl| Acl { perms: Perms(entry.perms.0 & !Perms::READ.0), id: entry.id.clone() };
+        let own_address = readers(self.interim_acl.as_deref().unwrap_or_default());
+        existing.iter().map(without_read).chain(readers(wanted)).chain(own_address).collect()
+    }
+}
+
+/// Returns the entries of `acl` that grant read permission, without their other permissions.
+fn readers(acl: &[Acl]) -> Vec<Acl> {
+    let entries = acl.iter().filter(|entry| entry.perms.intersects(Perms::READ));
+    entries.map(|entry| Acl { perms: Perms::READ, id: entry.id.clone() }).collect()
 }

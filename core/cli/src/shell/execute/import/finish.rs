@@ -57,12 +57,14 @@ impl ImportJob<'_> {
         if stat.ephemeral_owner != 0 {
             return Ok(());
         }
+        let lacks_exported_data = self.outcomes.get(index) == Some(&Some(ZnodeImportOutcome::Failed));
         let target = if self.options.counters { record.counter } else { 0 };
         if let Err(error) = self.advance_counter(&path, &stat, target).await {
             self.record_failure(index, &path, error)?;
         }
         let wanted = record.acl().map_err(ShellError::refused)?;
-        if is_same_acl(&existing, &wanted) {
+        // The exported ACL must not expose data that the second pass failed to replace.
+        if lacks_exported_data || is_same_acl(&existing, &wanted) {
             return Ok(());
         }
         if has_masked_digest(&wanted) {
