@@ -8,6 +8,7 @@ use bytes::Buf;
 use tokio::time::Instant;
 
 use super::{ClientConnection, ConnectionCloseInitiator, buffers};
+use crate::server::context::registry::ConnectionHandle;
 use crate::server::context::socket::AcceptedClientSocket;
 use crate::server::context::throttle::WritePermit;
 use crate::wire::frame;
@@ -58,14 +59,15 @@ impl ClientConnection {
     /// Writes all output, and produces no more in the meantime.
     ///
     /// While the socket is blocked, both incoming bytes and write progress count as heartbeats. A client that shows
-    /// neither for its session timeout loses its session, which closes the connection.
+    /// neither for its session timeout is disconnected. Session expiry alone would miss a client that has closed its
+    /// session.
     pub(super) async fn write_output(
         &mut self,
         stream: &mut AcceptedClientSocket,
     ) -> Result<(), ConnectionCloseInitiator> {
         let output_bytes = self.pipeline.output().len();
         let (mut waited, mut unsent_reply, mut deadline) = (false, None, None);
-        let mut release_at = None;
+        let (mut release_at, mut silent_since) = (None, None);
         while !self.pipeline.output().is_empty() || stream.has_unsent() {
             let written = if self.pipeline.output().is_empty() {
                 stream.try_flush().map(|()| 0)
@@ -78,7 +80,7 @@ impl ClientConnection {
                     self.pipeline.output().advance(written);
                     if waited {
                         self.record_heartbeat();
-                        deadline = None;
+                        (deadline, silent_since) = (None, None);
                     }
                     continue;
                 }
@@ -92,6 +94,7 @@ impl ClientConnection {
                 self.host.context.registry.set_read_paused(&self.host.handle, false);
             }
             let timeout = *deadline.get_or_insert_with(|| Instant::now() + UNSENT_REPLY_TIMEOUT);
+            let since = *silent_since.get_or_insert_with(Instant::now);
             self.host.handle.writing.store(true, Ordering::Relaxed);
             tokio::select! {
                 biased;
@@ -107,17 +110,17 @@ impl ClientConnection {
                 () = self.host.handle.closed() => return Err(ConnectionCloseInitiator::Server),
                 () = async { Box::pin(tokio::time::sleep_until(timeout)).await }, if unsent_reply.is_some() => {
                     if self.host.context.registry.read_gate.is_blocked_by_unsent() {
-                        self.host.context.metrics.slow_readers_closed.add(1);
-                        let remote = self.host.handle.remote;
-                        tracing::warn!(%remote, "client is not reading a large response; closing the connection");
-                        return Err(ConnectionCloseInitiator::Server);
+                        return Err(self.close_slow_reader());
                     }
                     deadline = None;
                 }
                 // A client that has shut down its sending side may still read its replies.
-                ready = stream.readable(), if self.can_read_ahead() => if ready.is_err() || !self.read_input(stream) {
-                    self.is_eof = true;
-                },
+                ready = stream.readable(), if self.can_read_ahead() => {
+                    self.is_eof = ready.is_err() || !self.read_input(stream);
+                    silent_since = None;
+                }
+                // This comes last, so that bytes that arrived while the server was stalled still count.
+                () = session_timeout_elapsed(&self.host.handle, since) => return Err(self.close_slow_reader()),
             }
         }
         if waited {
@@ -125,6 +128,14 @@ impl ClientConnection {
         }
         buffers::release(self.pipeline.output());
         Ok(())
+    }
+
+    /// Counts and logs a connection that is closed because its client does not read.
+    fn close_slow_reader(&self) -> ConnectionCloseInitiator {
+        self.host.context.metrics.slow_readers_closed.add(1);
+        let remote = self.host.handle.remote;
+        tracing::warn!(%remote, "client is not reading its responses; closing the connection");
+        ConnectionCloseInitiator::Server
     }
 
     /// Leaves the queue for write permits, and releases the permits of writes whose replies are queued behind the
@@ -137,5 +148,13 @@ impl ClientConnection {
         let has_unanswered = in_flight.len() > answered;
         in_flight.take(answered).for_each(|tag| tag.permit = WritePermit::default());
         has_unanswered
+    }
+}
+
+/// Waits until the connection's session timeout has passed, counted from `since`. Never completes if it has none.
+async fn session_timeout_elapsed(handle: &ConnectionHandle, since: Instant) {
+    match handle.timeout_ms.load(Ordering::Relaxed) {
+        0 => std::future::pending().await,
+        timeout_ms => Box::pin(tokio::time::sleep_until(since + Duration::from_millis(timeout_ms))).await,
     }
 }

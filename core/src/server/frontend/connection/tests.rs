@@ -652,6 +652,22 @@ async fn pings_are_read_while_output_is_blocked() {
     serving.abort();
 }
 
+/// Regression test: if a client closed its session and did not read its replies, the connection stayed open, because
+/// no session was left to expire.
+#[tokio::test(start_paused = true)]
+async fn blocked_connection_of_a_closed_session_times_out() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let (_client, handle, serving) = spawn_connection(context).await;
+    handle.timeout_ms.store(30_000, Ordering::Relaxed);
+    let start = tokio::time::Instant::now();
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
+    handle.queue(ConnectionOutboxMessage::Reply { frames: reply_frame(1), close: true });
+    handle.wake();
+    let closed_by = tokio::time::timeout(std::time::Duration::from_hours(24), serving).await.unwrap().unwrap();
+    assert_eq!(closed_by, ConnectionCloseInitiator::Server);
+    assert!(start.elapsed().as_secs() >= 30);
+}
+
 /// Once the read-ahead buffer is full, the server cannot see pings, so it must not treat the client as silent.
 #[tokio::test]
 async fn session_stays_alive_while_the_read_ahead_buffer_is_full() {
