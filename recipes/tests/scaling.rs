@@ -19,6 +19,8 @@ const SIZE: usize = 200;
 const EVENTS: usize = 20;
 /// The number of names in one page of `Client::children`.
 const PAGE_NAMES: usize = 1_000;
+/// A number of znodes that exceeds the 4,096 events that a watch buffers by default.
+const LARGE_SIZE: usize = 6_000;
 
 /// Creates `SIZE` children of `directory`, named by their zero-padded index.
 async fn fill(client: &Client, directory: &str, data: impl Fn(&str) -> String) -> TestResult {
@@ -63,6 +65,53 @@ async fn cache_change_does_not_copy_other_entries() -> TestResult {
     }
     assert!(references() < before + SIZE, "{} entries were copied", references() - before);
     assert_eq!((cache.snapshot().len(), held[0].iter().map(|node| node.value).sum()), (SIZE, 0));
+    Ok(())
+}
+
+/// Regression test: a cache of any size read its whole tree again whenever it fell 4,096 events behind.
+#[tokio::test]
+async fn burst_of_changes_does_not_reload_a_large_cache() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (writer, root) = (service.client().await?, service.path("tree"));
+    service.create_znode(&root).await?;
+    let paths: Vec<_> = (0..LARGE_SIZE).map(|number| format!("{root}/{number}")).collect();
+    paths.iter().fold(writer.multi(), |multi, path| multi.create(path, "0", CreateMode::Persistent)).commit().await?;
+    client.sync("/").await?;
+    let cache = Cache::<usize>::at(&root).on(&client).without_root().await?;
+    let mut events = cache.events();
+    while !matches!(soon("the cache loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    let before = listings(&proxy);
+    // All events of one multi arrive before the reply to the first read that they cause.
+    paths.iter().fold(writer.multi(), |multi, path| multi.set_data(path, "1", -1)).commit().await?;
+    for _ in &paths {
+        let event = soon("the change arrives", events.next()).await?;
+        assert!(matches!(&event, Some(Ok(CacheEvent::Updated { .. }))), "{event:?}");
+    }
+    assert_eq!(listings(&proxy), before);
+    Ok(())
+}
+
+/// Regression test: a take listed the whole queue, however long, if 4,096 events had arrived since the previous take.
+#[tokio::test]
+async fn burst_of_puts_does_not_make_a_take_list_a_long_queue() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let consumer = Queue::<usize>::at(service.path("queue")).on(&client);
+    let producer = Queue::<usize>::at(service.path("queue")).on(&service.client().await?);
+    let batch = vec![0; PAGE_NAMES];
+    let put = async |count: usize| -> TestResult {
+        for _ in 0..count / batch.len() {
+            producer.put_all(&batch).await?;
+        }
+        client.sync("/").await?;
+        Ok(())
+    };
+    put(LARGE_SIZE).await?;
+    let _first = soon("the first item arrives", consumer.take()).await??;
+    put(LARGE_SIZE - batch.len()).await?;
+    let before = proxy.reply_bytes();
+    let _second = soon("the second item arrives", consumer.take()).await??;
+    let bytes = proxy.reply_bytes() - before;
+    assert!(bytes < LARGE_SIZE, "one take received {bytes} bytes");
     Ok(())
 }
 

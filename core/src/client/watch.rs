@@ -108,6 +108,15 @@ impl PersistentWatch {
     pub async fn next(&mut self) -> Option<WatchedEvent> {
         std::future::poll_fn(|context| self.registration.poll_next(context)).await
     }
+
+    /// Sets the maximum number of buffered events to `events`, but not below the default of 4096.
+    ///
+    /// A consumer that reads `n` znodes again after an overflow should pass `n`. The reload then happens at most once
+    /// per `n` events, so the amortized cost of an event does not depend on `n`.
+    #[doc(hidden)]
+    pub fn set_buffer_limit(&self, events: usize) {
+        self.registration.queue.set_limit(events);
+    }
 }
 
 impl futures_core::Stream for PersistentWatch {

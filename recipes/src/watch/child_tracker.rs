@@ -130,6 +130,9 @@ impl ChildTracker {
     pub(crate) async fn list_with_stat(&mut self, client: &Client) -> Result<(Vec<String>, Stat), Error> {
         self.is_stale = true;
         let names = self.read_list(client).await;
+        if let (ChildTrackerWatch::Persistent(watch), Ok((children, _))) = (&self.watch, &names) {
+            watch.set_buffer_limit(children.len());
+        }
         let is_conclusive = names.as_ref().map_or_else(Error::is_no_node, |_| true);
         self.is_stale = !is_conclusive || matches!(self.watch, ChildTrackerWatch::Missing);
         names

@@ -7,7 +7,7 @@ use std::task::{Context, Poll, Waker};
 use crate::client::event::{WatchedEvent, WatchedEventKind};
 use crate::client::session::request::ApplicationWatchSink;
 
-/// Maximum number of buffered events per persistent watch. On overflow, the buffer is replaced by one
+/// Default maximum number of buffered events per persistent watch. On overflow, the buffer is replaced by one
 /// [`WatchedEventKind::Resynced`], so a slow consumer uses bounded memory and learns that it missed events.
 pub(crate) const MAX_QUEUED_EVENTS: usize = 4096;
 
@@ -21,6 +21,8 @@ pub(crate) struct WatchEventQueue {
 #[derive(Debug, Default)]
 struct WatchEventQueueState {
     events: VecDeque<WatchedEvent>,
+    /// The limit on `events` that the consumer requested. It applies only if it exceeds [`MAX_QUEUED_EVENTS`].
+    requested_limit: usize,
     waker: Option<Waker>,
     /// Whether the watch has ended, so that no more events will be added.
     ended: bool,
@@ -45,6 +47,11 @@ impl WatchEventQueue {
         }
         inner.waker = Some(context.waker().clone());
         Poll::Pending
+    }
+
+    /// Sets the maximum number of buffered events to `events`, but not below [`MAX_QUEUED_EVENTS`].
+    pub(crate) fn set_limit(&self, events: usize) {
+        self.lock().requested_limit = events;
     }
 
     /// Marks the watch as dropped. Returns whether it was still active.
@@ -72,7 +79,7 @@ impl ApplicationWatchSink for std::sync::Arc<WatchEventQueue> {
             return;
         }
         inner.ended = self.one_shot || event.kind.is_final();
-        if inner.events.len() < MAX_QUEUED_EVENTS || event.kind.is_final() {
+        if inner.events.len() < inner.requested_limit.max(MAX_QUEUED_EVENTS) || event.kind.is_final() {
             inner.events.push_back(event);
         } else {
             inner.events.clear();

@@ -179,6 +179,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
                 return Ok(pending);
             }
         };
+        watch.set_buffer_limit(found.len());
         // The client queues `Resynced` before any reply from a new connection, so this check detects every reconnect
         // during the read.
         self.drain_events(watch, usize::MAX, &mut pending);
