@@ -387,6 +387,22 @@ async fn assignment_follows_weights_and_item_changes() -> TestResult {
     Ok(())
 }
 
+/// Regression test: every `set_items` queued a full copy of the items, and the member rebalanced once for each copy.
+#[tokio::test]
+async fn burst_of_item_changes_causes_one_rebalance() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let shares = join_immediately(&client, &service.path("shards"), "a", 1).await?;
+    let mut assignment = shares.assignment();
+    let before = soon("the first item is assigned", assignment.wait_for(|now| now.items.len() == 1)).await??.round;
+    // The member's task runs on this thread, so it cannot run between these calls.
+    for count in 2..=20 {
+        shares.set_items(items(count))?;
+    }
+    let after = soon("the last change is applied", assignment.wait_for(|now| now.items.len() == 20)).await??.round;
+    assert_eq!(after, before + 1);
+    Ok(())
+}
+
 #[tokio::test]
 async fn leave_waits_for_shares_and_drop_releases_them() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -150,16 +150,17 @@ impl PartitionJoinBuilder {
         let directory = path::join(&root, "items");
         let options = PartitionMemberOptions { directory, id, parents, loss_policy, release_within, rebalance_delay };
         let (offer_sender, offers) = mpsc::unbounded_channel();
-        let (commands, command_receiver) = mpsc::unbounded_channel();
+        let (leave, leave_receiver) = mpsc::unbounded_channel();
+        let (item_sender, items) = watch::channel(Arc::new(items));
         let (assignment, assignment_receiver) = watch::channel(MemberPartitionAssignment::default());
         let membership_stream = watch_members(client.clone(), members, rebalance_delay);
         let (options, item_tasks) = (Arc::new(options), PartitionItemTasks::new(offer_sender));
         let membership = PartitionGroupMembers { client: client.bind_session(), members: Vec::new() };
         client.spawn(
             PartitionMemberTask { node, membership_stream, membership, options, items, item_tasks, assignment }
-                .run(command_receiver),
+                .run(leave_receiver),
         );
-        Ok(PartitionShareStream::new(member_path, offers, commands, assignment_receiver))
+        Ok(PartitionShareStream::new(member_path, offers, leave, item_sender, assignment_receiver))
     }
 }
 

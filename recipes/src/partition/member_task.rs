@@ -19,11 +19,8 @@ use crate::common::error::{Error, LossReason};
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::PersistentNodeStatus;
 
-/// A request from a member's handle to its task.
-pub(super) enum PartitionMemberCommand {
-    Items(BTreeSet<String>),
-    Leave(oneshot::Sender<Result<(), Error>>),
-}
+/// A request to leave the partition, which is the channel for its outcome.
+pub(super) type PartitionLeaveRequest = oneshot::Sender<Result<(), Error>>;
 
 /// The future of a `PartitionItemTask`. Resolves to the item's name and the task's outcome.
 type PartitionItemTaskFuture = Pin<Box<dyn Future<Output = (String, Result<(), Error>)> + Send>>;
@@ -35,8 +32,8 @@ pub(super) struct PartitionMemberTask {
     /// The latest value from the membership stream.
     pub(super) membership: PartitionGroupMembers,
     pub(super) options: Arc<PartitionMemberOptions>,
-    /// All items of the partition, including the items assigned to other members.
-    pub(super) items: BTreeSet<String>,
+    /// All items of the partition, including the items assigned to other members. Only the latest set is kept.
+    pub(super) items: watch::Receiver<Arc<BTreeSet<String>>>,
     pub(super) item_tasks: PartitionItemTasks,
     pub(super) assignment: watch::Sender<MemberPartitionAssignment>,
 }
@@ -99,17 +96,13 @@ impl PartitionItemTasks {
 
 impl PartitionMemberTask {
     /// Runs until the member leaves, its handle is dropped or a fatal error occurs.
-    pub(super) async fn run(mut self, mut commands: mpsc::UnboundedReceiver<PartitionMemberCommand>) {
+    pub(super) async fn run(mut self, mut leave: mpsc::UnboundedReceiver<PartitionLeaveRequest>) {
         let mut status = self.node.status();
         let error = loop {
             tokio::select! {
                 biased;
-                command = commands.recv() => match command {
-                    Some(PartitionMemberCommand::Items(items)) => {
-                        self.items = items;
-                        self.rebalance();
-                    }
-                    Some(PartitionMemberCommand::Leave(reply)) => return drop(reply.send(self.leave().await)),
+                request = leave.recv() => match request {
+                    Some(reply) => return drop(reply.send(self.leave().await)),
                     // The handle was dropped. Dropping `self` removes the member and releases its shares.
                     None => return self.publish_no_items(),
                 },
@@ -132,6 +125,8 @@ impl PartitionMemberTask {
                     Err(error) => break error,
                 },
                 error = wait_for_failure(self.node.path(), &mut status) => break error,
+                // This branch is last, so that frequent changes to the items cannot starve the others.
+                Ok(()) = self.items.changed() => self.rebalance(),
             }
         };
         debug!(id = self.options.id, %error, "partition member stopped");
@@ -152,11 +147,13 @@ impl PartitionMemberTask {
     }
 
     fn rebalance(&mut self) {
+        // Clone the `Arc`, because a borrow would block `set_items` during the computation.
+        let items = Arc::clone(&self.items.borrow_and_update());
         let PartitionGroupMembers { client, members } = &self.membership;
         let (id, session) = (&self.options.id, client.session_id());
         // Compare the session too: another session may own this ID while this member waits for it.
         let is_registered = members.iter().any(|member| member.id == *id && member.session == session);
-        let assignment = assign_items(&self.items, members);
+        let assignment = assign_items(&items, members);
         let assigned_items = assignment
             .into_iter()
             .filter(|(_, to)| is_registered && to == id)

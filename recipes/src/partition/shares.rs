@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
 use std::task::{Context, Poll, ready};
 
 use futures_util::stream::{FuturesUnordered, Stream, StreamExt};
@@ -10,7 +11,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 
 use super::PartitionShareGuard;
 use super::assignment::MemberPartitionAssignment;
-use super::member_task::PartitionMemberCommand;
+use super::member_task::PartitionLeaveRequest;
 use super::share::PartitionShareOffer;
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_name;
@@ -46,7 +47,8 @@ pub struct PartitionShareStream {
     /// The path of the member's znode.
     path: String,
     offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
-    commands: mpsc::UnboundedSender<PartitionMemberCommand>,
+    leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
+    items: watch::Sender<Arc<BTreeSet<String>>>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
 }
 
@@ -54,10 +56,11 @@ impl PartitionShareStream {
     pub(super) fn new(
         path: String,
         offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
-        commands: mpsc::UnboundedSender<PartitionMemberCommand>,
+        leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
+        items: watch::Sender<Arc<BTreeSet<String>>>,
         assignment: watch::Receiver<MemberPartitionAssignment>,
     ) -> Self {
-        PartitionShareStream { path, offers, commands, assignment }
+        PartitionShareStream { path, offers, leave, items, assignment }
     }
 
     /// Returns the ID that this member joined with.
@@ -70,7 +73,7 @@ impl PartitionShareStream {
         self.assignment.clone()
     }
 
-    /// Replaces the set of items and rebalances.
+    /// Replaces the set of items and rebalances. If several calls precede the rebalance, only the last one applies.
     ///
     /// Every member must make the same change. Until they all have, an item may have no holder, but it never has two.
     ///
@@ -82,7 +85,7 @@ impl PartitionShareStream {
 
     /// Returns a handle for controlling this member while [`run`](Self::run) borrows it.
     pub fn handle(&self) -> PartitionMemberHandle {
-        PartitionMemberHandle { commands: self.commands.downgrade(), assignment: self.assignment.clone() }
+        PartitionMemberHandle { items: self.items.clone(), assignment: self.assignment.clone() }
     }
 
     /// Calls `work` for each share and runs the returned futures concurrently.
@@ -185,7 +188,7 @@ impl PartitionShareStream {
     /// Leaving starts when the future is first polled. Dropping the future after that does not cancel it.
     pub async fn leave(mut self) -> Result<(), Error> {
         let (reply, outcome) = oneshot::channel();
-        drop(self.commands.send(PartitionMemberCommand::Leave(reply)));
+        drop(self.leave.send(reply));
         match outcome.await {
             Ok(left) => left,
             Err(_ended) => Err(self.terminal_error().await),
@@ -249,7 +252,7 @@ async fn while_held(lost: LossSignal, work: impl Future<Output = ()>) {
 /// ```
 #[derive(Debug, Clone)]
 pub struct PartitionMemberHandle {
-    commands: mpsc::WeakUnboundedSender<PartitionMemberCommand>,
+    items: watch::Sender<Arc<BTreeSet<String>>>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
 }
 
@@ -260,11 +263,7 @@ impl PartitionMemberHandle {
     /// # Errors
     /// Returns [`Error::Invalid`] if an item is not a valid znode name. The items are then unchanged.
     pub fn set_items(&self, items: impl IntoIterator<Item = impl Into<String>>) -> Result<(), Error> {
-        let items = check_items(items)?;
-        if let Some(commands) = self.commands.upgrade() {
-            // A failed send means that the member has left, so the items no longer matter.
-            drop(commands.send(PartitionMemberCommand::Items(items)));
-        }
+        self.items.send_replace(Arc::new(check_items(items)?));
         Ok(())
     }
 
