@@ -78,6 +78,9 @@ impl Schedule {
     /// `expression` has the five fields of crontab (minute, hour, day of month, month, day of week), optionally with
     /// the second before them. It can also be `@hourly`, `@daily`, `@weekly`, `@monthly` or `@yearly`.
     ///
+    /// If neither day field is a plain `*`, a day needs to match only one of them. So `0 0 */2 * MON` ticks on all odd
+    /// days and on all Mondays. Vixie cron requires both to match if one of the fields starts with `*`.
+    ///
     /// # Errors
     /// [`Error::Path`] if the path is invalid, and [`Error::Invalid`] if the expression is invalid or never matches.
     pub fn at(path: impl Into<String>, expression: &str) -> Result<Self, Error> {
