@@ -180,7 +180,7 @@ pub use session::ambient;
 pub use session::ambient::{init, with_client};
 pub use shared::SharedValue;
 pub use topic::Topic;
-pub use two_phase::TwoPhaseTxn;
+pub use two_phase::TwoPhaseCommit;
 pub use txn::TxnRunner;
 pub use wait_queue::contenders::{ContenderInfo, ContenderStream};
 pub use wait_queue::ticket::WaitQueueTicket;

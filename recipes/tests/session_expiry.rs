@@ -21,7 +21,7 @@ use menagerie_recipes::two_phase::TwoPhaseVote;
 use menagerie_recipes::{
     Barrier, Cache, Counter, CreateMode, DoubleBarrier, Election, Error, Group, HeldResource, Latch, Lock, LossPolicy,
     LossReason, Migration, Partitioner, PersistentNode, PersistentNodeStatus, Queue, RateLimit, RwLock, Schema,
-    Semaphore, Sequence, SharedValue, Topic, TwoPhaseTxn, TxnRunner, init,
+    Semaphore, Sequence, SharedValue, Topic, TwoPhaseCommit, TxnRunner, init,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -511,7 +511,7 @@ async fn txn(f: &SessionExpiryFixture) -> TestResult {
 }
 
 async fn two_phase(f: &SessionExpiryFixture) -> TestResult {
-    let transactions = on!(f, TwoPhaseTxn::at("/tx"));
+    let transactions = on!(f, TwoPhaseCommit::at("/tx"));
     let tx = transactions.coordinate(["bank"]).begin().await?;
     let bank = transactions.participant(tx.id(), "bank").await?;
     let vote = async || bank.vote(TwoPhaseVote::Yes, "").await.map(drop);

@@ -11,7 +11,7 @@ use futures_util::future::try_join_all;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::two_phase::{
-    TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseRootHandle, TwoPhaseTxn, TwoPhaseVote,
+    TwoPhaseCommit, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseRootHandle, TwoPhaseVote,
     TwoPhaseVoteOutcome,
 };
 use menagerie_recipes::{Error, with_client};
@@ -25,7 +25,7 @@ const MAX_POLLS: usize = 60;
 /// Starts a service and returns it with a client and a handle to its transaction directory.
 async fn setup() -> TestResult<(TestService, Client, TwoPhaseRootHandle)> {
     let (service, client) = start_with_client().await?;
-    let transactions = TwoPhaseTxn::at(service.path("tx")).on(&client);
+    let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
     Ok((service, client, transactions))
 }
 
@@ -126,7 +126,7 @@ async fn single_no_vote_aborts_with_its_reason() -> TestResult {
 async fn new_coordinator_resumes_after_a_coordinator_crash() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let first = service.client().await?;
-    let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&first).payload("p").begin().await?;
+    let tx = TwoPhaseCommit::coordinate(service.path("tx"), ["a", "b"]).on(&first).payload("p").begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
     service.expire(&first).await?;
@@ -194,7 +194,7 @@ async fn duplicate_vote_after_acknowledgement_returns_the_decision() -> TestResu
     let (client, proxy) = service.client_with_proxy().await?;
     let tx = transactions.coordinate(["a", "b"]).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
-    let slow = TwoPhaseTxn::at(service.path("tx")).on(&client).participant(tx.id(), "a").await?;
+    let slow = TwoPhaseCommit::at(service.path("tx")).on(&client).participant(tx.id(), "a").await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
     // The server rejects the duplicate vote. Partition the client before it can read the reason, until the vote has
     // been acknowledged.
@@ -229,7 +229,7 @@ async fn restarted_participant_recovers_its_vote_and_the_decision() -> TestResul
 async fn each_step_applies_once_despite_lost_replies() -> TestResult {
     let (service, other, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let ours = TwoPhaseTxn::at(service.path("tx")).on(&client);
+    let ours = TwoPhaseCommit::at(service.path("tx")).on(&client);
     for fault in [ProxyFault::BeforeReply, ProxyFault::BeforeRequest] {
         for expected in [TwoPhaseDecision::Committed, aborted("b: test reason")] {
             proxy.inject(fault(OpCode::Multi));
@@ -272,7 +272,7 @@ async fn each_step_applies_once_despite_lost_replies() -> TestResult {
 async fn coordinator_with_a_lost_request_adopts_the_other_decision() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
+    let tx = TwoPhaseCommit::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
     let participants = join(&transactions, &tx, &["a"]).await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
     let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
@@ -288,7 +288,7 @@ async fn concurrent_deciders_agree() -> TestResult {
     const ROUNDS: usize = 40;
     let (service, _, transactions) = setup().await?;
     let second = service.client().await?;
-    let rival = TwoPhaseTxn::at(service.path("tx")).on(&second);
+    let rival = TwoPhaseCommit::at(service.path("tx")).on(&second);
     let mut committed = 0;
     for round in 0..ROUNDS {
         let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
@@ -345,7 +345,7 @@ async fn cancelled_begin_is_rolled_back() -> TestResult {
         for polls in 1.. {
             assert!(polls < MAX_POLLS, "{fault:?}: `begin` never completed");
             proxy.inject_all(fault);
-            let begin = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
+            let begin = TwoPhaseCommit::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
             let polled = poll_times(begin, polls, WAIT_TIMEOUT).await;
             let begun = matches!(polled, PollTimesOutcome::Ready(_));
             let path = service.path("tx");
@@ -368,7 +368,7 @@ async fn cancelled_begin_is_kept_once_a_participant_has_voted() -> TestResult {
     let (client, proxy) = service.client_with_proxy().await?;
     service.create_znode(&service.path("tx")).await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
-    let begin = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
+    let begin = TwoPhaseCommit::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin();
     let beginning = tokio::spawn(begin);
     let begun = async || Ok(transactions.unfinished().await?);
     let found = eventually("the transaction is created", begun, |found| found.len() == 1).await?;
@@ -439,7 +439,7 @@ async fn deleted_participant_znode_aborts_the_transaction() -> TestResult {
 async fn participant_znode_deleted_during_commit_aborts_the_transaction() -> TestResult {
     let (service, other, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin().await?;
+    let tx = TwoPhaseCommit::coordinate(service.path("tx"), ["a", "b"]).on(&client).begin().await?;
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
     let path = tx.path().to_owned();
@@ -456,7 +456,7 @@ async fn participant_znode_deleted_during_commit_aborts_the_transaction() -> Tes
 async fn late_coordinator_gets_no_node_after_the_transaction_is_removed() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let tx = TwoPhaseTxn::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
+    let tx = TwoPhaseCommit::coordinate(service.path("tx"), ["a"]).on(&client).begin().await?;
     let participants = join(&transactions, &tx, &["a"]).await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
     let (deciding, tx) = decide_and_partition(&proxy, tx).await?;
@@ -475,7 +475,7 @@ async fn late_coordinator_gets_no_node_after_the_transaction_is_removed() -> Tes
 async fn participating_coordinator_always_learns_the_decision() -> TestResult {
     let (service, _, transactions) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let ours = TwoPhaseTxn::at(service.path("tx")).on(&client);
+    let ours = TwoPhaseCommit::at(service.path("tx")).on(&client);
     let tx = ours.coordinate(["a", "coordinator"]).begin().await?;
     let own = join(&ours, &tx, &["coordinator"]).await?;
     let theirs = join(&transactions, &tx, &["a"]).await?;
@@ -498,7 +498,7 @@ async fn retried_begin_does_not_recreate_a_finished_transaction() -> TestResult 
     let (service, _, transactions) = setup().await?;
     service.create_znode(&service.path("tx")).await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let ours = TwoPhaseTxn::at(service.path("tx")).on(&client);
+    let ours = TwoPhaseCommit::at(service.path("tx")).on(&client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let beginning = tokio::spawn(async move { ours.coordinate(["a"]).begin().await });
     let found =
@@ -526,7 +526,7 @@ async fn forget_removes_an_unacknowledged_transaction() -> TestResult {
             let tx = transactions.coordinate(["a", "dead", "slow"]).begin().await?;
             let participants = join(&transactions, &tx, &["a", "dead", "slow"]).await?;
             vote(&participants, TwoPhaseVote::Yes).await?;
-            let successor = TwoPhaseTxn::at(service.path("tx")).on(&client).resume(tx.id()).await?;
+            let successor = TwoPhaseCommit::at(service.path("tx")).on(&client).resume(tx.id()).await?;
             // An undecided transaction cannot be forgotten.
             assert!(matches!(successor.forget().await, Err(Error::Invalid(_))));
             let decision = if expected.is_committed() { tx.decision().await? } else { tx.abort("by hand").await? };
@@ -585,11 +585,11 @@ async fn all_operations_work_with_the_ambient_client() -> TestResult {
     let (service, client, _) = setup().await?;
     let path = service.path("tx");
     with_client(client, async {
-        assert!(TwoPhaseTxn::unfinished(&path).await?.is_empty());
-        let tx = TwoPhaseTxn::coordinate(&path, ["a"]).begin().await?;
-        let participant = TwoPhaseTxn::participant(&path, tx.id(), "a").await?;
+        assert!(TwoPhaseCommit::unfinished(&path).await?.is_empty());
+        let tx = TwoPhaseCommit::coordinate(&path, ["a"]).begin().await?;
+        let participant = TwoPhaseCommit::participant(&path, tx.id(), "a").await?;
         assert_eq!(participant.vote(TwoPhaseVote::Yes, "").await?, TwoPhaseVoteOutcome::Counted);
-        let tx = TwoPhaseTxn::resume(&path, tx.id()).await?;
+        let tx = TwoPhaseCommit::resume(&path, tx.id()).await?;
         assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
         acknowledge(&service, tx, &[participant]).await
     })

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use menagerie_core::server::{ServerConfig, version_dir};
 use menagerie_core::storage::{self, Disk, RealDisk, StorageRecoveryOptions};
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::MemberRole;
+use menagerie_core::wire::ensemble::MemberVotingRole;
 
 use crate::owner::{self, DirectoryOwner};
 
@@ -53,7 +53,7 @@ pub(crate) fn run(options: &AcceptDataLossOptions, jvm_flags: &str) -> u8 {
 
 fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
     let own = config.ensemble.as_ref().zip(config.server_id).and_then(|(all, id)| all.members.get(&id));
-    if config.is_distributed() && own.is_none_or(|own| own.role != MemberRole::Participant) {
+    if config.is_distributed() && own.is_none_or(|own| own.role != MemberVotingRole::Participant) {
         return Err("this member does not vote; it gets a snapshot as soon as the voters have a leader".to_owned());
     }
     owner::switch_to(DirectoryOwner::of(&config.data_dir)).map_err(|error| error.to_string())?;

@@ -9,7 +9,7 @@ use menagerie_core::inspect::split::CONFLICT_ADVICE;
 use serde_json::json;
 use tokio::time::{Instant, sleep};
 
-use crate::members::{self, EnsembleConnectOptions, MemberStatus, SrvrSummary, TargetServerOptions};
+use crate::members::{self, EnsembleConnectOptions, MemberStatus, ServersToQueryOptions, SrvrSummary};
 use crate::text::{escape, positive};
 
 /// Delay between attempts with `--wait`.
@@ -41,7 +41,7 @@ pub(crate) struct StatusOptions {
 #[command(after_long_help = AFTER_HELP)]
 pub(crate) struct HealthOptions {
     #[command(flatten)]
-    servers: TargetServerOptions,
+    servers: ServersToQueryOptions,
 
     #[command(flatten)]
     limits: StatusTimeoutOptions,

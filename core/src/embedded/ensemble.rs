@@ -10,7 +10,7 @@ use tempfile::TempDir;
 use super::proxy::{NetworkPartitionProxy, ProxyLinkState};
 use super::{EmbeddedError, ServerBuilder, port, start};
 use crate::server::{self, ServerConfig, ServerId, ZabRole};
-use crate::wire::ensemble::{self, ConfiguredMember as Listed, MemberRole as ListedRole, PeerAddress};
+use crate::wire::ensemble::{self, ConfiguredMember as Listed, MemberVotingRole as ListedRole, PeerAddress};
 
 /// Default `initLimit` and `syncLimit` of the members, in ticks.
 const DEFAULT_LIMIT_TICKS: u32 = 10;

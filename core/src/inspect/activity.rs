@@ -5,7 +5,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole};
 use crate::wire::{HostPort, is_wildcard_host, path};
 
 /// The operation name of a watch event that a client received.
@@ -108,7 +108,7 @@ impl MemberClientAddresses {
     ) -> Vec<Self> {
         let describe = |(&id, member): (&i64, &ConfiguredMember)| MemberClientAddresses {
             id,
-            is_observer: member.role == MemberRole::Observer,
+            is_observer: member.role == MemberVotingRole::Observer,
             client: client_address(ensemble, member, member.client.as_ref(), port, Some(id) == own_id),
             secure_client: client_address(
                 ensemble,

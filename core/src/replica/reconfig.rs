@@ -12,7 +12,7 @@ use super::request::decode_body;
 use super::validate::WriteValidator;
 use super::{Replica, ReplicaRequest};
 use crate::state::tree::CONFIG_PATH;
-use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MAX_SERVER_ID, MemberRole};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MAX_SERVER_ID, MemberVotingRole};
 use crate::wire::jute::Decode;
 use crate::wire::proto::ReconfigRequest;
 use crate::wire::txn::{Txn, TxnRecord};
@@ -198,7 +198,7 @@ fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Resu
 }
 
 fn is_voter(config: &EnsembleConfig, id: i64) -> bool {
-    config.members.get(&id).is_some_and(|member| member.role == MemberRole::Participant)
+    config.members.get(&id).is_some_and(|member| member.role == MemberVotingRole::Participant)
 }
 
 /// Parses one `server.N=…` entry. On failure, returns a description of the expected syntax.

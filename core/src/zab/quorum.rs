@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ServerId;
-use crate::wire::ensemble::{EnsembleConfig, MemberRole};
+use crate::wire::ensemble::{EnsembleConfig, MemberVotingRole};
 
 /// The quorum rule of one configuration, like ZooKeeper's `QuorumVerifier`.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -24,7 +24,7 @@ impl QuorumVerifier {
     /// Creates the rule that `ensemble` defines. With groups, a voter outside every group has no weight, and negative
     /// weights count as 0.
     pub fn of(ensemble: &EnsembleConfig) -> Self {
-        let participants = ensemble.members.iter().filter(|(_, member)| member.role == MemberRole::Participant);
+        let participants = ensemble.members.iter().filter(|(_, member)| member.role == MemberVotingRole::Participant);
         let voters: Vec<ServerId> = participants.map(|(id, _)| *id).collect();
         let groups = ensemble.hierarchy.as_ref().map(|hierarchy| {
             let weight = |id: &ServerId| (*id, hierarchy.weights.get(id).copied().unwrap_or(1).max(0));

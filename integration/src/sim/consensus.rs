@@ -232,7 +232,7 @@ impl SimWorldCallbacks<ConsensusSimState> for SimWorld<ConsensusSimState> {
     fn accepts(&self, from: SimMemberIndex, to: SimMemberIndex) -> bool {
         let entry = |at: SimMemberIndex| self.members[at].running.as_ref()?.addresses.members.get(&self.members[to].id);
         entry(from).zip(entry(to)).is_some_and(|(dialed, bound)| {
-            bound.role == ensemble::MemberRole::Participant
+            bound.role == ensemble::MemberVotingRole::Participant
                 && dialed.addresses.iter().any(|it| bound.addresses.contains(it))
         })
     }

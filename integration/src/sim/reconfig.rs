@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::{EnsembleConfig, MemberRole};
+use menagerie_core::wire::ensemble::{EnsembleConfig, MemberVotingRole};
 
 use super::disk::EncodedTxn;
 use super::world::{SimMember, SimulationModel};
@@ -53,7 +53,7 @@ fn draw_subset(rng: &mut fastrand::Rng, servers: &EnsembleConfig) -> EnsembleCon
     let mut members = servers.clone();
     members.members.retain(|_, _| rng.bool());
     for member in members.members.values_mut() {
-        member.role = MemberRole::Participant;
+        member.role = MemberVotingRole::Participant;
     }
     members
 }
@@ -67,19 +67,19 @@ fn draw_edit(rng: &mut fastrand::Rng, current: &EnsembleConfig, servers: &Ensemb
         match members.members.get_mut(&id) {
             None => {
                 let mut member = servers.members.get(&id)?.clone();
-                member.role = if rng.u8(..4) == 0 { MemberRole::Observer } else { MemberRole::Participant };
+                member.role = if rng.u8(..4) == 0 { MemberVotingRole::Observer } else { MemberVotingRole::Participant };
                 members.members.insert(id, member);
             }
             Some(_) if rng.bool() => {
                 members.members.remove(&id);
             }
-            Some(member) if member.role == MemberRole::Observer => member.role = MemberRole::Participant,
+            Some(member) if member.role == MemberVotingRole::Observer => member.role = MemberVotingRole::Participant,
             Some(member) if rng.u8(..3) == 0 => {
                 for address in &mut member.addresses {
                     address.quorum_port ^= 1;
                 }
             }
-            Some(member) => member.role = MemberRole::Observer,
+            Some(member) => member.role = MemberVotingRole::Observer,
         }
     }
     Some(members)

@@ -5,7 +5,7 @@ use menagerie_core::client::{Client, Error as ClientError, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::debug;
 
-use super::records::{MigrationStepRecords, encode_record};
+use super::records::{AppliedZnodeMigrationSteps, encode_record};
 use super::step::ZnodeMigrationStep;
 use crate::common::error::{Error, LossReason};
 use crate::guard::held::HeldResource;
@@ -55,7 +55,7 @@ impl ZnodeMigrationRunner<'_> {
 
     /// Returns the number of applied steps, and the names of the steps whose records have `own_mark`.
     async fn read_progress(&self, own_mark: &str) -> Result<(usize, Vec<String>), Error> {
-        let records = MigrationStepRecords::read(self.client, self.directory).await?;
+        let records = AppliedZnodeMigrationSteps::read(self.client, self.directory).await?;
         let own_steps = self.steps.iter().filter(|step| records.has_mark(step, own_mark));
         let names = own_steps.map(|step| step.name.clone()).collect();
         Ok((records.verify(self.set, self.steps)?, names))

@@ -13,11 +13,11 @@ use crate::common::retry::{await_or_retry, until_answered};
 use crate::reliable_write::mark;
 
 /// The records of one migration set, keyed by step name.
-pub(super) struct MigrationStepRecords {
+pub(super) struct AppliedZnodeMigrationSteps {
     by_name: BTreeMap<String, (Bytes, Stat)>,
 }
 
-impl MigrationStepRecords {
+impl AppliedZnodeMigrationSteps {
     /// Reads the records after a `sync`, so the result includes every step applied before this call.
     pub(super) async fn read(client: &Client, directory: &str) -> Result<Self, Error> {
         until_answered(|| client.sync(directory)).await?;
@@ -35,7 +35,7 @@ impl MigrationStepRecords {
                 found => drop(by_name.insert(name, found?)),
             }
         }
-        Ok(MigrationStepRecords { by_name })
+        Ok(AppliedZnodeMigrationSteps { by_name })
     }
 
     /// Returns the time at which `step` was applied, by the server's clock.

@@ -8,7 +8,7 @@ use menagerie_core::wire::path;
 use tracing::{Instrument, debug_span};
 
 use super::apply::ZnodeMigrationRunner;
-use super::records::MigrationStepRecords;
+use super::records::AppliedZnodeMigrationSteps;
 use super::step::ZnodeMigrationStep;
 use crate::common::error::Error;
 use crate::common::paths::{check_name, check_path};
@@ -136,7 +136,7 @@ impl Migration {
     pub async fn status(&self) -> Result<Vec<MigrationStepStatus>, Error> {
         self.validate()?;
         let client = ambient::select(self.client.clone(), &self.path).await?;
-        let records = MigrationStepRecords::read(&client, &self.directory()).await?;
+        let records = AppliedZnodeMigrationSteps::read(&client, &self.directory()).await?;
         records.verify(&self.set, &self.steps)?;
         let status = |step: &ZnodeMigrationStep| MigrationStepStatus {
             name: step.name.clone(),

@@ -25,8 +25,8 @@ use crate::session::binding::across_sessions;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
-/// use menagerie_recipes::two_phase::TwoPhaseTxn;
-/// let builder = TwoPhaseTxn::coordinate("/tx", ["bank", "shop"]).on(&client).payload("order 17");
+/// use menagerie_recipes::two_phase::TwoPhaseCommit;
+/// let builder = TwoPhaseCommit::coordinate("/tx", ["bank", "shop"]).on(&client).payload("order 17");
 /// let tx = builder.timeout(Duration::from_millis(10)).begin().await?;
 /// // No participant votes, so the transaction times out and aborts.
 /// assert!(!tx.decision().await?.is_committed());
@@ -93,12 +93,12 @@ impl TwoPhaseCoordinatorBuilder {
     /// - [`Error::Invalid`] if there are no participants, or if a participant's name is not a valid znode name.
     /// - [`Error::Client`] if the server rejects the request.
     /// - [`Error::Indeterminate`] if the session ended before the outcome was known. If the transaction was created,
-    ///   [`TwoPhaseTxn::unfinished`](super::TwoPhaseTxn::unfinished) lists it.
+    ///   [`TwoPhaseCommit::unfinished`](super::TwoPhaseCommit::unfinished) lists it.
     ///
     /// # Cancel safety
     /// Dropping the future deletes the transaction in the background. If a participant has already voted or the session
-    /// ends first, the transaction stays open, and [`TwoPhaseTxn::unfinished`](super::TwoPhaseTxn::unfinished) lists
-    /// it.
+    /// ends first, the transaction stays open, and [`TwoPhaseCommit::unfinished`](super::TwoPhaseCommit::unfinished)
+    /// lists it.
     pub async fn begin(self) -> Result<TwoPhaseCoordinator, Error> {
         let span = debug_span!("tx.begin", path = self.path);
         self.create().instrument(span).await
@@ -150,14 +150,14 @@ impl TwoPhaseCoordinatorBuilder {
 
 /// The coordinator of a transaction, which collects the votes and makes the decision.
 ///
-/// You get a coordinator by beginning a transaction or by [resuming](super::TwoPhaseTxn::resume) one. Dropping it
+/// You get a coordinator by beginning a transaction or by [resuming](super::TwoPhaseCommit::resume) one. Dropping it
 /// leaves the transaction unchanged, so another process can resume it. It is safe for one transaction to have several
 /// coordinators at once.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
-/// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+/// use menagerie_recipes::two_phase::{TwoPhaseCommit, TwoPhaseVote};
+/// let transactions = TwoPhaseCommit::at("/tx").on(&client);
 /// let tx = transactions.coordinate(["bank", "shop"]).begin().await?;
 /// transactions.participant(tx.id(), "bank").await?.vote(TwoPhaseVote::Yes, "").await?;
 /// let votes = tx.votes().await?;
@@ -243,7 +243,7 @@ impl TwoPhaseCoordinator {
     /// Acknowledges the decision on behalf of all remaining participants, which deletes the transaction.
     ///
     /// Use this only for participants that will never return. A participant that does return cannot find its vote or
-    /// the decision. This method is idempotent, and can also be called on a [resumed](super::TwoPhaseTxn::resume)
+    /// the decision. This method is idempotent, and can also be called on a [resumed](super::TwoPhaseCommit::resume)
     /// coordinator.
     ///
     /// # Cancel safety
@@ -253,8 +253,8 @@ impl TwoPhaseCoordinator {
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
-    /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+    /// use menagerie_recipes::two_phase::{TwoPhaseCommit, TwoPhaseVote};
+    /// let transactions = TwoPhaseCommit::at("/tx").on(&client);
     /// # let tx = transactions.coordinate(["retired"]).begin().await?;
     /// # transactions.participant(tx.id(), "retired").await?.vote(TwoPhaseVote::Yes, "").await?;
     /// # tx.decision().await?;

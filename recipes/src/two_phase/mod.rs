@@ -1,20 +1,20 @@
 //! Two-phase commit: either all participants apply a change, or none does.
 //!
 //! ```
-//! use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
+//! use menagerie_recipes::two_phase::{TwoPhaseCommit, TwoPhaseVote};
 //! # menagerie_recipes::testing::doc_example(async |_| {
-//! let tx = TwoPhaseTxn::coordinate("/tx", ["bank", "shop"]).payload("order 17").begin().await?;
+//! let tx = TwoPhaseCommit::coordinate("/tx", ["bank", "shop"]).payload("order 17").begin().await?;
 //!
 //! // Each participant normally runs in its own process and receives the ID from the coordinator.
 //! for name in ["bank", "shop"] {
-//!     let participant = TwoPhaseTxn::participant("/tx", tx.id(), name).await?;
+//!     let participant = TwoPhaseCommit::participant("/tx", tx.id(), name).await?;
 //!     assert_eq!(participant.payload(), "order 17");
 //!     participant.vote(TwoPhaseVote::Yes, "prepared").await?;
 //! }
 //!
 //! assert!(tx.decision().await?.is_committed());
 //! # for name in ["bank", "shop"] {
-//! #     let participant = TwoPhaseTxn::participant("/tx", tx.id(), name).await?;
+//! #     let participant = TwoPhaseCommit::participant("/tx", tx.id(), name).await?;
 //! #     assert!(participant.decision().await?.is_committed());
 //! #     participant.done().await?;
 //! # }
@@ -34,8 +34,8 @@
 //!
 //! # Failure handling
 //!
-//! - If the coordinator dies, its transaction is unchanged. [`TwoPhaseTxn::unfinished`] lists it, and
-//!   [`TwoPhaseTxn::resume`] takes it over. With a [timeout](TwoPhaseCoordinatorBuilder::timeout), the participants
+//! - If the coordinator dies, its transaction is unchanged. [`TwoPhaseCommit::unfinished`] lists it, and
+//!   [`TwoPhaseCommit::resume`] takes it over. With a [timeout](TwoPhaseCoordinatorBuilder::timeout), the participants
 //!   decide it without a coordinator.
 //! - If a participant dies before voting, the transaction aborts when the timeout elapses, if it has one.
 //! - If a participant dies after voting, it can recover its vote, the payload and the decision. They are stored until
@@ -90,4 +90,4 @@ mod txn_node;
 pub use coordinator::{TwoPhaseCoordinator, TwoPhaseCoordinatorBuilder};
 pub use participant::{TwoPhaseParticipant, TwoPhaseVoteOutcome};
 pub use record::{TwoPhaseDecision, TwoPhaseVote};
-pub use transactions::{TwoPhaseRootHandle, TwoPhaseTxn, UnfinishedTwoPhaseTxn};
+pub use transactions::{TwoPhaseCommit, TwoPhaseRootHandle, UnfinishedTwoPhaseTxn};

@@ -19,8 +19,8 @@ use crate::session::outage::ShutdownOutageTimeout;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// # use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
-/// # let transactions = TwoPhaseTxn::at("/tx").on(&client);
+/// # use menagerie_recipes::two_phase::{TwoPhaseCommit, TwoPhaseVote};
+/// # let transactions = TwoPhaseCommit::at("/tx").on(&client);
 /// # let tx = transactions.coordinate(["shop"]).begin().await?;
 /// transactions.participant(tx.id(), "shop").await?.vote(TwoPhaseVote::Yes, "").await?;
 /// # tx.decision().await?;
@@ -44,8 +44,8 @@ pub struct TwoPhaseParticipant {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::two_phase::{TwoPhaseVoteOutcome, TwoPhaseTxn, TwoPhaseVote};
-/// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+/// use menagerie_recipes::two_phase::{TwoPhaseVoteOutcome, TwoPhaseCommit, TwoPhaseVote};
+/// let transactions = TwoPhaseCommit::at("/tx").on(&client);
 /// let tx = transactions.coordinate(["bank", "shop"]).begin().await?;
 /// let (bank, shop) =
 ///     (transactions.participant(tx.id(), "bank").await?, transactions.participant(tx.id(), "shop").await?);

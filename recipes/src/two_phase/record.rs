@@ -11,8 +11,8 @@ use crate::common::error::Error;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::two_phase::{TwoPhaseDecision, TwoPhaseTxn};
-/// let tx = TwoPhaseTxn::coordinate("/tx", ["bank", "shop"]).on(&client).begin().await?;
+/// use menagerie_recipes::two_phase::{TwoPhaseDecision, TwoPhaseCommit};
+/// let tx = TwoPhaseCommit::coordinate("/tx", ["bank", "shop"]).on(&client).begin().await?;
 /// let decision = tx.abort("out of stock").await?;
 /// assert_eq!(decision, TwoPhaseDecision::Aborted { reason: "out of stock".to_owned() });
 /// assert_eq!((decision.is_committed(), decision.to_string().as_str()), (false, "aborted: out of stock"));
@@ -50,7 +50,7 @@ impl fmt::Display for TwoPhaseDecision {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// # let transactions = menagerie_recipes::TwoPhaseTxn::at("/tx").on(&client);
+/// # let transactions = menagerie_recipes::TwoPhaseCommit::at("/tx").on(&client);
 /// # let tx = transactions.coordinate(["shop"]).payload("3").begin().await?;
 /// # let stock = 5;
 /// use menagerie_recipes::two_phase::TwoPhaseVote;

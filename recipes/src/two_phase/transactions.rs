@@ -1,4 +1,4 @@
-//! [`TwoPhaseTxn`] and its path-bound handle, which begin, resume, join and list transactions.
+//! [`TwoPhaseCommit`] and its path-bound handle, which begin, resume, join and list transactions.
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
@@ -17,22 +17,22 @@ use crate::session::ambient::{self, on_client};
 ///
 /// See the [module documentation](crate::two_phase) for its guarantees.
 ///
-/// Uses the [ambient client](crate::ambient) by default. To use another one, write `TwoPhaseTxn::coordinate("/tx",
-/// participants).on(&client)`, or create a reusable handle with `TwoPhaseTxn::at("/tx").on(&client)`.
+/// Uses the [ambient client](crate::ambient) by default. To use another one, write `TwoPhaseCommit::coordinate("/tx",
+/// participants).on(&client)`, or create a reusable handle with `TwoPhaseCommit::at("/tx").on(&client)`.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
-/// use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
-/// let id = TwoPhaseTxn::coordinate("/tx", ["bank"]).begin().await?.id().to_owned(); // then the coordinator dies
-/// TwoPhaseTxn::participant("/tx", &id, "bank").await?.vote(TwoPhaseVote::Yes, "").await?;
-/// let successor = TwoPhaseTxn::resume("/tx", &id).await?;
+/// use menagerie_recipes::two_phase::{TwoPhaseCommit, TwoPhaseVote};
+/// let id = TwoPhaseCommit::coordinate("/tx", ["bank"]).begin().await?.id().to_owned(); // then the coordinator dies
+/// TwoPhaseCommit::participant("/tx", &id, "bank").await?.vote(TwoPhaseVote::Yes, "").await?;
+/// let successor = TwoPhaseCommit::resume("/tx", &id).await?;
 /// assert!(successor.decision().await?.is_committed());
 /// # Ok(()) });
 /// ```
 #[derive(Debug)]
-pub struct TwoPhaseTxn(());
+pub struct TwoPhaseCommit(());
 
-impl TwoPhaseTxn {
+impl TwoPhaseCommit {
     /// Creates a builder for a transaction under `path`. Call [`begin`](TwoPhaseCoordinatorBuilder::begin) to start it.
     ///
     /// Duplicate participant names are ignored.
@@ -40,17 +40,17 @@ impl TwoPhaseTxn {
         path: impl Into<String>,
         participants: impl IntoIterator<Item = impl Into<String>>,
     ) -> TwoPhaseCoordinatorBuilder {
-        TwoPhaseTxn::at(path).coordinate(participants)
+        TwoPhaseCommit::at(path).coordinate(participants)
     }
 
     /// Takes over as coordinator of an existing transaction. See [`TwoPhaseRootHandle::resume`].
     pub async fn resume(path: impl Into<String>, id: &str) -> Result<TwoPhaseCoordinator, Error> {
-        TwoPhaseTxn::at(path).resume(id).await
+        TwoPhaseCommit::at(path).resume(id).await
     }
 
     /// Lists the unfinished transactions under `path`. See [`TwoPhaseRootHandle::unfinished`].
     pub async fn unfinished(path: impl Into<String>) -> Result<Vec<UnfinishedTwoPhaseTxn>, Error> {
-        TwoPhaseTxn::at(path).unfinished().await
+        TwoPhaseCommit::at(path).unfinished().await
     }
 
     /// Opens a transaction as the participant `name`. See [`TwoPhaseRootHandle::participant`].
@@ -59,15 +59,15 @@ impl TwoPhaseTxn {
         id: &str,
         name: impl Into<String>,
     ) -> Result<TwoPhaseParticipant, Error> {
-        TwoPhaseTxn::at(path).participant(id, name).await
+        TwoPhaseCommit::at(path).participant(id, name).await
     }
 
     /// Creates a reusable handle for the transactions under `path`.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::two_phase::{TwoPhaseTxn, TwoPhaseVote};
-    /// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+    /// use menagerie_recipes::two_phase::{TwoPhaseCommit, TwoPhaseVote};
+    /// let transactions = TwoPhaseCommit::at("/tx").on(&client);
     /// let tx = transactions.coordinate(["a", "b"]).begin().await?;
     /// let participant = transactions.participant(tx.id(), "a").await?;
     /// participant.vote(TwoPhaseVote::No, "out of stock").await?;
@@ -81,12 +81,12 @@ impl TwoPhaseTxn {
     }
 }
 
-/// A reusable handle for the transactions under one path, created by [`TwoPhaseTxn::at`].
+/// A reusable handle for the transactions under one path, created by [`TwoPhaseCommit::at`].
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::two_phase::TwoPhaseTxn;
-/// let transactions = TwoPhaseTxn::at("/tx").on(&client);
+/// use menagerie_recipes::two_phase::TwoPhaseCommit;
+/// let transactions = TwoPhaseCommit::at("/tx").on(&client);
 /// let order = transactions.coordinate(["bank", "shop"]).payload("order 17").begin().await?;
 /// let refund = transactions.coordinate(["bank"]).payload("refund 3").begin().await?;
 /// let open: Vec<_> = transactions.unfinished().await?.into_iter().map(|txn| txn.id).collect();
@@ -103,7 +103,7 @@ pub struct TwoPhaseRootHandle {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// # let transactions = menagerie_recipes::TwoPhaseTxn::at("/tx").on(&client);
+/// # let transactions = menagerie_recipes::TwoPhaseCommit::at("/tx").on(&client);
 /// # transactions.coordinate(["bank", "shop"]).begin().await?;
 /// for txn in transactions.unfinished().await? {
 ///     if txn.decision.is_none() && txn.participants.iter().any(|name| name == "shop") {
@@ -116,7 +116,7 @@ pub struct TwoPhaseRootHandle {
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct UnfinishedTwoPhaseTxn {
-    /// The transaction's ID, for use with [`TwoPhaseTxn::resume`] and [`TwoPhaseTxn::participant`].
+    /// The transaction's ID, for use with [`TwoPhaseCommit::resume`] and [`TwoPhaseCommit::participant`].
     pub id: String,
     /// The names of all participants.
     pub participants: Vec<String>,

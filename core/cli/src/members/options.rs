@@ -18,7 +18,7 @@ use crate::shell::PasswordLoginOptions;
 
 /// The options that name one or more servers.
 #[derive(Debug, Clone, clap::Args)]
-pub(crate) struct TargetServerOptions {
+pub(crate) struct ServersToQueryOptions {
     /// Query the local server that uses this configuration file
     #[arg(value_name = "zoo.cfg", conflicts_with = "server")]
     config: Option<PathBuf>,
@@ -36,7 +36,7 @@ pub(crate) struct TargetServerOptions {
 #[derive(Debug, Clone, clap::Args)]
 pub(crate) struct EnsembleConnectOptions {
     #[command(flatten)]
-    servers: TargetServerOptions,
+    servers: ServersToQueryOptions,
 
     #[command(flatten)]
     login: PasswordLoginOptions,
@@ -46,7 +46,7 @@ pub(crate) struct EnsembleConnectOptions {
     jaas: Option<PathBuf>,
 }
 
-impl TargetServerOptions {
+impl ServersToQueryOptions {
     /// Returns a client builder with the addresses and TLS settings of the selected servers, and the server's
     /// configuration if a file selected it.
     pub(crate) fn client(&self) -> Result<(ClientBuilder, Option<ServerConfig>), Box<dyn Error>> {

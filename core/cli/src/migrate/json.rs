@@ -1,6 +1,6 @@
 //! Formats the survey, the findings and the plan as JSON.
 
-use menagerie_core::wire::ensemble::MemberRole;
+use menagerie_core::wire::ensemble::MemberVotingRole;
 use serde_json::{Value, json};
 
 use super::checks::has_blocker;
@@ -48,7 +48,7 @@ pub(super) fn findings(findings: &[MigrationFinding]) -> Vec<Value> {
 fn member(id: i64, member: &MemberStatus, survey: &EnsembleSurvey) -> Value {
     let (address, here) = (member.address.as_ref().map(ToString::to_string), survey.local.contains_key(&id));
     let mut value = json!({
-        "id": id, "votes": member.role == MemberRole::Participant, "address": address, "thisHost": here,
+        "id": id, "votes": member.role == MemberVotingRole::Participant, "address": address, "thisHost": here,
     });
     let state = match &member.state {
         FourLetterQueryResult::Serving(info) => json!({

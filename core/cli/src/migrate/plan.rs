@@ -4,7 +4,7 @@ use std::path::PathBuf;
 
 use menagerie_core::storage::DEFAULT_MAX_ENTRY_BYTES;
 use menagerie_core::wire::HostPort;
-use menagerie_core::wire::ensemble::MemberRole;
+use menagerie_core::wire::ensemble::MemberVotingRole;
 
 use super::commands::MemberStartStopCommands;
 use super::server_info::ServerImplementation;
@@ -55,7 +55,7 @@ pub(super) fn plan(
     let mut order: Vec<_> = survey.members.iter().collect();
     order.sort_by_key(|(id, member)| {
         let is_leader = member.role_label() == "the leader";
-        (is_leader, member.role == MemberRole::Participant, **id)
+        (is_leader, member.role == MemberVotingRole::Participant, **id)
     });
     let (done, todo): (Vec<_>, Vec<_>) =
         order.into_iter().partition(|(_, member)| member.implementation() == Some(goal));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::PathBuf;
 
 use menagerie_core::server::ServerConfig;
-use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
+use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole};
 use menagerie_core::wire::{HostPort, Zxid, is_wildcard_host};
 use menagerie_core::zab::QuorumVerifier;
 
@@ -30,7 +30,7 @@ pub(super) struct EnsembleSurvey {
 #[derive(Clone, Debug)]
 pub(super) struct MemberStatus {
     /// Participant or observer.
-    pub(super) role: MemberRole,
+    pub(super) role: MemberVotingRole,
     /// The member's client address, if known.
     pub(super) address: Option<HostPort>,
     /// The result of querying the member.
@@ -93,7 +93,7 @@ impl MemberStatus {
         match (self.info().map(|info| info.mode.as_str()), self.role) {
             (Some("leader"), _) => "the leader",
             (Some("follower"), _) => "a follower",
-            (Some("observer"), _) | (None, MemberRole::Observer) => "an observer",
+            (Some("observer"), _) | (None, MemberVotingRole::Observer) => "an observer",
             _ => "a member",
         }
     }
@@ -146,7 +146,7 @@ impl EnsembleSurvey {
     /// Returns the number of voting members that are serving as followers.
     pub(super) fn follower_count(&self) -> usize {
         let is_follower = |member: &MemberStatus| {
-            member.role == MemberRole::Participant && member.info().is_some_and(|info| info.mode == "follower")
+            member.role == MemberVotingRole::Participant && member.info().is_some_and(|info| info.mode == "follower")
         };
         self.members.values().filter(|member| is_follower(member)).count()
     }

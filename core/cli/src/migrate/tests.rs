@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use menagerie_core::server::ServerConfig;
 use menagerie_core::server::config::FourLetterWhitelist;
-use menagerie_core::wire::ensemble::{EnsembleConfig, MemberRole};
+use menagerie_core::wire::ensemble::{EnsembleConfig, MemberVotingRole};
 use menagerie_core::wire::{HostPort, Zxid};
 
 use super::checks;
@@ -217,7 +217,7 @@ fn missing_reconfig_enabled_is_reported() {
 fn unqueried_leader_is_not_mistaken_for_an_election() {
     let mut survey = healthy();
     let unknown = FourLetterQueryResult::Unreachable("its client port is unknown".to_owned());
-    survey.members.insert(2, MemberStatus { role: MemberRole::Participant, address: None, state: unknown });
+    survey.members.insert(2, MemberStatus { role: MemberVotingRole::Participant, address: None, state: unknown });
     let found: Vec<_> = blockers(&survey).into_iter().map(|finding| finding.description).collect();
     assert_eq!(found, ["the leader was not reached; it must be server.2", "its client port is unknown"]);
 }
@@ -236,7 +236,7 @@ fn plan_blames_hash_only_if_the_leader_was_reached() {
     assert_reason(&survey, "several members claim to be the leader");
     let mut survey = healthy();
     let unknown = FourLetterQueryResult::Unreachable("its client port is unknown".to_owned());
-    survey.members.insert(2, MemberStatus { role: MemberRole::Participant, address: None, state: unknown });
+    survey.members.insert(2, MemberStatus { role: MemberVotingRole::Participant, address: None, state: unknown });
     assert_reason(&survey, "no leader was reached");
 }
 

@@ -3,7 +3,7 @@
 use std::fmt::Write;
 use std::path::Path;
 
-use menagerie_core::wire::ensemble::MemberRole;
+use menagerie_core::wire::ensemble::MemberVotingRole;
 
 use super::commands::shell_quote;
 use super::digests;
@@ -38,7 +38,7 @@ fn write_member(text: &mut String, id: i64, member: &MemberStatus, survey: &Ense
         FourLetterQueryResult::NotServing(_) => "not serving".to_owned(),
         FourLetterQueryResult::Unreachable(_) => "unreachable".to_owned(),
     };
-    let votes = if member.role == MemberRole::Observer { "  (no vote)" } else { "" };
+    let votes = if member.role == MemberVotingRole::Observer { "  (no vote)" } else { "" };
     let _ = writeln!(text, "  server.{id:<4} {address:<24}  {state}{votes}{here}");
 }
 

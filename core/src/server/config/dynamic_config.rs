@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::directories::disk;
 use super::zoo_cfg::dynamic_file_version;
 use crate::properties;
-use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole};
 
 /// `zoo.cfg` keys that are removed when the dynamic configuration is written.
 const SUPERSEDED_KEYS: [&str; 2] = ["dynamicConfigFile", "peerType"];
@@ -54,7 +54,7 @@ impl DynamicConfigFiles {
         let (mut new, previous_file) = rewrite(&old, &dynamic, own)?;
         if let Some(previous) = self.previous_member(&old, previous_file.as_deref()) {
             let is_initial_list = previous_file.as_deref().map_or(0, dynamic_file_version) == 0;
-            if own.is_none() && is_initial_list && previous.role == MemberRole::Observer {
+            if own.is_none() && is_initial_list && previous.role == MemberVotingRole::Observer {
                 return Ok(());
             }
             keep_client_addresses(&mut new, previous, own)?;

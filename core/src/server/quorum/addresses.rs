@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::{PoisonError, RwLock, RwLockReadGuard};
 
 use crate::wire::HostPort;
-use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole, PeerAddress};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole, PeerAddress};
 use crate::zab::ServerId;
 
 /// The current member list, shared by all network tasks.
@@ -34,7 +34,7 @@ impl PeerAddresses {
         if let Some(previous) = current.members.get(&self.own_id) {
             next.members
                 .entry(self.own_id)
-                .or_insert_with(|| ConfiguredMember { role: MemberRole::Observer, ..previous.clone() });
+                .or_insert_with(|| ConfiguredMember { role: MemberVotingRole::Observer, ..previous.clone() });
         }
         let changed = *current != next;
         *current = next;
@@ -54,7 +54,7 @@ impl PeerAddresses {
     /// Returns true if `id` is a voting member.
     pub(super) fn is_voter(&self, id: ServerId) -> bool {
         let current = self.read();
-        current.members.get(&id).is_some_and(|member| member.role == MemberRole::Participant)
+        current.members.get(&id).is_some_and(|member| member.role == MemberVotingRole::Participant)
     }
 
     /// Returns the hosts of all members and allowed observers, as written in the configuration.

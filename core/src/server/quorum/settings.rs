@@ -8,7 +8,7 @@ use super::QuorumAuthConfig;
 use crate::security::tls::ClientAuth;
 use crate::server::ServerConfig;
 use crate::server::config::ServerTlsConfig;
-use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
+use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole};
 use crate::zab::{self, ServerId};
 
 /// Bytes of recent transactions kept in memory to sync learners that are slightly behind.
@@ -121,7 +121,7 @@ impl ZabAndTransportSettings {
     pub(crate) fn with_own_member(mut self, previous: Option<ConfiguredMember>) -> Self {
         if let Some(previous) = previous {
             let own = self.transport.ensemble.members.entry(self.transport.server_id);
-            own.or_insert(ConfiguredMember { role: MemberRole::Observer, ..previous });
+            own.or_insert(ConfiguredMember { role: MemberVotingRole::Observer, ..previous });
         }
         self
     }

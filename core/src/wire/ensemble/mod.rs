@@ -37,12 +37,12 @@ impl EnsembleConfig {
 
     /// Returns the number of voting members.
     pub fn participant_count(&self) -> usize {
-        self.members.values().filter(|member| member.role == MemberRole::Participant).count()
+        self.members.values().filter(|member| member.role == MemberVotingRole::Participant).count()
     }
 
     /// Returns whether a member other than `id` votes.
     pub fn has_other_participant(&self, id: i64) -> bool {
-        self.members.iter().any(|(other, member)| *other != id && member.role == MemberRole::Participant)
+        self.members.iter().any(|(other, member)| *other != id && member.role == MemberVotingRole::Participant)
     }
 
     /// Returns the number of non-voting members.
@@ -123,7 +123,7 @@ pub struct ConfiguredMember {
     /// The addresses at which other members reach this member. Never empty.
     pub addresses: Vec<PeerAddress>,
     /// Whether the member is a participant or an observer.
-    pub role: MemberRole,
+    pub role: MemberVotingRole,
     /// The address for client connections, if configured.
     pub client: Option<HostPort>,
     /// The address for TLS client connections, if configured.
@@ -156,7 +156,7 @@ pub struct PeerAddress {
 
 /// Whether an ensemble member is a voting participant or an observer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberRole {
+pub enum MemberVotingRole {
     /// A member that votes and can become the leader.
     Participant,
     /// A member that replicates the leader's state but does not vote.
@@ -203,8 +203,8 @@ impl fmt::Display for ConfiguredMember {
             write!(f, "{separator}{}:{election_port}", HostPort { host: host.clone(), port: *quorum_port })?;
         }
         f.write_str(match self.role {
-            MemberRole::Participant => ":participant",
-            MemberRole::Observer => ":observer",
+            MemberVotingRole::Participant => ":participant",
+            MemberVotingRole::Observer => ":observer",
         })?;
         match (&self.client, &self.secure_client) {
             (None, None) => Ok(()),
@@ -215,7 +215,7 @@ impl fmt::Display for ConfiguredMember {
     }
 }
 
-fn peer_addresses(list: &str) -> Result<(Vec<PeerAddress>, MemberRole), String> {
+fn peer_addresses(list: &str) -> Result<(Vec<PeerAddress>, MemberVotingRole), String> {
     let parsed = list.split('|').map(|one| peer_address(one.trim())).collect::<Result<Vec<_>, _>>()?;
     let mut roles = parsed.iter().filter_map(|(_, role)| *role);
     let role = roles.next();
@@ -223,18 +223,18 @@ fn peer_addresses(list: &str) -> Result<(Vec<PeerAddress>, MemberRole), String> 
         return Err("the same role for all addresses of one server".to_owned());
     }
     let addresses = parsed.into_iter().map(|(address, _)| address).collect();
-    Ok((addresses, role.unwrap_or(MemberRole::Participant)))
+    Ok((addresses, role.unwrap_or(MemberVotingRole::Participant)))
 }
 
-fn peer_address(text: &str) -> Result<(PeerAddress, Option<MemberRole>), String> {
+fn peer_address(text: &str) -> Result<(PeerAddress, Option<MemberVotingRole>), String> {
     let (host, rest) = split_host(text).ok_or(SERVER_SYNTAX)?;
     let mut fields = rest.split(':');
     let quorum_port = port(fields.next().ok_or(SERVER_SYNTAX)?)?;
     let election_port = port(fields.next().ok_or(SERVER_SYNTAX)?)?;
     let role = match fields.next() {
         None => None,
-        Some(role) if role.eq_ignore_ascii_case("participant") => Some(MemberRole::Participant),
-        Some(role) if role.eq_ignore_ascii_case("observer") => Some(MemberRole::Observer),
+        Some(role) if role.eq_ignore_ascii_case("participant") => Some(MemberVotingRole::Participant),
+        Some(role) if role.eq_ignore_ascii_case("observer") => Some(MemberVotingRole::Observer),
         Some(_) => return Err("participant or observer after the ports".to_owned()),
     };
     if fields.next().is_some() {
@@ -292,27 +292,30 @@ mod tests {
         let plain =
             |role| ConfiguredMember { addresses: vec![address("a", 1, 2)], role, client: None, secure_client: None };
         let table = [
-            ("a:1:2", plain(MemberRole::Participant)),
-            ("a:1:2:participant", plain(MemberRole::Participant)),
-            ("a:1:2:OBSERVER", plain(MemberRole::Observer)),
+            ("a:1:2", plain(MemberVotingRole::Participant)),
+            ("a:1:2:participant", plain(MemberVotingRole::Participant)),
+            ("a:1:2:OBSERVER", plain(MemberVotingRole::Observer)),
             (
                 "a:1:2;2181",
-                ConfiguredMember { client: Some(client("0.0.0.0", 2181)), ..plain(MemberRole::Participant) },
+                ConfiguredMember { client: Some(client("0.0.0.0", 2181)), ..plain(MemberVotingRole::Participant) },
             ),
             (
                 "a:1:2:observer;b:2181",
-                ConfiguredMember { client: Some(client("b", 2181)), ..plain(MemberRole::Observer) },
+                ConfiguredMember { client: Some(client("b", 2181)), ..plain(MemberVotingRole::Observer) },
             ),
             (
                 "a:1:2;;2182",
-                ConfiguredMember { secure_client: Some(client("0.0.0.0", 2182)), ..plain(MemberRole::Participant) },
+                ConfiguredMember {
+                    secure_client: Some(client("0.0.0.0", 2182)),
+                    ..plain(MemberVotingRole::Participant)
+                },
             ),
             (
                 "[::1]:1:2|b:3:4;[fe80::2]:5",
                 ConfiguredMember {
                     addresses: vec![address("::1", 1, 2), address("b", 3, 4)],
                     client: Some(client("fe80::2", 5)),
-                    ..plain(MemberRole::Participant)
+                    ..plain(MemberVotingRole::Participant)
                 },
             ),
         ];

@@ -3,7 +3,7 @@
 
 use std::collections::BTreeMap;
 
-use super::{EnsembleConfig, MemberRole};
+use super::{EnsembleConfig, MemberVotingRole};
 use crate::wire::HostPort;
 
 /// The reason why an ensemble configuration is invalid.
@@ -52,7 +52,7 @@ impl EnsembleConfig {
         let hierarchy = self.hierarchy.as_ref()?;
         for (id, member) in &self.members {
             let groups = hierarchy.groups.values().flatten().filter(|&other| other == id).count();
-            if groups > 1 || (groups == 0 && member.role == MemberRole::Participant) {
+            if groups > 1 || (groups == 0 && member.role == MemberVotingRole::Participant) {
                 return Some(InvalidEnsemble::WrongGroupCount(*id, groups));
             }
         }

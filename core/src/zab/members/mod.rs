@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::ServerId;
 use super::quorum::{QuorumVerifier, RequiredQuorums};
 use crate::wire::Zxid;
-use crate::wire::ensemble::{EnsembleConfig, MemberRole};
+use crate::wire::ensemble::{EnsembleConfig, MemberVotingRole};
 
 /// The election rounds in which a server is a candidate.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
@@ -99,7 +99,7 @@ impl MembershipState {
     /// does not start as one, because ZooKeeper members cannot find a leader outside their active configuration.
     pub(super) fn candidacy(&self, after_failure: bool) -> CandidateEligibility {
         match self.role() {
-            Some(MemberRole::Participant) => CandidateEligibility::Always,
+            Some(MemberVotingRole::Participant) => CandidateEligibility::Always,
             _ if after_failure && self.quorums.is_voter(self.me) => CandidateEligibility::AlternateRounds,
             _ => CandidateEligibility::Never,
         }
@@ -111,10 +111,10 @@ impl MembershipState {
     /// needed to commit a reconfiguration that adds it. The same applies to an observer whose promotion to voter is
     /// already in its log.
     pub(super) fn observes(&self) -> bool {
-        self.role() == Some(MemberRole::Observer) && !self.quorums.is_voter(self.me)
+        self.role() == Some(MemberVotingRole::Observer) && !self.quorums.is_voter(self.me)
     }
 
-    fn role(&self) -> Option<MemberRole> {
+    fn role(&self) -> Option<MemberVotingRole> {
         self.current.members.get(&self.me).map(|member| member.role)
     }
 
@@ -181,8 +181,8 @@ impl MembershipState {
                     known.addresses.push(address.clone());
                 }
             }
-            if next.role == MemberRole::Participant {
-                known.role = MemberRole::Participant;
+            if next.role == MemberVotingRole::Participant {
+                known.role = MemberVotingRole::Participant;
             }
         }
         if all.members == self.reachable.members {

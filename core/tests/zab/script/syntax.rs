@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use menagerie_core::wire::Zxid;
-use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberRole};
+use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole};
 use menagerie_core::wire::quorum::{
     ForwardedRequest, LearnerInfo, PROTOCOL_VERSION, ServerState, SessionTouch, VoteNotification, ZabPacket,
     version_flags,
@@ -80,8 +80,8 @@ fn show_members(ensemble: &EnsembleConfig) -> String {
 
 fn show_ids(ensemble: &EnsembleConfig) -> String {
     let show_one = |(id, member): (&i64, &ConfiguredMember)| match member.role {
-        MemberRole::Participant => id.to_string(),
-        MemberRole::Observer => format!("{id}o"),
+        MemberVotingRole::Participant => id.to_string(),
+        MemberVotingRole::Observer => format!("{id}o"),
     };
     let ids: Vec<String> = ensemble.members.iter().map(show_one).collect();
     ids.join(",")

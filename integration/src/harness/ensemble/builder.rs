@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::member_spec::{MemberRole, MemberSpec};
+use super::member_spec::{MemberSpec, MemberVotingRole};
 use super::{MemberProcess, ProcessEnsemble, network};
 use crate::harness::software::ServerSoftware;
 
@@ -65,7 +65,7 @@ impl ProcessEnsembleBuilder {
 
     /// Makes member `id` an observer.
     pub fn observer(self, id: i64) -> Self {
-        self.configure_member(id, |spec| spec.role = MemberRole::Observer)
+        self.configure_member(id, |spec| spec.role = MemberVotingRole::Observer)
     }
 
     /// Modifies the addresses, role or namespace of member `id`.
@@ -136,7 +136,7 @@ impl ProcessEnsembleBuilder {
             lines.push(format!("clientPortAddress={}", spec.host));
             lines.extend(all.iter().map(|other| format!("server.{}={}", other.id, other.server_value())));
         }
-        if spec.role == MemberRole::Observer {
+        if spec.role == MemberVotingRole::Observer {
             lines.push("peerType=observer".to_owned());
         }
         let member = MemberProcess::new(software, spec, home, &(lines.join("\n") + "\n"))?;

@@ -8,7 +8,7 @@ use crate::port;
 
 /// Whether a member votes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum MemberRole {
+pub enum MemberVotingRole {
     /// A voting member.
     Participant,
     /// A non-voting member.
@@ -29,7 +29,7 @@ pub struct MemberSpec {
     /// The client port.
     pub client: u16,
     /// Whether the member votes.
-    pub role: MemberRole,
+    pub role: MemberVotingRole,
     /// The network namespace to start the member in, or `None` for the test's own.
     pub namespace: Option<String>,
 }
@@ -38,7 +38,7 @@ impl MemberSpec {
     /// Creates a voting member on 127.0.0.1 with three currently free ports.
     pub fn on_loopback(id: i64) -> io::Result<Self> {
         let (quorum, election, client) = (port::free()?, port::free()?, port::free()?);
-        let (host, role) = (Ipv4Addr::LOCALHOST.into(), MemberRole::Participant);
+        let (host, role) = (Ipv4Addr::LOCALHOST.into(), MemberVotingRole::Participant);
         Ok(MemberSpec { id, host, quorum, election, client, role, namespace: None })
     }
 
@@ -50,8 +50,8 @@ impl MemberSpec {
     /// Returns `host:quorum:election:role`, the value of `server.N` in `zoo.cfg`.
     pub fn server_value(&self) -> String {
         let role = match self.role {
-            MemberRole::Participant => "participant",
-            MemberRole::Observer => "observer",
+            MemberVotingRole::Participant => "participant",
+            MemberVotingRole::Observer => "observer",
         };
         format!("{}:{}:{role}", SocketAddr::from((self.host, self.quorum)), self.election)
     }

@@ -35,7 +35,7 @@ use super::software::ServerSoftware;
 
 pub use builder::ProcessEnsembleBuilder;
 pub use member::MemberProcess;
-pub use member_spec::{MemberRole, MemberSpec};
+pub use member_spec::{MemberSpec, MemberVotingRole};
 
 /// Timeout for conditions that must eventually hold. It is generous because several JVMs may start at once on a loaded
 /// machine.
@@ -123,7 +123,7 @@ impl ProcessEnsemble {
 
     /// Adds a member without starting it, and returns its id. Its configuration lists the current members and itself.
     /// It joins the ensemble only after a `reconfig`.
-    pub fn add(&mut self, software: ServerSoftware, role: MemberRole) -> io::Result<i64> {
+    pub fn add(&mut self, software: ServerSoftware, role: MemberVotingRole) -> io::Result<i64> {
         let id = self.ids().into_iter().max().unwrap_or(0) + 1;
         let spec = MemberSpec { role, ..MemberSpec::on_loopback(id)? };
         let mut all: Vec<MemberSpec> = self.members.iter().map(|member| member.spec().clone()).collect();

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use menagerie_recipes::two_phase::{
-    TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseRootHandle, TwoPhaseTxn, TwoPhaseVote,
+    TwoPhaseCommit, TwoPhaseCoordinator, TwoPhaseDecision, TwoPhaseParticipant, TwoPhaseRootHandle, TwoPhaseVote,
     TwoPhaseVoteOutcome, UnfinishedTwoPhaseTxn,
 };
 
@@ -126,7 +126,7 @@ impl RecipeScenario for TwoPhaseScenario {
 }
 
 fn transactions(actor: &RecipeActor) -> TwoPhaseRootHandle {
-    TwoPhaseTxn::at(PATH).on(&actor.client)
+    TwoPhaseCommit::at(PATH).on(&actor.client)
 }
 
 fn subject(id: &str) -> String {

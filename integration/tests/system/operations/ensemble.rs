@@ -5,7 +5,7 @@ use menagerie_core::client::{Client, ReconfigBuilder, SessionState};
 use menagerie_core::wire::ensemble::ConfiguredMember;
 use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::four_letter;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{TestResult, port};
@@ -24,7 +24,7 @@ async fn menagerie_ensemble_recovers_from_member_failures() -> TestResult {
 async fn lose_and_recover_members(software: &ServerSoftware) -> TestResult {
     let mut ensemble = ProcessEnsembleBuilder::new(&vec![software.clone(); 4])?.observer(4).start()?;
     assert_eq!(ensemble.member(4).health().map(|health| health.mode).as_deref(), Some("observer"));
-    assert_eq!(ensemble.member(4).spec().role, MemberRole::Observer);
+    assert_eq!(ensemble.member(4).spec().role, MemberVotingRole::Observer);
     let client = ensemble.connect().await?;
     create_with_retry(&client, "/a").await?;
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use menagerie_core::client::{Client, ReconfigBuilder, SessionState};
 use menagerie_core::wire::{CreateMode, ErrorCode};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::{LONG_SESSION, TestResult};
@@ -60,7 +60,7 @@ async fn single_member_grows_to_three_and_survives_losing_the_first() -> TestRes
     let client = ensemble.connect().await?;
     create_with_retry(&client, "/from-the-first").await?;
     for _ in 0..2 {
-        let new = ensemble.add(ServerSoftware::menagerie()?, MemberRole::Participant)?;
+        let new = ensemble.add(ServerSoftware::menagerie()?, MemberVotingRole::Participant)?;
         ensemble.member_mut(new).start()?;
         let join = ReconfigBuilder::incremental().join(new, ensemble.member(new).spec().dynamic_value().parse()?);
         // `reconfig` fails until a quorum of the new configuration has synced with the leader.

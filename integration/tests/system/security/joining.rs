@@ -9,7 +9,7 @@ use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, QUORUM_SASL, TempJaasFile};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
@@ -94,7 +94,7 @@ fn three_with_tls(authority: &CertificateAuthority) -> TestResult<ProcessEnsembl
 async fn observer_replicates_only_while_listed(builder: ProcessEnsembleBuilder) -> TestResult {
     let mut ensemble = block_in_place(|| builder.dynamic().start())?;
     let client = ensemble.connect().await?;
-    let joiner = ensemble.add(ServerSoftware::menagerie()?, MemberRole::Observer)?;
+    let joiner = ensemble.add(ServerSoftware::menagerie()?, MemberVotingRole::Observer)?;
     ensemble.member_mut(joiner).start()?;
     let is_refused = |ensemble: &ProcessEnsemble| {
         ensemble.member(1).log().contains("is not a member") && ensemble.member(joiner).health().is_none()

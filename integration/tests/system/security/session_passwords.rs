@@ -9,7 +9,9 @@ use menagerie_core::state::session::password;
 use menagerie_core::wire::proto::{ConnectResponse, CreateRequest};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_integration::harness::ensemble::client::create_with_retry;
-use menagerie_integration::harness::ensemble::{MemberProcess, MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{
+    MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder,
+};
 use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::raw::{RawConnection, create_request};
 use menagerie_integration::harness::server::ServerProcess;
@@ -159,7 +161,7 @@ fn new_zookeeper_server_joins_only_after_clients_have_its_passwords() -> TestRes
     let follower = ensemble.follower()?;
     let (owner, opened) = open(port(&ensemble, follower))?;
     assert!(!is_guessable(&opened));
-    let added = ensemble.add(pair.zookeeper.clone(), MemberRole::Observer)?;
+    let added = ensemble.add(pair.zookeeper.clone(), MemberVotingRole::Observer)?;
     ensemble.member_mut(added).start()?;
     let is_released = |ensemble: &ProcessEnsemble| {
         let count = ensemble.member(follower).metric("menagerie_guessable_sessions").ok()??;

@@ -8,7 +8,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::faults::rolling::RollingMigrationHarness;
 use menagerie_integration::harness::certificates::CertificateAuthority;
-use menagerie_integration::harness::ensemble::{MemberRole, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 use menagerie_integration::{TestResult, workspace};
@@ -143,7 +143,7 @@ async fn allowed_observer_joins_without_being_a_member() -> TestResult {
     let builder = with_quorum_tls(ProcessEnsembleBuilder::three(&menagerie)?.dynamic(), &authority)?;
     let builder = builder.set("quorum.allowedObservers", "4:localhost");
     let mut ensemble = block_in_place(|| builder.start())?;
-    let joiner = ensemble.add(menagerie, MemberRole::Observer)?;
+    let joiner = ensemble.add(menagerie, MemberVotingRole::Observer)?;
     ensemble.member_mut(joiner).start()?;
     block_in_place(|| ensemble.wait_until_serving(joiner))?;
     Ok(())

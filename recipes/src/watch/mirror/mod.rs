@@ -32,11 +32,11 @@ pub(crate) type DecodeFn<T> = Arc<dyn Fn(&Bytes) -> Result<T, CodecError> + Send
 /// An in-memory copy of a subtree. A background task updates it while this handle or any of its [`CacheEventStream`]
 /// streams exists.
 pub(crate) struct TreeMirror<T> {
-    view: watch::Receiver<MirrorState<T>>,
+    view: watch::Receiver<InMemoryMirrorState<T>>,
 }
 
 /// The mirrored znodes, and how up to date they are.
-struct MirrorState<T> {
+struct InMemoryMirrorState<T> {
     snapshot: CacheSnapshot<T>,
     /// The recent changes to `snapshot`.
     changes: MirrorChangeLog,
@@ -54,7 +54,7 @@ impl<T: Send + Sync + 'static> TreeMirror<T> {
     /// Spawns the updater task with `Client::spawn`. After a session expiry, the task continues in a new session,
     /// unless `client` is bound or single-session.
     pub(crate) fn start(client: &Client, scope: CacheMirrorScope, decode: DecodeFn<T>) -> Self {
-        let (sender, view) = watch::channel(MirrorState::default());
+        let (sender, view) = watch::channel(InMemoryMirrorState::default());
         client.spawn(MirrorUpdater::new(scope, decode, sender).run(client.clone()));
         TreeMirror { view }
     }
@@ -101,9 +101,9 @@ impl<T: Send + Sync + 'static> TreeMirror<T> {
     }
 }
 
-impl<T> Default for MirrorState<T> {
+impl<T> Default for InMemoryMirrorState<T> {
     fn default() -> Self {
-        MirrorState {
+        InMemoryMirrorState {
             snapshot: CacheSnapshot::default(),
             changes: MirrorChangeLog::default(),
             syncs: 0,
@@ -114,11 +114,11 @@ impl<T> Default for MirrorState<T> {
     }
 }
 
-impl<T> MirrorState<T> {
+impl<T> InMemoryMirrorState<T> {
     /// Returns a copy without the change log, in constant time.
     fn without_log(&self) -> Self {
         let (snapshot, fatal_error) = (self.snapshot.clone(), self.fatal_error.clone());
-        MirrorState { snapshot, changes: MirrorChangeLog::default(), fatal_error, ..*self }
+        InMemoryMirrorState { snapshot, changes: MirrorChangeLog::default(), fatal_error, ..*self }
     }
 }
 

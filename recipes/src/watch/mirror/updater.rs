@@ -16,7 +16,7 @@ use tracing::{debug, debug_span};
 
 use super::scope::CacheMirrorScope;
 use super::snapshot::{CacheEntry, CacheSnapshot, descendants};
-use super::{DecodeFn, MirrorState};
+use super::{DecodeFn, InMemoryMirrorState};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::until_answered;
 use crate::session::binding::next_session;
@@ -30,7 +30,7 @@ const MAX_BATCH_PATHS: usize = 1024;
 pub(super) struct MirrorUpdater<T> {
     scope: CacheMirrorScope,
     decode: DecodeFn<T>,
-    view: watch::Sender<MirrorState<T>>,
+    view: watch::Sender<InMemoryMirrorState<T>>,
 }
 
 /// The result of reading a set of paths. `None` means that the znode is missing or excluded.
@@ -47,7 +47,11 @@ struct PendingMirrorEvents {
 }
 
 impl<T: Send + Sync + 'static> MirrorUpdater<T> {
-    pub(super) fn new(scope: CacheMirrorScope, decode: DecodeFn<T>, view: watch::Sender<MirrorState<T>>) -> Self {
+    pub(super) fn new(
+        scope: CacheMirrorScope,
+        decode: DecodeFn<T>,
+        view: watch::Sender<InMemoryMirrorState<T>>,
+    ) -> Self {
         MirrorUpdater { scope, decode, view }
     }
 
@@ -308,7 +312,10 @@ fn entry_from_error<T>(error: client::Error) -> Result<Option<CacheEntry<T>>, cl
 }
 
 /// Applies read results to the snapshot, and logs the changes. Returns `true` if there were any.
-fn apply<T>(MirrorState { snapshot, changes, .. }: &mut MirrorState<T>, found: FetchedCacheEntries<T>) -> bool {
+fn apply<T>(
+    InMemoryMirrorState { snapshot, changes, .. }: &mut InMemoryMirrorState<T>,
+    found: FetchedCacheEntries<T>,
+) -> bool {
     let mut changed = false;
     for (path, entry) in found {
         let existing = snapshot.entries.get(&path);

@@ -94,5 +94,5 @@ fn hosts(member: &ConfiguredMember) -> Vec<&str> {
 }
 
 fn is_voter(member: &ConfiguredMember) -> bool {
-    member.role == ensemble::MemberRole::Participant
+    member.role == ensemble::MemberVotingRole::Participant
 }

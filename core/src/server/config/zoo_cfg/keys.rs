@@ -21,7 +21,7 @@ use crate::server::config::{
 };
 use crate::state::auth::{DigestAlgorithm, UnknownDigestAlgorithm};
 use crate::storage::snapshot::Compression;
-use crate::wire::ensemble::MemberRole;
+use crate::wire::ensemble::MemberVotingRole;
 
 /// Applies one key to the draft.
 ///
@@ -150,7 +150,8 @@ const GENERAL_KEYS: &[(&str, ConfigKeySetter)] = &[
 const COMPRESSIONS: [(&str, Option<Compression>); 3] =
     [("", None), ("gz", Some(Compression::Gzip)), ("snappy", Some(Compression::Snappy))];
 
-const ROLES: [(&str, MemberRole); 2] = [("participant", MemberRole::Participant), ("observer", MemberRole::Observer)];
+const ROLES: [(&str, MemberVotingRole); 2] =
+    [("participant", MemberVotingRole::Participant), ("observer", MemberVotingRole::Observer)];
 
 /// Error text for `emulate353TTLNodes=true`. Ignoring that setting would lose data.
 const NO_OLD_TTL: &str = "false, because TTL znodes stored in the 3.5.3 format would be treated as ephemeral \

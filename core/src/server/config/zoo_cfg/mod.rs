@@ -29,7 +29,7 @@ use super::{ConfigError, ConfigWarning, ServerConfig};
 use crate::properties::{self, PropertyEntry};
 use crate::security::sasl::JaasConfig;
 use crate::state::auth::DigestAlgorithm;
-use crate::wire::ensemble::MemberRole;
+use crate::wire::ensemble::MemberVotingRole;
 use admin_keys::AdminConfigDraft;
 use values::{ConfigKeyOutcome, InvalidConfigValue, RawConfigValue, is_secret};
 
@@ -147,7 +147,7 @@ struct ServerConfigDraft {
     min_session_timeout_ms: Option<u32>,
     max_session_timeout_ms: Option<u32>,
     /// `peerType`. The server list takes precedence over it.
-    peer_type: Option<MemberRole>,
+    peer_type: Option<MemberVotingRole>,
     digest_enabled: bool,
     digest_algorithm: DigestAlgorithm,
     enforce_auth: bool,

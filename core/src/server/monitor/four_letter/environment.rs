@@ -6,7 +6,7 @@ use std::path::Path;
 
 use crate::server::telemetry::user::OsUser;
 use crate::server::{ServerContext, VERSION};
-use crate::wire::ensemble::MemberRole;
+use crate::wire::ensemble::MemberVotingRole;
 
 pub(super) fn conf(context: &ServerContext) -> String {
     let config = &context.config;
@@ -50,7 +50,7 @@ fn membership(context: &ServerContext) -> String {
         config.sync_limit_ticks.unwrap_or(0),
         ports.map_or(0, |ports| ports.election_port),
         ports.map_or(0, |ports| ports.quorum_port),
-        u8::from(own.is_some_and(|own| own.role == MemberRole::Observer)),
+        u8::from(own.is_some_and(|own| own.role == MemberVotingRole::Observer)),
     )
 }
 

@@ -110,7 +110,7 @@ async fn start_transport(
 }
 
 /// A transport whose inputs the test can inspect.
-struct TestTransport {
+struct InspectableQuorumTransport {
     quorum: QuorumTransport,
     batches: mpsc::UnboundedReceiver<PeerInputBatch>,
     /// Inputs that have been received but not yet examined.
@@ -118,13 +118,13 @@ struct TestTransport {
     snapshots: Arc<RecordingSnapshotStore>,
 }
 
-impl TestTransport {
+impl InspectableQuorumTransport {
     async fn start(settings: QuorumTransportSettings) -> Self {
         let (sender, batches) = mpsc::unbounded_channel();
         let snapshots = Arc::new(RecordingSnapshotStore::default());
         let sink: PeerInputSink = Arc::new(move |batch| drop(sender.send(batch)));
         let quorum = start_transport(settings, sink, Arc::clone(&snapshots)).await.unwrap();
-        TestTransport { quorum, batches, waiting: VecDeque::new(), snapshots }
+        InspectableQuorumTransport { quorum, batches, waiting: VecDeque::new(), snapshots }
     }
 
     /// Waits for the first input for which `select` returns `Some`. Earlier inputs are discarded.

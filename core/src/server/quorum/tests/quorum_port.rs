@@ -10,10 +10,10 @@ fn commit(counter: u32) -> ZabPacket {
 }
 
 /// Connects a learner to a leader. Returns each transport with its id for the link.
-async fn linked(network: &str) -> (TestTransport, LinkId, TestTransport, LinkId) {
+async fn linked(network: &str) -> (InspectableQuorumTransport, LinkId, InspectableQuorumTransport, LinkId) {
     let members = ensemble(network, 2);
-    let mut learner = TestTransport::start(settings(1, &members)).await;
-    let mut leader = TestTransport::start(settings(2, &members)).await;
+    let mut learner = InspectableQuorumTransport::start(settings(1, &members)).await;
+    let mut leader = InspectableQuorumTransport::start(settings(2, &members)).await;
     learner.quorum.connect(2);
     let learner_link = learner
         .until(|input| if let ZabInput::Connected { link, leader: 2 } = input { Some(link) } else { None })
@@ -161,7 +161,7 @@ async fn queued_packets_are_delivered_before_disconnect() {
 #[tokio::test]
 async fn disconnect_completes_even_if_peer_does_not_read() {
     let network = network();
-    let mut leader = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
+    let mut leader = InspectableQuorumTransport::start(settings(1, &ensemble(&network, 1))).await;
     let _silent = TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.unwrap();
     let link = leader.until_accepted().await;
     // The packet is larger than the socket buffers, so the write cannot finish.
@@ -175,7 +175,7 @@ async fn disconnect_completes_even_if_peer_does_not_read() {
 #[tokio::test]
 async fn flush_is_reported_only_after_peer_reads() {
     let network = network();
-    let mut leader = TestTransport::start(settings(1, &ensemble(&network, 1))).await;
+    let mut leader = InspectableQuorumTransport::start(settings(1, &ensemble(&network, 1))).await;
     let mut silent = TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.unwrap();
     let link = leader.until_accepted().await;
     // The packets total much more than the socket buffers hold.
@@ -242,7 +242,7 @@ async fn malformed_input_closes_only_its_own_link() {
 #[tokio::test]
 async fn connect_fails_for_unreachable_or_unknown_leader() {
     let network = network();
-    let mut learner = TestTransport::start(settings(1, &ensemble(&network, 2))).await;
+    let mut learner = InspectableQuorumTransport::start(settings(1, &ensemble(&network, 2))).await;
     learner.quorum.connect(2);
     learner.until_input(ZabInput::ConnectFailed { leader: 2 }).await;
     learner.quorum.connect(3);
@@ -254,7 +254,7 @@ async fn promoted_observer_listens_on_its_new_address() {
     let network = network();
     let observer: EnsembleConfig =
         format!("server.1={network}.1:{QUORUM_PORT}:{ELECTION_PORT}:observer").parse().unwrap();
-    let mut member = TestTransport::start(settings(1, &observer)).await;
+    let mut member = InspectableQuorumTransport::start(settings(1, &observer)).await;
     assert!(TcpStream::connect(format!("{network}.1:{QUORUM_PORT}")).await.is_err(), "an observer never leads");
     let moved: EnsembleConfig = format!("server.1={network}.3:{QUORUM_PORT}:{ELECTION_PORT}").parse().unwrap();
     member.quorum.set_members(&moved);

@@ -8,7 +8,7 @@ use crate::server::ZabRole;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
 use crate::server::context::actions::rate_limits;
-use crate::wire::ensemble::MemberRole;
+use crate::wire::ensemble::MemberVotingRole;
 
 /// Renders a button that opens the confirmation form `page`, if the user may perform actions.
 pub(super) fn button(request: &ConsoleRequest, page: &str, params: &[(&str, &str)], label: &str) -> Markup {
@@ -94,7 +94,7 @@ fn move_leader(request: &ConsoleRequest) -> Markup {
         ZabRole::Leading { .. } => context.config.server_id,
         ZabRole::Looking => None,
     };
-    let voters = ensemble.members.iter().filter(|(_, member)| member.role == MemberRole::Participant);
+    let voters = ensemble.members.iter().filter(|(_, member)| member.role == MemberVotingRole::Participant);
     html! {
         p { "Writes pause while the members change roles. Clients keep their sessions." }
         label { "New leader" select name="to" {
