@@ -79,7 +79,9 @@ impl ApplicationWatchSink for std::sync::Arc<WatchEventQueue> {
             return;
         }
         inner.ended = self.one_shot || event.kind.is_final();
-        if inner.events.len() < inner.requested_limit.max(MAX_QUEUED_EVENTS) || event.kind.is_final() {
+        // The consumer reads everything again after `Resynced`, so a long backlog would only delay that read.
+        let requested_limit = if event.kind == WatchedEventKind::Resynced { 0 } else { inner.requested_limit };
+        if inner.events.len() < requested_limit.max(MAX_QUEUED_EVENTS) || event.kind.is_final() {
             inner.events.push_back(event);
         } else {
             inner.events.clear();
@@ -127,6 +129,19 @@ mod tests {
         assert_eq!(take(&queue), Poll::Ready(Some(event(WatchedEventKind::Resynced))));
         assert_eq!(take(&queue), Poll::Ready(Some(event(WatchedEventKind::SessionExpired))));
         assert_eq!(take(&queue), Poll::Ready(None));
+    }
+
+    #[test]
+    fn reconnect_discards_a_backlog_that_only_a_raised_limit_allows() {
+        let queue = Arc::new(WatchEventQueue::new(false));
+        queue.set_limit(2 * MAX_QUEUED_EVENTS);
+        for _ in 0..2 * MAX_QUEUED_EVENTS {
+            queue.notify(event(WatchedEventKind::NodeDataChanged));
+        }
+        assert_eq!(take(&queue), Poll::Ready(Some(event(WatchedEventKind::NodeDataChanged))));
+        queue.notify(event(WatchedEventKind::Resynced));
+        assert_eq!(take(&queue), Poll::Ready(Some(event(WatchedEventKind::Resynced))));
+        assert!(take(&queue).is_pending());
     }
 
     #[test]

@@ -123,6 +123,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
                 continue;
             } else if !pending.paths.is_empty() {
                 self.read_changed(client, pending.paths).await?;
+                watch.set_buffer_limit(self.view.borrow().snapshot.entries.size());
             }
             pending = self.next_changes(&mut watch).await;
         }
