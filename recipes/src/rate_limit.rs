@@ -28,6 +28,9 @@
 //! write that takes its permit was already sent. A permit that was taken is never returned. A lost reply never consumes
 //! a second permit.
 //!
+//! If the server's clock is set back, permits are withheld until it has caught up with the time in the znode. To resume
+//! earlier, delete the znode. Waiting callers notice that after about a second, or `per / count` if that is longer.
+//!
 //! # Fencing
 //!
 //! None: a permit allows an operation to start and does not track when it ends. To limit concurrency, use a
@@ -77,6 +80,10 @@ const MAX_PERIOD: Duration = Duration::from_hours(24 * 365 * 100);
 /// The maximum random delay that is added to a wait. Without it, the client with the lowest latency would get every
 /// permit.
 const MAX_JITTER: Duration = Duration::from_millis(100);
+
+/// How often a waiting client reads the znode if the next permit is more than one interval away. That happens after the
+/// server's clock was set back. A longer interval replaces this value.
+const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A rate limit that is shared across processes. All of them must use the same `count` and `per`.
 ///
@@ -191,6 +198,7 @@ impl RateLimit {
                     } else if !wait.is_zero() {
                         let max_jitter = (interval / 2).min(self.per / 10).min(MAX_JITTER);
                         let jitter = Duration::from_micros(random::below(max_jitter.as_micros() as u64));
+                        let wait = wait.min(interval.max(RECHECK_INTERVAL));
                         // If the session ends first, the next read reports that.
                         drop(tokio::time::timeout(wait + jitter, client.states().ended()).await);
                     }

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use crate::support::{
     PausedClockGuard, ProxyFault, TestResult, TestService, poll_once, soon, start_with_client, start_with_proxy,
-    wait_for_children,
+    wait_for_children, wait_for_requests,
 };
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::{Error, RateLimit};
@@ -141,6 +141,25 @@ async fn lagging_clock_estimate_does_not_withhold_permits() -> TestResult {
     std::thread::sleep(10 * PERIOD);
     assert!(limit().try_acquire().await?);
     assert!(suspended.try_acquire().await?, "one permit of the burst is left");
+    Ok(())
+}
+
+/// Regression test: after the server's clock was set back, `acquire` slept for the whole step, even if an operator had
+/// reset the limiter by deleting its znode.
+#[tokio::test]
+async fn waiter_notices_a_reset_after_the_clock_went_back() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("limit");
+    let limit = RateLimit::at(&path, 10, Duration::from_secs(1)).on(&client);
+    limit.acquire().await?;
+    // A clock that showed the year 2255 has granted a permit.
+    client.set_data(&path, "9000000000000000", -1).await?;
+    wait_for_children(&service, &path, 0).await?;
+    let reads = proxy.request_count(OpCode::GetData);
+    let waiter = tokio::spawn(async move { limit.acquire().await });
+    wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
+    client.delete(&path, -1).await?;
+    soon("the waiter gets a permit", waiter).await???;
     Ok(())
 }
 
