@@ -91,10 +91,25 @@ impl<T> CacheSnapshot<T> {
     }
 
     /// Iterates over the cached, readable children of `parent` in name order.
+    ///
+    /// Deeper descendants are skipped with one lookup per child.
     pub fn children<'a>(&'a self, parent: &'a str) -> impl Iterator<Item = &'a Arc<CachedNode<T>>> {
-        descendants(&self.entries, parent)
-            .filter(move |(path, _)| path::parent(path) == parent)
-            .filter_map(|(_, entry)| entry.readable())
+        let seek = move |first: &str| self.entries.range::<Arc<str>, _>(Arc::<str>::from(first)..);
+        let prefix = path::join(parent, "");
+        let mut remaining = seek(&prefix);
+        std::iter::from_fn(move || {
+            loop {
+                let (path, entry) = remaining.next()?;
+                if let Some((child, _)) = path.strip_prefix(&prefix)?.split_once('/') {
+                    // `0` is the character after `/`. Seeking at the child itself would skip siblings such as `a-b`,
+                    // which sort between `a` and `a/`.
+                    remaining = seek(&format!("{prefix}{child}0"));
+                } else if &**path != parent {
+                    return Some(entry);
+                }
+            }
+        })
+        .filter_map(CacheEntry::readable)
     }
 
     /// Returns the number of readable znodes.
@@ -214,5 +229,28 @@ impl<T> Clone for CacheEntry<T> {
 impl<T: fmt::Debug> fmt::Debug for CacheSnapshot<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_map().entries(self.iter().map(|node| (&node.path, &node.value))).finish()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn children_match_a_full_scan_for_every_subset_of_a_tree() {
+        // `/a-b` and `/a.b` sort between `/a` and its descendants, and `/a0` is the first path after them.
+        let paths = ["/", "/a", "/a-b", "/a-b/c", "/a.b", "/a/b", "/a/b/c", "/a/b0", "/a0", "/a0/é", "/é"];
+        for subset in 0..1_u32 << paths.len() {
+            let mut snapshot = CacheSnapshot::default();
+            for (_, path) in paths.into_iter().enumerate().filter(|(index, _)| (subset >> index) & 1 == 1) {
+                let path: Arc<str> = path.into();
+                snapshot.insert(Arc::clone(&path), CacheEntry::read(&path, Stat::default(), Ok(())));
+            }
+            for parent in paths {
+                let expected: Vec<_> =
+                    snapshot.iter().filter(|node| &*node.path != "/" && path::parent(&node.path) == parent).collect();
+                assert_eq!(snapshot.children(parent).collect::<Vec<_>>(), expected, "{parent} in {snapshot:?}");
+            }
+        }
     }
 }
