@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # kubernetes_asyncio 37.3.0 (PyPI) on kube-apiserver 1.34.3: a leader that loses its connection to the API server stops
 # renewing its Lease, but its `onstarted_leading` task keeps running beside that of the next leader. The module says
-# that this task is cancelled when the lock is lost. `onstopped_leading` is not called either.
+# that this task is cancelled when the lock is lost. `onstopped_leading` is not called either. This affects an
+# application that handles the error and continues.
 #
 # The lock only catches `ApiException`, so one connection error ends `run()` before `renew_deadline` and skips the
 # cleanup. The caller gets the error, but `run()` does not expose the task for it to cancel. Observed on 2026-12-30:

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # kubernetes 37.0.3 (PyPI) on kube-apiserver 1.34.3: a candidate takes the Lease of a healthy leader before it expires,
-# if the candidate is configured with a shorter duration. This can happen while a rollout changes the setting. The API
-# defines `leaseDurationSeconds` as the time that candidates must wait before they take over.
+# if the candidate's `lease_duration` is shorter than the interval between the leader's renewals. The API defines
+# `leaseDurationSeconds` as the time that candidates must wait before they take over.
 #
 # `LeaderElection` reads that field, but computes the expiry from its own `lease_duration`. Here `a` has a lease of 600
 # seconds and renews it every 120; `b` is configured with 5 seconds. Both lead at once. Observed on 2026-12-30:

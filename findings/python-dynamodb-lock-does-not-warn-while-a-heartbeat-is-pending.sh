@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # python_dynamodb_lock 0.9.1 (PyPI) on the DynamoDB emulator of moto 5.2.7: a holder whose heartbeat is delayed gets no
 # `LOCK_IN_DANGER` callback, and another client takes the lock. The callback is documented to come after `safe_period`
-# (20 s) without a heartbeat, so that the holder can stop before its lease (30 s) ends.
+# (20 s) without a heartbeat, so that the holder can stop before its lease (30 s) ends. The takeover and
+# `LOCK_STOLEN` are documented; the missing warning is not.
 #
 # A separate thread checks that period, but it needs the mutex that the heartbeat thread holds during its request, and
 # boto3 waits 60 s for each reply by default. A second holder behind the same delay has a timeout of 2 s and no retries,
