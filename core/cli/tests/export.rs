@@ -420,6 +420,28 @@ async fn interrupted_overwrite_keeps_the_exported_readers_and_resumes() {
     }
 }
 
+/// A reader that only the exported ACL has must not get access before the old data is replaced.
+#[tokio::test(flavor = "multi_thread")]
+async fn interrupted_overwrite_hides_the_old_data_from_new_readers() {
+    let (server, home) = start_with_protected_znode().await;
+    std::fs::write(home.path().join("alice"), "alice:secret\n").unwrap();
+    for args in [
+        "--auth-file bob create /source new auth::cdrwa",
+        "--auth-file bob export /source a.jsonl",
+        "--auth-file alice create /target private auth::cdrwa",
+    ] {
+        assert_exit_code(&server, home.path(), args, 0);
+    }
+    let import = "--auth-file alice import -o a.jsonl /target";
+    let output = interrupted_output(&server, home.path(), import, OpCode::SetData, 1).await;
+    assert!(!output.status.success(), "{output:?}");
+    let output = checked_output(&server, home.path(), "--auth-file alice getAcl /target", 0);
+    let acl = String::from_utf8_lossy(&output.stdout);
+    assert!(acl.contains("alice") && !acl.contains("bob"), "{acl}");
+    assert_exit_code(&server, home.path(), import, 0);
+    assert_exit_code(&server, home.path(), "--auth-file bob diff /source /target", 0);
+}
+
 /// Regression test: if `import -o` could not read or write a znode's data, it still set the exported ACL, which exposed
 /// the old data to the exported readers.
 #[tokio::test(flavor = "multi_thread")]

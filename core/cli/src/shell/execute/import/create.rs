@@ -213,13 +213,17 @@ impl ImportJob<'_> {
         Ok(has_others.then_some((existing, stat.aversion)))
     }
 
-    /// Returns the ACL that an overwritten znode has until the third pass. The readers of `wanted` may read, because
-    /// they would otherwise miss their watch events. So may this session's address, to resume an interrupted import.
-    /// The other permissions stay as in `existing`, because `wanted` may not let this session finish the import.
+    /// Returns the ACL that an overwritten znode has until the third pass. It covers both the old and the new data,
+    /// so it keeps only the readers that both ACLs allow. This session's address may also read, to resume an
+    /// interrupted import. The other permissions stay as in `existing`, because `wanted` may not let this session
+    /// finish the import.
     fn overwrite_acl(&self, existing: &[Acl], wanted: &[Acl]) -> Vec<Acl> {
         let without_read = |entry: &Acl| Acl { perms: Perms(entry.perms.0 & !Perms::READ.0), id: entry.id.clone() };
         let own_address = readers(self.interim_acl.as_deref().unwrap_or_default());
-        existing.iter().map(without_read).chain(readers(wanted)).chain(own_address).collect()
+        let current = readers(existing);
+        let is_public = current.contains(&Acl::world(Perms::READ));
+        let kept = readers(wanted).into_iter().filter(|reader| is_public || current.contains(reader));
+        existing.iter().map(without_read).chain(kept).chain(own_address).collect()
     }
 }
 
