@@ -29,7 +29,8 @@
 //! a second permit.
 //!
 //! If the server's clock is set back, permits are withheld until it has caught up with the time in the znode. To resume
-//! earlier, delete the znode. Waiting callers notice that after about a second, or `per / count` if that is longer.
+//! earlier, wait a minute, so that no client uses an old clock sample, and then delete the znode. Waiting callers
+//! notice that after about a second, or `per / count` if that is longer.
 //!
 //! # Fencing
 //!
@@ -41,7 +42,7 @@
 //! Without contention, taking permits costs one read and two writes. Sampling the server's clock adds one write and one
 //! read, on a handle's first use in each session and then at most once a minute. Concurrent callers on one client share
 //! these requests, even if they use separate handles. While no permit is available, each waiting client reads once per
-//! permit.
+//! permit, or at most about once a second after the server's clock was set back.
 //!
 //! # Znode layout
 //!
@@ -82,7 +83,7 @@ const MAX_PERIOD: Duration = Duration::from_hours(24 * 365 * 100);
 const MAX_JITTER: Duration = Duration::from_millis(100);
 
 /// How often a waiting client reads the znode if the next permit is more than one interval away. That happens after the
-/// server's clock was set back. A longer interval replaces this value.
+/// server's clock was set back. If `per / count` is longer, the client waits that long instead.
 const RECHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// A rate limit that is shared across processes. All of them must use the same `count` and `per`.

@@ -88,8 +88,8 @@ impl OneshotWatch {
 /// Servers do not replay events that a persistent watch missed, so the stream yields [`WatchedEventKind::Resynced`]
 /// after every reconnect. Read the watched znodes again when it does.
 ///
-/// By default, up to 4096 events are buffered. On overflow they are replaced by one `Resynced` event, so a slow
-/// consumer uses bounded memory and learns that it missed events.
+/// Up to 4096 events are buffered. On overflow they are replaced by one `Resynced` event, so a slow consumer uses
+/// bounded memory and learns that it missed events.
 #[derive(Debug)]
 #[must_use = "a watch that is dropped is removed"]
 pub struct PersistentWatch {

@@ -29,19 +29,21 @@
 //! - While disconnected, the cache keeps serving its last contents and emits [`CacheEvent::Suspended`].
 //! - Servers do not replay the events that a persistent watch missed, so the cache reloads the whole subtree after
 //!   every reconnect and then emits [`CacheEvent::Resynced`].
+//! - If the unprocessed watch events outnumber both 4,096 and the cached znodes, the cache also emits `Suspended` and
+//!   reloads the subtree. A smaller backlog is not reported.
 //! - If the session expires, the cache continues in a new session with the same settings.
 //! - If the root does not exist, the cache waits for it to be created.
 //! - A payload that cannot be decoded yields an error in the event stream. Only that znode is left out of the cache.
 //!
 //! # Fencing
 //!
-//! None: a cache always lags slightly behind the server. If a write depends on a cached value, make it conditional on
+//! None: a cache always lags behind the server. If a write depends on a cached value, make it conditional on
 //! the version or use [`TxnRunner`](crate::TxnRunner).
 //!
 //! # Cost
 //!
 //! - One persistent watch, regardless of the number of znodes. The cache never writes.
-//! - Memory for every cached znode.
+//! - Memory for every cached znode and every unprocessed watch event.
 //! - One read per change. After each reconnect, one read per znode and one listing per znode that has children.
 //! - Time per change that is logarithmic in the number of znodes. Snapshots share their unchanged parts.
 //!

@@ -19,7 +19,7 @@ use crate::common::error::{Error, LossReason};
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::PersistentNodeStatus;
 
-/// A request to leave the partition, which is the channel for its outcome.
+/// A request to leave the partition. The member's task sends the outcome on this channel.
 pub(super) type PartitionLeaveRequest = oneshot::Sender<Result<(), Error>>;
 
 /// The future of a `PartitionItemTask`. Resolves to the item's name and the task's outcome.

@@ -110,7 +110,7 @@ impl ClientConnection {
                 () = self.host.handle.closed() => return Err(ConnectionCloseInitiator::Server),
                 () = async { Box::pin(tokio::time::sleep_until(timeout)).await }, if unsent_reply.is_some() => {
                     if self.host.context.registry.read_gate.is_blocked_by_unsent() {
-                        return Err(self.close_slow_reader());
+                        return Err(self.close_slow_reader("a large reply blocks other reads"));
                     }
                     deadline = None;
                 }
@@ -120,7 +120,9 @@ impl ClientConnection {
                     silent_since = None;
                 }
                 // This comes last, so that bytes that arrived while the server was stalled still count.
-                () = session_timeout_elapsed(&self.host.handle, since) => return Err(self.close_slow_reader()),
+                () = session_timeout_elapsed(&self.host.handle, since) => {
+                    return Err(self.close_slow_reader("silent for the session timeout"));
+                }
             }
         }
         if waited {
@@ -131,10 +133,10 @@ impl ClientConnection {
     }
 
     /// Counts and logs a connection that is closed because its client does not read.
-    fn close_slow_reader(&self) -> ConnectionCloseInitiator {
+    fn close_slow_reader(&self, reason: &str) -> ConnectionCloseInitiator {
         self.host.context.metrics.slow_readers_closed.add(1);
         let remote = self.host.handle.remote;
-        tracing::warn!(%remote, "client is not reading its responses; closing the connection");
+        tracing::warn!(%remote, reason, "client is not reading its responses; closing the connection");
         ConnectionCloseInitiator::Server
     }
 
