@@ -144,8 +144,8 @@ async fn lagging_clock_estimate_does_not_withhold_permits() -> TestResult {
     Ok(())
 }
 
-/// Regression test: after the server's clock was set back, `acquire` slept for the whole step, even if an operator had
-/// reset the limiter by deleting its znode.
+/// Regression test: after the server's clock was set back, `acquire` slept until the clock had caught up, even if an
+/// operator had reset the limiter by deleting its znode.
 #[tokio::test]
 async fn waiter_notices_a_reset_after_the_clock_went_back() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

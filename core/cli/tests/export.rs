@@ -397,8 +397,8 @@ async fn import_does_not_write_data_under_a_wider_acl() {
     assert_exit_code(&server, home.path(), "--auth-file bob diff /source /open", 0);
 }
 
-/// While `import -o` replaces a znode's data, the exported readers must be able to read, or they miss their watch
-/// events. Writers must not be locked out either, and an interrupted import must be able to resume.
+/// While `import -o` replaces a znode's data, readers that both ACLs allow must keep their access, or they miss their
+/// watch events. Writers must not be locked out either, and an interrupted import must be able to resume.
 #[tokio::test(flavor = "multi_thread")]
 async fn interrupted_overwrite_keeps_the_exported_readers_and_resumes() {
     let (server, home) = start_with_protected_znode().await;
