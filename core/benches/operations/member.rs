@@ -15,7 +15,7 @@ use menagerie_core::wire::proto::{ConnectRequest, SetDataRequest};
 use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType};
 
 use super::{BenchFn, state};
-use crate::zab_network::TestNetwork;
+use crate::zab_network::InMemoryZabNetwork;
 
 const NOW: MonotonicAndWallTime = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1 };
 
@@ -66,7 +66,7 @@ pub(super) fn standalone_set_data(znodes: usize) -> BenchFn {
 }
 
 pub(super) fn commit_proposal() -> BenchFn {
-    let mut net = TestNetwork::with_voters(3, 1);
+    let mut net = InMemoryZabNetwork::with_voters(3, 1);
     net.settle();
     while net.leader().is_none() {
         net.advance_clock();

@@ -51,10 +51,10 @@ const MULTI_BYTES_PER_COST: usize = 32;
 /// The read cost, as [`super::read`] measures it, that equals one unit of cost.
 const READ_COST_PER_COST: usize = 2048;
 
-/// The time at which a write may be dispatched.
+/// Whether a write may be dispatched now, or when to ask again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum WriteWindowDecision {
-    /// Immediately.
+pub enum WriteAdmissionDecision {
+    /// Dispatch the write now.
     Now,
     /// Ask again after the next reply to a write of this connection.
     AfterReply,
@@ -96,23 +96,23 @@ impl InFlightWriteWindow {
         session: i64,
         cost: u64,
         now_ms: u64,
-    ) -> WriteWindowDecision {
+    ) -> WriteAdmissionDecision {
         if self.in_flight + cost <= WINDOW_COST {
-            return WriteWindowDecision::Now;
+            return WriteAdmissionDecision::Now;
         }
         let state = load.lock();
         if cost >= HUGE_COST {
             return match state.pause_end_ms(session, now_ms) {
                 // The pause for a write in flight is known only once that write is committed.
-                Some(_) if self.in_flight > 0 => WriteWindowDecision::AfterReply,
-                Some(end_ms) if end_ms > now_ms => WriteWindowDecision::At(end_ms),
-                _ => WriteWindowDecision::Now,
+                Some(_) if self.in_flight > 0 => WriteAdmissionDecision::AfterReply,
+                Some(end_ms) if end_ms > now_ms => WriteAdmissionDecision::At(end_ms),
+                _ => WriteAdmissionDecision::Now,
             };
         }
         if self.in_flight == 0 || !state.has_light_writer(session, now_ms) || self.take_burst(cost) {
-            WriteWindowDecision::Now
+            WriteAdmissionDecision::Now
         } else {
-            WriteWindowDecision::AfterReply
+            WriteAdmissionDecision::AfterReply
         }
     }
 
@@ -259,7 +259,7 @@ impl SessionFairnessState {
 
 #[cfg(test)]
 mod tests {
-    use super::WriteWindowDecision::{AfterReply, At, Now};
+    use super::WriteAdmissionDecision::{AfterReply, At, Now};
     use super::*;
 
     const POLITE: i64 = 1;

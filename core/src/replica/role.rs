@@ -152,7 +152,7 @@ pub(super) struct ReplicaLeaderState {
     pub(super) quota_warnings: QuotaWarningLimiter,
     /// The number of warnings about rejected reconfigs in the current second.
     pub(super) reconfig_warnings: u32,
-    /// Monotonic time, in milliseconds, at which that second ends.
+    /// Monotonic time, in milliseconds, at which `reconfig_warnings` is reset to zero.
     pub(super) reconfig_warnings_reset_ms: u64,
     /// Monotonic time, in milliseconds, until which warnings about the data size limit are suppressed.
     pub(super) next_data_limit_warning_ms: u64,

@@ -8,7 +8,7 @@ use menagerie_core::zab::{
     Epochs, InMemoryTxnLogTail, RecoveredZabState, ServerId, ZabConfig, ZabInput, ZabPeer, ZabRole,
 };
 
-use super::network::{TestMember, TestNetwork};
+use super::network::{InMemoryZabNetwork, TestMember};
 
 const SEEDS: u64 = 20;
 const MAX_TIMERS: usize = 1_000;
@@ -51,9 +51,9 @@ fn restored_voter_that_misses_the_election_is_not_outranked() {
 }
 
 /// Lets member 2 lead member 1 in epoch 2, and then starts member 3 with `epochs` and a log that ends at `last`.
-fn ensemble_joined_by(epochs: Epochs, last: Zxid, seed: u64) -> TestNetwork {
+fn ensemble_joined_by(epochs: Epochs, last: Zxid, seed: u64) -> InMemoryZabNetwork {
     let peers = (1..=2).map(|id| start(id, Epochs::new(1, 1).unwrap(), Zxid::new(1, 1), 0));
-    let mut net = TestNetwork::from_peers(peers, seed);
+    let mut net = InMemoryZabNetwork::from_peers(peers, seed);
     run_until(&mut net, |net| net.leader() == Some(2));
     let peer = start(3, epochs, last, net.now_ms);
     net.members.insert(3, TestMember { peer, role: ZabRole::Looking, committed: Vec::new() });
@@ -68,7 +68,7 @@ fn start(id: ServerId, epochs: Epochs, last: Zxid, now_ms: u64) -> ZabPeer {
     ZabPeer::new(ZabConfig::new(id, ensemble), recovered, now_ms).unwrap()
 }
 
-fn run_until(net: &mut TestNetwork, is_done: impl Fn(&TestNetwork) -> bool) {
+fn run_until(net: &mut InMemoryZabNetwork, is_done: impl Fn(&InMemoryZabNetwork) -> bool) {
     net.settle();
     for _ in 0..MAX_TIMERS {
         if is_done(net) {

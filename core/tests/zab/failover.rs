@@ -6,13 +6,13 @@
 use menagerie_core::wire::Zxid;
 use menagerie_core::zab::{LeadershipTransferError, ServerId, ZabInput};
 
-use super::network::TestNetwork;
+use super::network::InMemoryZabNetwork;
 
 const SEEDS: u64 = 300;
 
 /// Returns an ensemble and its leader, with one transaction committed on every member.
-fn established_ensemble(voters: i64, seed: u64) -> (TestNetwork, ServerId) {
-    let mut net = TestNetwork::with_voters(voters, seed);
+fn established_ensemble(voters: i64, seed: u64) -> (InMemoryZabNetwork, ServerId) {
+    let mut net = InMemoryZabNetwork::with_voters(voters, seed);
     net.settle();
     let leader = net.leader().unwrap();
     assert!(net.propose(leader, b"first"));
@@ -101,7 +101,7 @@ fn transfer_to_a_silent_follower_does_not_stop_writes() {
     net.members.remove(&silent);
     assert!(net.propose(leader, b"before"));
     net.deliver(leader, ZabInput::TransferLeadership { to: Some(silent) });
-    let check = |net: &TestNetwork, to| net.members[&leader].peer.check_transfer(Some(to));
+    let check = |net: &InMemoryZabNetwork, to| net.members[&leader].peer.check_transfer(Some(to));
     while check(&net, silent) == Err(LeadershipTransferError::Busy) {
         assert!(net.propose(leader, b"meanwhile"));
         net.advance_clock();

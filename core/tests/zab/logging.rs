@@ -6,7 +6,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::quorum::{LearnerInfo, PROTOCOL_VERSION, ZabPacket};
 use menagerie_core::zab::ZabInput;
 
-use super::network::TestNetwork;
+use super::network::InMemoryZabNetwork;
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
 
@@ -31,7 +31,7 @@ fn call_site_first_reached_by_another_thread_is_captured() {
 fn leader_logs_ids_of_synced_and_lost_learners() {
     let lines = LogCapture::default();
     let _log = set_subscriber(lines.clone());
-    let mut net = TestNetwork::with_voters(3, 1);
+    let mut net = InMemoryZabNetwork::with_voters(3, 1);
     net.settle();
     let leader = net.leader().unwrap();
     let lost = net.ids().into_iter().find(|id| *id != leader).unwrap();
@@ -53,7 +53,7 @@ fn leader_logs_ids_of_synced_and_lost_learners() {
 fn duplicate_server_id_logs_a_warning() {
     let lines = LogCapture::default();
     let _log = set_subscriber(lines.clone());
-    let mut net = TestNetwork::with_voters(3, 1);
+    let mut net = InMemoryZabNetwork::with_voters(3, 1);
     net.settle();
     let leader = net.leader().unwrap();
     let cloned = net.ids().into_iter().find(|id| *id != leader).unwrap();

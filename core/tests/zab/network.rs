@@ -39,7 +39,7 @@ pub(crate) struct TestMember {
     pub(crate) committed: Vec<Zxid>,
 }
 
-pub(crate) struct TestNetwork {
+pub(crate) struct InMemoryZabNetwork {
     pub(crate) now_ms: u64,
     pub(crate) members: BTreeMap<ServerId, TestMember>,
     channels: BTreeMap<TestFifoChannelId, VecDeque<TestNetworkEvent>>,
@@ -51,9 +51,9 @@ pub(crate) struct TestNetwork {
     rng: u64,
 }
 
-impl TestNetwork {
+impl InMemoryZabNetwork {
     /// Starts `voters` voting members with empty logs.
-    pub(crate) fn with_voters(voters: i64, seed: u64) -> TestNetwork {
+    pub(crate) fn with_voters(voters: i64, seed: u64) -> InMemoryZabNetwork {
         let lines: Vec<String> = (1..=voters).map(|id| format!("server.{id}=host{id}:1:2")).collect();
         let ensemble: EnsembleConfig = lines.join("\n").parse().unwrap();
         let start = |id| {
@@ -61,16 +61,16 @@ impl TestNetwork {
             let recovered = RecoveredZabState { epochs: Epochs::default(), log, oldest_snapshot: Zxid::ZERO };
             ZabPeer::new(ZabConfig::new(id, ensemble.clone()), recovered, 0).unwrap()
         };
-        TestNetwork::from_peers((1..=voters).map(start), seed)
+        InMemoryZabNetwork::from_peers((1..=voters).map(start), seed)
     }
 
     /// Creates a network of the given newly started members.
-    pub(crate) fn from_peers(peers: impl Iterator<Item = ZabPeer>, seed: u64) -> TestNetwork {
+    pub(crate) fn from_peers(peers: impl Iterator<Item = ZabPeer>, seed: u64) -> InMemoryZabNetwork {
         let member =
             |peer: ZabPeer| (peer.server_id(), TestMember { peer, role: ZabRole::Looking, committed: Vec::new() });
         let members: BTreeMap<ServerId, TestMember> = peers.map(member).collect();
         let rng = seed.wrapping_mul(0x9E37_79B9_7F4A_7C15) | 1;
-        let mut net = TestNetwork {
+        let mut net = InMemoryZabNetwork {
             now_ms: 0,
             members,
             channels: BTreeMap::new(),

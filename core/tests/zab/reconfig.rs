@@ -10,7 +10,7 @@ use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ServerId, ZabConfig, ZabPeer};
 
-use super::network::TestNetwork;
+use super::network::InMemoryZabNetwork;
 
 const SEEDS: u64 = 2_000;
 const SERVERS: i64 = 7;
@@ -28,7 +28,7 @@ fn leader_is_elected_after_crash_during_reconfig() {
         let (active, next) = (random_voters(&mut rng), random_voters(&mut rng));
         let logs: Vec<(ServerId, u32)> = (1..=SERVERS).map(|id| (id, rng.u32(0..=LAST_COUNTER))).collect();
         let start = |(id, last): &(ServerId, u32)| start_peer(*id, &active, &next, *last);
-        let mut net = TestNetwork::from_peers(logs.iter().map(start), seed);
+        let mut net = InMemoryZabNetwork::from_peers(logs.iter().map(start), seed);
         net.delivers_empty_votes = seed % 2 == 0;
         let found = (0..MAX_CLOCK_ADVANCES).any(|_| {
             net.advance_clock();

@@ -117,7 +117,7 @@ impl AdaptiveMultiSender {
         self.max_items
     }
 
-    /// Returns the leading items that fit into one multi. The first item always fits.
+    /// Returns the leading items that fit into one multi. The first item is included even if it is too large.
     pub(super) fn fit<'a>(
         &self,
         items: impl IntoIterator<Item = &'a [MasterWorkerMultiOp]>,

@@ -12,7 +12,7 @@ pub(super) struct MonitoredProcesses {
     pids: Vec<u32>,
 }
 
-/// The cumulative resource use of one or more processes.
+/// The CPU time so far and the memory use of one or more processes.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub(super) struct ResourceUsage {
     /// CPU time of all threads, in user and kernel mode.

@@ -20,7 +20,7 @@ use crate::client::Error;
 /// tasks cannot block it.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The threads of each runtime that has clients.
+/// The dedicated client threads of each runtime that uses them.
 static RUNNING: Mutex<Vec<Weak<SharedClientThreads>>> = Mutex::new(Vec::new());
 
 /// Spawns the tasks of a client.

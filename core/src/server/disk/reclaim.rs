@@ -11,7 +11,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::snapshotter::{Snapshotter, log_outcome, uncompressed_bytes};
-use super::space::{DiskSpaceMonitor, FileSystemSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes};
+use super::space::{DiskSpaceMonitor, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes};
 use crate::replica::SharedReplicaState;
 use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
@@ -309,7 +309,7 @@ impl DiskSpaceReclaimJob {
 }
 
 /// Returns whether a snapshot of `bytes` fits if it may use most of the reserve.
-fn snapshot_fits(space: &FileSystemSpace<'_>, bytes: u64) -> bool {
+fn snapshot_fits(space: &FreeAndReservedSpace<'_>, bytes: u64) -> bool {
     space.free > bytes + space.default_reserve / 4
 }
 

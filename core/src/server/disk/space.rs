@@ -49,7 +49,7 @@ pub(super) struct FreeDiskSpaceProbe {
 }
 
 /// The free and reserved space of one file system, in bytes.
-pub(super) struct FileSystemSpace<'a> {
+pub(super) struct FreeAndReservedSpace<'a> {
     pub(super) directory: &'a Path,
     pub(super) free: u64,
     pub(super) reserve: u64,
@@ -134,7 +134,7 @@ impl DiskSpaceMonitor {
         let is_full = allowance <= bytes;
         self.metrics.disk_is_full.store(is_full, Ordering::Relaxed);
         match fullest {
-            Some(FileSystemSpace { directory, free, reserve, free_inodes, .. }) if is_full && !was_full => {
+            Some(FreeAndReservedSpace { directory, free, reserve, free_inodes, .. }) if is_full && !was_full => {
                 tracing::error!(
                     directory = %directory.display(),
                     free_kb = free / 1024,
@@ -149,7 +149,7 @@ impl DiskSpaceMonitor {
         allowance
     }
 
-    fn fullest(&self, was_full: bool) -> Option<FileSystemSpace<'_>> {
+    fn fullest(&self, was_full: bool) -> Option<FreeAndReservedSpace<'_>> {
         self.gauge.publish(&self.metrics);
         let FreeDiskSpaceProbe { snapshot_dir, log_dir, urgent_snapshot_bytes, .. } = &self.gauge;
         let mut snapshots = self.gauge.measure(snapshot_dir);
@@ -182,13 +182,13 @@ impl FreeDiskSpaceProbe {
     }
 
     /// Measures the file system of `directory`. Returns `None` if the check is disabled or no size is reported.
-    pub(super) fn measure<'a>(&self, directory: &'a Path) -> Option<FileSystemSpace<'a>> {
+    pub(super) fn measure<'a>(&self, directory: &'a Path) -> Option<FreeAndReservedSpace<'a>> {
         let [free, size, free_inodes] = (self.stats)(directory)?;
         let is_ignored = self.without_inode_count.iter().any(|ignored| ignored.as_path() == directory);
         let free_inodes = if is_ignored { u64::MAX } else { free_inodes };
         let default_reserve = DEFAULT_RESERVE.min(size / 20);
         let reserve = self.reserve.unwrap_or(default_reserve);
-        (reserve > 0).then_some(FileSystemSpace { directory, free, reserve, default_reserve, free_inodes })
+        (reserve > 0).then_some(FreeAndReservedSpace { directory, free, reserve, default_reserve, free_inodes })
     }
 
     /// Updates the metrics of free space, even if the check is disabled.
@@ -231,7 +231,7 @@ pub(super) fn file_sizes(directory: &Path, prefix: &str) -> impl Iterator<Item =
     matching.filter_map(|entry| Some(entry.metadata().ok()?.blocks() * 512))
 }
 
-impl FileSystemSpace<'_> {
+impl FreeAndReservedSpace<'_> {
     pub(super) fn usable(&self) -> u64 {
         self.free.saturating_sub(self.reserve)
     }
