@@ -162,6 +162,31 @@ async fn replace_waits_for_the_stopped_run() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the wait for a replaced run counted against the starting deadline, so a schedule stopped the run
+/// and then missed the tick that was to replace it.
+#[tokio::test]
+async fn wait_for_a_replaced_run_does_not_miss_the_tick() -> TestResult {
+    use ScheduleTickOutcome::{Missed, Replaced, Succeeded};
+    let (service, client) = start_with_client().await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| {
+        let schedule = schedule.overlap(ScheduleOverlapPolicy::Replace).stop_grace(Duration::from_hours(1));
+        schedule.starting_deadline(Duration::from_secs(5))
+    })
+    .await?;
+    let (first, finish) = hourly.run_at(HOUR).await?;
+    hourly.clock.send_replace(at(2 * HOUR));
+    soon("the first run is asked to stop", first.stop_requested()).await?;
+    hourly.clock.send_replace(at(2 * HOUR + 6));
+    drop(finish);
+    assert_eq!(wait_for_status(&hourly.schedule, |status| status.next == at(3 * HOUR)).await?.missed, 0);
+    drop(hourly.next_run().await?);
+    hourly.outcomes(&[Replaced, Succeeded]).await?;
+    // A tick that replaces no run gets no extra time.
+    hourly.clock.send_replace(at(3 * HOUR + 6));
+    hourly.outcomes(&[Replaced, Succeeded, Missed]).await?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn late_tick_is_missed_and_a_clock_that_goes_back_repeats_none() -> TestResult {
     let (service, client) = start_with_client().await?;

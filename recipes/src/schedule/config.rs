@@ -138,6 +138,9 @@ impl Schedule {
     /// By default, a tick is missed only if the next one is due before the leader begins to record its start. If a
     /// disconnect delays that write, the tick still runs, even if the next one is due by then.
     ///
+    /// Under [`ScheduleOverlapPolicy::Replace`], a run is stopped only for a tick that is within its deadline. That
+    /// deadline is then extended by the [grace period](Schedule::stop_grace).
+    ///
     /// Every tick starts slightly late. To survive the crash of a leader, allow more than the session timeout.
     pub fn starting_deadline(mut self, deadline: Duration) -> Self {
         self.starting_deadline = Some(deadline);

@@ -156,14 +156,19 @@ impl Schedule {
     }
 
     /// Records the ticks that can no longer start at `now`. If `status.next` is then due and can still start, returns
-    /// the tick that follows it.
-    fn skip_missed(&self, status: &mut ScheduleStatus, now: Timestamp) -> Result<Option<Timestamp>, Error> {
+    /// the tick that follows it. `extension` is added to the starting deadline.
+    fn skip_missed(
+        &self,
+        status: &mut ScheduleStatus,
+        now: Timestamp,
+        extension: Duration,
+    ) -> Result<Option<Timestamp>, Error> {
         for _ in 0..MAX_MISSED_PER_STEP {
             if status.next > now {
                 break;
             }
             let following = self.next_after(status.next)?;
-            let reason = if self.is_past_deadline(status.next, now) {
+            let reason = if self.is_past_deadline(status.next, now, extension) {
                 DEADLINE_PASSED
             } else if following <= now {
                 "a later tick was already due"
@@ -175,8 +180,19 @@ impl Schedule {
         Ok(None)
     }
 
-    fn is_past_deadline(&self, scheduled: Timestamp, now: Timestamp) -> bool {
-        self.starting_deadline.is_some_and(|deadline| elapsed(scheduled, now) > deadline)
+    fn is_past_deadline(&self, scheduled: Timestamp, now: Timestamp, extension: Duration) -> bool {
+        self.starting_deadline.is_some_and(|deadline| elapsed(scheduled, now) > deadline.saturating_add(extension))
+    }
+
+    fn warn_if_clock_went_back(&self, status: &ScheduleStatus, now: Timestamp) {
+        if elapsed(now, status.handled_until) > MAX_CLOCK_SETBACK {
+            warn!(
+                path = self.path,
+                %now,
+                next = %status.next,
+                "the clock went back on the server; no run starts before `next`"
+            );
+        }
     }
 
     /// Replaces the stored expression and time zone with this runner's, and computes the next tick from them.
@@ -284,14 +300,17 @@ impl ScheduleLeaderTerm<'_> {
             // Write the status again, so that the next restarted run gets a higher fencing token.
             token = runs.during(self.write(&status)).await?;
         }
+        let mut has_stopped_run = false;
         loop {
+            // Without the extension, a run that is slow to stop would make the schedule miss the tick that replaces it.
+            let extension = if std::mem::take(&mut has_stopped_run) { schedule.stop_grace } else { Duration::ZERO };
             let now = runs.during(self.now()).await?;
             let before = status.clone();
             for ended in runs.take_ended() {
                 schedule.record_end(&mut status, ended, now);
             }
             let (active, is_draining) = (runs.count(), self.shutdown.is_requested());
-            let following = schedule.skip_missed(&mut status, now)?;
+            let following = schedule.skip_missed(&mut status, now, extension)?;
             let capacity = if schedule.overlap == ScheduleOverlapPolicy::Allow { MAX_ACTIVE_RUNS } else { 1 };
             let starting = following.filter(|_| active < capacity && !is_draining);
             if let Some(following) = starting {
@@ -305,7 +324,7 @@ impl ScheduleLeaderTerm<'_> {
                     warn!(path = schedule.path, first = %before.next, count, "scheduled ticks were missed");
                 }
                 if starting.is_some() {
-                    if !runs.during(self.miss_if_late(&mut status)).await? {
+                    if !runs.during(self.miss_if_late(&mut status, extension)).await? {
                         self.start(runs, handler, status.handled_until, token)?;
                     }
                 } else if is_draining && active == 0 {
@@ -316,15 +335,9 @@ impl ScheduleLeaderTerm<'_> {
                 return Ok(());
             } else if following.is_some() && schedule.overlap == ScheduleOverlapPolicy::Replace && !is_draining {
                 runs.stop_all().await;
+                has_stopped_run = true;
             } else {
-                if elapsed(now, status.handled_until) > MAX_CLOCK_SETBACK {
-                    warn!(
-                        path = schedule.path,
-                        %now,
-                        next = %status.next,
-                        "the clock went back on the server; no run starts before `next`"
-                    );
-                }
+                schedule.warn_if_clock_went_back(&status, now);
                 runs.wait_for_end_or(self.sleep(now, following.unwrap_or(status.next), is_draining)).await;
             }
         }
@@ -332,13 +345,13 @@ impl ScheduleLeaderTerm<'_> {
 
     /// Checks the deadline of the tick whose start was just written, because a disconnect may have delayed that write.
     /// If the deadline has passed, records the tick as missed instead and returns `true`.
-    async fn miss_if_late(&self, status: &mut ScheduleStatus) -> Result<bool, Error> {
+    async fn miss_if_late(&self, status: &mut ScheduleStatus, extension: Duration) -> Result<bool, Error> {
         let schedule = self.schedule;
         if schedule.starting_deadline.is_none() {
             return Ok(false);
         }
         let (scheduled, now) = (status.handled_until, self.now().await?);
-        if !schedule.is_past_deadline(scheduled, now) {
+        if !schedule.is_past_deadline(scheduled, now, extension) {
             return Ok(false);
         }
         status.miss_last_started(&schedule.id, now, DEADLINE_PASSED);
