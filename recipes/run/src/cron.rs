@@ -102,13 +102,15 @@ pub(crate) async fn cron(
         pin!(schedule.run_until(requested, |tick| run_tick(options, session, tick, forwarded.subscribe())));
     loop {
         tokio::select! {
-            ended = &mut running => return ended.map(|()| 0).map_err(RunCliError::from),
+            // Queue pending signals first, so that a command that starts now does not receive them as new ones.
+            biased;
             signal = signals.recv() => {
                 let is_idle = forwarded.send(signal).is_err();
                 if is_shutdown(signal) || (is_idle && signal == Signal::HUP) {
                     shutdown.send_replace(());
                 }
             }
+            ended = &mut running => return ended.map(|()| 0).map_err(RunCliError::from),
         }
     }
 }
@@ -137,6 +139,15 @@ async fn run_tick(
         command.env("MENAGERIE_TICK", tick.scheduled().to_string());
         command.env(TOKEN_VARIABLE, tick.token().number().to_string());
         let mut job = RunningCommand::start(command).await?;
+        // The queued signals arrived before this command started, and could kill it before it installs its handlers.
+        // Only a shutdown still applies to it.
+        while !signals.is_empty() {
+            if let Ok(signal) = signals.try_recv()
+                && is_shutdown(signal)
+            {
+                job.signal(signal);
+            }
+        }
         let doubt = tokio::select! {
             biased;
             doubt = session.doubt_or(tick.lost()) => doubt,

@@ -151,15 +151,15 @@ async fn cron_exits_if_sigterm_arrives_while_it_records_a_start() -> TestResult 
 }
 
 /// Regression test: if the session survived an outage that had stopped the command, `--retry-interrupted` did not
-/// repeat the run.
+/// repeat the run. Also, a signal that arrived while no command ran was forwarded to the next command, and killed it.
 #[test]
 fn cron_repeats_a_run_that_a_short_outage_stopped() -> TestResult {
     // If a slow machine makes the runner lose the leadership, the next leadership repeats the run instead.
     let script = r"
-        echo 'echo $MENAGERIE_TICK >>ticks; [ -e pid ] && exec touch again' >job
+        echo '[ -e pid ] && sleep 0.1; echo $MENAGERIE_TICK >>ticks; [ -e pid ] && exec touch again' >job
         echo 'echo $$ >new; mv new pid; exec sleep 600' >>job
         menagerie-run cron /s '* * * * * *' --retry-interrupted --session-timeout 2s -- sh job &
-        await pid; kill -STOP $SERVER; gone $(cat pid); kill -CONT $SERVER
+        await pid; kill -STOP $SERVER; gone $(cat pid); kill -USR1 $!; kill -CONT $SERVER
         await again; kill $!; wait
         head -n 2 ticks | uniq | wc -l";
     check(script, "1\n")
