@@ -72,6 +72,7 @@ pub const DAMAGE_NOTICE_PREFIX: &str = "Reason: ";
 const DEFAULT_TRACE_MASK: i64 = 306;
 
 /// A server running in this process. Dropping it stops the server without waiting. Acknowledged writes are on disk.
+/// The data directories stay locked until any snapshot in progress has ended.
 pub struct Server {
     context: Arc<ServerContext>,
     /// `None` only while [`Server::abort`] joins it.
@@ -171,6 +172,7 @@ impl Server {
                     let _ = thread.join();
                 }
             }
+            // The disk thread has done this already, unless it panicked.
             snapshotter.shutdown();
             executor.into_iter().for_each(ServerTaskExecutor::join);
         })

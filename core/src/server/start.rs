@@ -413,7 +413,7 @@ fn open_replica(
         next_maintenance: Instant::now(),
         inline_exit: None,
         store,
-        _locks: locks,
+        locks,
         trigger: SnapshotTrigger::new(snapshot_policy(config), fastrand::u64(..)),
         reclaimer: DiskSpaceReclaimer::new(config, &space, &shared, metrics),
         space,
@@ -543,19 +543,25 @@ fn snapshot_policy(config: &ServerConfig) -> SnapshotPolicy {
 
 /// Starts the event loop, the log task and the disk thread, and returns the disk thread's handle. If the event loop or
 /// the disk thread exits or panics, `failed` is cancelled, because writes can no longer be acknowledged.
+///
+/// The disk thread unlocks the data directories last, after it has joined the snapshot thread.
 fn start_write_path(
     executor: &TaskSpawner,
     (event_loop, event_receiver): (EventLoop, EventLoopInputReceiver),
-    writer: DiskWriter,
+    mut writer: DiskWriter,
     failed: &CancellationToken,
 ) -> Result<std::thread::JoinHandle<()>, ServerError> {
+    let (locks, snapshotter) = (std::mem::take(&mut writer.locks), Arc::clone(&writer.snapshotter));
     let (disk, disk_failed) = (SharedDiskWriter::new(writer), failed.clone().drop_guard());
     executor.spawn(ExecutorTaskClass::Log, disk.clone().run_log_task(executor.clone()));
     let disk_thread = spawn("menagerie-disk", move || {
-        let _failed = disk_failed;
         if let Err(error) = disk.run_thread() {
             tracing::error!(%error, "disk operation failed; stopping the server");
         }
+        // Cancel `failed` first, because a snapshot can take long on a failing disk.
+        drop(disk_failed);
+        snapshotter.shutdown();
+        drop(locks);
     })?;
     let loop_ended = failed.clone().drop_guard();
     executor.spawn(ExecutorTaskClass::Batch, async move {
@@ -686,6 +692,32 @@ mod tests {
         let report = crate::server::monitor::report::build(context, &context.shared.tree(), &ids, false);
         assert_eq!(report.members.len(), 5);
         server.stop().await;
+    }
+
+    /// Regression test: a stopping server unlocked its data directories while the snapshot thread still wrote and
+    /// purged files in them. If a dropped server's snapshot waited for the log, that thread never exited.
+    #[tokio::test]
+    async fn data_directory_stays_locked_until_the_snapshot_has_ended() {
+        let directory = tempfile::tempdir().unwrap();
+        let config = ServerConfig {
+            data_dir: directory.path().to_owned(),
+            data_log_dir: directory.path().to_owned(),
+            client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
+            ..ServerConfig::default()
+        };
+        let server = Server::start(config).await.unwrap();
+        let snapshotter = Arc::clone(&server.context.snapshotter);
+        // The empty tree is at zxid 0, so this makes the snapshot wait for the log.
+        snapshotter.set_durable(Zxid(-1));
+        snapshotter.start();
+
+        drop(server);
+        let deadline = Instant::now() + Duration::from_mins(1);
+        while storage::lock(disk().as_ref(), directory.path()).is_err() {
+            assert!(Instant::now() < deadline, "the directory is still locked");
+            tokio::time::sleep(Duration::from_millis(10)).await;
+        }
+        assert!(!snapshotter.is_busy());
     }
 
     /// Returns an ensemble of members 1 to `count`, on loopback addresses that no other test in this process uses.

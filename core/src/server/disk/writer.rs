@@ -50,8 +50,9 @@ pub(crate) struct DiskWriter {
     /// The failure of a write by the log task, for the disk thread to report.
     pub(crate) inline_exit: Option<DiskThreadExit>,
     pub(crate) store: LogAndSnapshotStore,
-    /// Directory locks that keep other servers out for as long as this server can write.
-    pub(crate) _locks: Vec<DirLock>,
+    /// Directory locks that keep other servers out for as long as this server can write. The disk thread takes them
+    /// when it starts, because a snapshot can outlive this writer.
+    pub(crate) locks: Vec<DirLock>,
     pub(crate) trigger: SnapshotTrigger,
     pub(crate) space: DiskSpaceMonitor,
     pub(crate) reclaimer: DiskSpaceReclaimer,
@@ -539,7 +540,7 @@ mod tests {
             next_maintenance: Instant::now() + Duration::from_hours(1),
             inline_exit: None,
             store: recovered.store,
-            _locks: recovered.locks,
+            locks: recovered.locks,
             trigger: SnapshotTrigger::new(SnapshotPolicy::default(), 0),
             reclaimer: DiskSpaceReclaimer::new(&config, &space, &shared, &metrics),
             space,
