@@ -608,3 +608,21 @@ async fn no_vote_with_a_long_reason_aborts_the_transaction() -> TestResult {
     assert!(decision.to_string().starts_with("aborted: a: €"));
     acknowledge(&service, tx, &participants).await
 }
+
+/// Regression test: one malformed vote made every attempt to decide fail, even after the timeout, so the participants
+/// that had voted yes could not release their reservations.
+#[tokio::test]
+async fn malformed_vote_aborts_the_transaction() -> TestResult {
+    let (_service, client, transactions) = setup().await?;
+    let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
+    let participants = join(&transactions, &tx, &["a"]).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
+    client.set_data(&format!("{}/b", tx.path()), "maybe", Version::Any).await?;
+    let expected = aborted("the vote of b is malformed");
+    assert_eq!(soon("the participant decides", participants[0].decision()).await??, expected);
+    assert_eq!(soon("the coordinator reads the decision", tx.decision()).await??, expected);
+    assert!(matches!(transactions.participant(tx.id(), "b").await, Err(Error::Malformed { .. })));
+    tx.forget().await?;
+    assert!(transactions.unfinished().await?.is_empty());
+    Ok(())
+}

@@ -42,6 +42,8 @@
 //!   it [acknowledges](TwoPhaseParticipant::done) the decision.
 //! - A write whose reply is lost is retried. Version checks prevent it from being applied twice, and the stored state
 //!   then gives the outcome.
+//! - A malformed vote aborts an undecided transaction. Its participant cannot open the transaction to acknowledge, so a
+//!   coordinator must [`forget`](TwoPhaseCoordinator::forget) it.
 //!
 //! # Fencing
 //!

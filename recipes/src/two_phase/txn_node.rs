@@ -95,7 +95,7 @@ impl TwoPhaseTxnZnode {
             let state = self.read().await?;
             children.refresh().await?;
             let is_late = deadline.is_some_and(|deadline| deadline <= Instant::now());
-            match (&state.record.decision, self.tally(&state.record, &children)?) {
+            match (&state.record.decision, self.tally(&state.record, &children)) {
                 (Some(decision), _) => return Ok(decision.clone()),
                 (None, TwoPhaseVoteTally::AllYes) => {
                     if let Some(decision) = self.commit(&state.record).await? {
@@ -165,28 +165,31 @@ impl TwoPhaseTxnZnode {
         Error::Malformed { path: self.path.clone(), detail: "expected a decision" }
     }
 
-    fn tally(&self, record: &TwoPhaseRecord, children: &ChildrenCache) -> Result<TwoPhaseVoteTally, Error> {
+    fn tally(&self, record: &TwoPhaseRecord, children: &ChildrenCache) -> TwoPhaseVoteTally {
         let mut missing = Vec::new();
         for name in &record.participants {
             let Some((data, stat)) = children.get(name) else {
-                return Ok(TwoPhaseVoteTally::No(format!("the znode of participant {name} is missing")));
+                return TwoPhaseVoteTally::No(format!("the znode of participant {name} is missing"));
             };
-            match TwoPhaseVote::decode(&self.participant_path(name), data)? {
+            let Ok(vote) = TwoPhaseVote::decode(&self.participant_path(name), data) else {
+                return TwoPhaseVoteTally::No(format!("the vote of {name} is malformed"));
+            };
+            match vote {
                 Some((TwoPhaseVote::Yes, _)) if stat.version == VOTED_VERSION => {}
                 Some((TwoPhaseVote::Yes, _)) => {
-                    return Ok(TwoPhaseVoteTally::No(format!("the vote of {name} was tampered with")));
+                    return TwoPhaseVoteTally::No(format!("the vote of {name} was tampered with"));
                 }
                 Some((TwoPhaseVote::No, reason)) if reason.is_empty() => {
-                    return Ok(TwoPhaseVoteTally::No(format!("{name} voted no")));
+                    return TwoPhaseVoteTally::No(format!("{name} voted no"));
                 }
                 Some((TwoPhaseVote::No, reason)) => {
                     let reason = &reason[..reason.floor_char_boundary(MAX_VOTE_REASON_BYTES)];
-                    return Ok(TwoPhaseVoteTally::No(format!("{name}: {reason}")));
+                    return TwoPhaseVoteTally::No(format!("{name}: {reason}"));
                 }
                 None => missing.push(name.clone()),
             }
         }
-        Ok(if missing.is_empty() { TwoPhaseVoteTally::AllYes } else { TwoPhaseVoteTally::Missing(missing) })
+        if missing.is_empty() { TwoPhaseVoteTally::AllYes } else { TwoPhaseVoteTally::Missing(missing) }
     }
 
     /// Acknowledges the decision for the participants in `scope`, and deletes the transaction if no other participant
