@@ -33,7 +33,7 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type PartitionShareOfferSender = mpsc::UnboundedSender<Result<PartitionShareOffer, Error>>;
+pub(super) type PartitionShareOfferSender = mpsc::Sender<Result<PartitionShareOffer, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemTask {
@@ -117,11 +117,13 @@ impl PartitionItemTask {
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
         let offer = PartitionShareOffer::new(share);
-        // A failed send means that `PartitionShareStream` was dropped, so the member task is stopping too.
-        drop(self.offers.send(Ok(offer.clone())));
         let reply = tokio::select! {
             biased;
-            reply = &mut on_release => Some(reply),
+            reply = async {
+                // A failed send means that `PartitionShareStream` was dropped, so the member task is stopping too.
+                drop(self.offers.send(Ok(offer.clone())).await);
+                (&mut on_release).await
+            } => Some(reply),
             () = self.recalled_or_lost(&held) => {
                 // If the application has not received the share yet, withdrawing it releases it immediately.
                 drop(offer.take());

@@ -28,6 +28,9 @@ use crate::session::timeout::RecipeWaitTimeout;
 /// together, and short enough to go unnoticed by users.
 const DEFAULT_REBALANCE_DELAY: Duration = Duration::from_millis(500);
 const DEFAULT_RELEASE_TIMEOUT: Duration = Duration::from_secs(30);
+/// The capacity of the channel to the application, in which a withdrawn offer stays until the stream is polled. Further
+/// offers wait in their items' tasks, where a withdrawal leaves nothing behind.
+const MAX_QUEUED_OFFERS: usize = 64;
 
 /// A builder for a partition member. Await it to join.
 ///
@@ -149,7 +152,7 @@ impl PartitionJoinBuilder {
 
         let directory = path::join(&root, "items");
         let options = PartitionMemberOptions { directory, id, parents, loss_policy, release_within, rebalance_delay };
-        let (offer_sender, offers) = mpsc::unbounded_channel();
+        let (offer_sender, offers) = mpsc::channel(MAX_QUEUED_OFFERS);
         let (leave, leave_receiver) = mpsc::unbounded_channel();
         let (item_sender, items) = watch::channel(Arc::new(items));
         let (assignment, assignment_receiver) = watch::channel(MemberPartitionAssignment::default());

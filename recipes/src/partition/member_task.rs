@@ -98,6 +98,8 @@ impl PartitionMemberTask {
     /// Runs until the member leaves, its handle is dropped or a fatal error occurs.
     pub(super) async fn run(mut self, mut leave: mpsc::UnboundedReceiver<PartitionLeaveRequest>) {
         let mut status = self.node.status();
+        // Reserve a slot for the final error while the channel is empty. This fails only if the stream was dropped.
+        let error_permit = self.item_tasks.offers.clone().try_reserve_owned();
         let error = loop {
             tokio::select! {
                 biased;
@@ -131,7 +133,9 @@ impl PartitionMemberTask {
         };
         debug!(id = self.options.id, %error, "partition member stopped");
         self.publish_no_items();
-        drop(self.item_tasks.offers.send(Err(error)));
+        if let Ok(permit) = error_permit {
+            drop(permit.send(Err(error)));
+        }
     }
 
     /// Deletes the member's znode and recalls its shares. The other members get each item as soon as it is released.

@@ -46,7 +46,7 @@ use crate::guard::monitor::LossSignal;
 pub struct PartitionShareStream {
     /// The path of the member's znode.
     path: String,
-    offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
+    offers: mpsc::Receiver<Result<PartitionShareOffer, Error>>,
     leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
     items: watch::Sender<Arc<BTreeSet<String>>>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
@@ -55,7 +55,7 @@ pub struct PartitionShareStream {
 impl PartitionShareStream {
     pub(super) fn new(
         path: String,
-        offers: mpsc::UnboundedReceiver<Result<PartitionShareOffer, Error>>,
+        offers: mpsc::Receiver<Result<PartitionShareOffer, Error>>,
         leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
         items: watch::Sender<Arc<BTreeSet<String>>>,
         assignment: watch::Receiver<MemberPartitionAssignment>,
@@ -278,4 +278,49 @@ pub(super) fn check_items(items: impl IntoIterator<Item = impl Into<String>>) ->
     let items: BTreeSet<String> = items.into_iter().map(Into::into).collect();
     items.iter().try_for_each(|item| check_name(item))?;
     Ok(items)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use menagerie_core::client::Client;
+    use menagerie_core::embedded::Server;
+    use tokio::time::{sleep, timeout};
+
+    use super::*;
+    use crate::common::retry::children_or_empty;
+    use crate::partition::Partitioner;
+
+    type TestResult = Result<(), Box<dyn std::error::Error>>;
+
+    const WAIT_TIMEOUT: Duration = Duration::from_mins(1);
+
+    /// Regression test: every withdrawn share left an entry in the channel until the stream was polled, so a member
+    /// that only followed its assignment used more memory after each rebalance.
+    #[tokio::test]
+    async fn withdrawn_offers_do_not_accumulate() -> TestResult {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        let items: Vec<String> = (0..100).map(|number| format!("item-{number}")).collect();
+        let mut shares = Partitioner::join("/p", "a", &items).on(&client).rebalance_delay(Duration::ZERO).await?;
+        timeout(WAIT_TIMEOUT, wait_for_contenders(&client, &items, 1)).await??;
+        shares.set_items(["last"])?;
+        timeout(WAIT_TIMEOUT, wait_for_contenders(&client, &items, 0)).await??;
+        assert!(shares.offers.len() <= 64, "{} offers are queued", shares.offers.len());
+        let share = timeout(WAIT_TIMEOUT, shares.next()).await?.ok_or("stream ended")??;
+        assert_eq!(share.item(), "last");
+        Ok(())
+    }
+
+    /// Waits until the lock of each item has `count` contenders.
+    async fn wait_for_contenders(client: &Client, items: &[String], count: usize) -> TestResult {
+        for item in items {
+            let directory = path::join("/p/items", item);
+            while children_or_empty(client, &directory).await?.len() != count {
+                sleep(Duration::from_millis(5)).await;
+            }
+        }
+        Ok(())
+    }
 }
