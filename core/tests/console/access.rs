@@ -1,8 +1,13 @@
 //! Tests the console's access control with raw HTTP requests. These tests need no browser.
 
+use std::io::{Read, Write};
+use std::net::TcpStream;
+use std::time::Duration;
+
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, Perms, digest_id};
 
+use super::TEST_TIMEOUT;
 use super::fixture::{CONTENDER_PREFIX, ConsoleTestServer, create_with_parents, owned_by_ann};
 
 const SAME_ORIGIN: &str = "Host: localhost\r\nOrigin: http://localhost\r\n";
@@ -218,4 +223,32 @@ async fn actions_need_the_super_user_a_token_and_a_writable_console() {
         client.sync("/").await.unwrap();
         console.server.stop().await;
     }
+}
+
+/// Regression test: an evicted connection kept its slot until its page was rendered. A full port therefore stopped
+/// accepting for a second, and then closed the new connection, such as a health probe.
+#[test]
+fn connection_that_waits_for_a_page_gives_way_to_a_probe() {
+    let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().max_blocking_threads(1).build();
+    runtime.unwrap().block_on(async {
+        let console = ConsoleTestServer::start("admin.maxConnections=1").await;
+        let get = |path: &str| {
+            let mut stream = TcpStream::connect(console.http).unwrap();
+            stream.set_read_timeout(Some(TEST_TIMEOUT)).unwrap();
+            let request = format!("GET {path} HTTP/1.1\r\nHost: localhost\r\nConnection: close\r\n\r\n");
+            stream.write_all(request.as_bytes()).unwrap();
+            stream
+        };
+        // Pages are rendered on the blocking pool, so none finishes while its only thread is busy.
+        let (release, blocked) = std::sync::mpsc::channel::<()>();
+        let _busy = tokio::task::spawn_blocking(move || blocked.recv());
+        let _page = get("/console/");
+        // Give the server time to read the request. If it needs longer, the test passes without checking the bug.
+        tokio::time::sleep(Duration::from_millis(200)).await;
+        let mut response = String::new();
+        let read = get("/livez").read_to_string(&mut response);
+        assert!(response.starts_with("HTTP/1.1 200"), "{read:?}: {response}");
+        drop(release);
+        console.server.stop().await;
+    });
 }

@@ -33,7 +33,7 @@ pub(super) async fn handle_form(request: &ConsoleRequest) -> Result<HttpResponse
             request.check_writable()?;
             request.check_token()?;
             // `actions::run` checks for the super user, so that a refusal is audited too.
-            let caller = OperatorActionCaller { ids: request.ids.clone(), ip: request.peer.address.ip(), session: 0 };
+            let caller = OperatorActionCaller { ids: request.ids.clone(), ip: request.remote.ip(), session: 0 };
             let outcome = actions::run(&request.context, caller, operator_action(request)?).await;
             Ok(pages::action_done(request, &outcome.map_err(ConsoleError::Action)?))
         }
@@ -47,13 +47,13 @@ pub(super) async fn handle_form(request: &ConsoleRequest) -> Result<HttpResponse
 }
 
 async fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
-    let (context, remote_ip) = (&request.context, request.peer.address.ip());
+    let (context, remote_ip) = (&request.context, request.remote.ip());
     let [scheme, user, password, next] = ["scheme", "user", "password", "next"].map(|name| request.params.text(name));
-    let user = request.peer.ids.iter().find(|id| id.scheme == scheme).map_or(user, auth::user_name);
+    let user = request.certificate_ids.iter().find(|id| id.scheme == scheme).map_or(user, auth::user_name);
     let identities =
         authenticate(request, scheme, user, password).ok_or(ConsoleError::BadCredentials).and_then(|ids| {
             // Valid credentials that give no access to the console count as a failed login, also in the audit log.
-            match request.check_identities(&[ids.as_slice(), &request.peer.ids[..]].concat()) {
+            match request.check_identities(&[ids.as_slice(), &request.certificate_ids[..]].concat()) {
                 Ok(()) => Ok(ids),
                 Err(ConsoleError::LoginRequired) => Err(ConsoleError::InsufficientLogin),
                 Err(error) => Err(error),
@@ -73,7 +73,7 @@ async fn log_in(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> 
     if let Err(reason) = &identities {
         // The peer chooses the name, so limit its length.
         let user = format!("{user:.100}");
-        tracing::warn!(remote = %request.peer.address, user, %reason, "console login failed");
+        tracing::warn!(remote = %request.remote, user, %reason, "console login failed");
     }
     context.registry.failed_logins.record_and_wait(remote_ip, identities.is_err()).await;
     // Count the failure only after the delay. The metric is public, and would otherwise reveal the outcome early.
@@ -99,7 +99,7 @@ fn authenticate(request: &ConsoleRequest, scheme: &str, user: &str, password: &s
             Some([Id::new("sasl", user)].into_iter().chain(as_super).collect())
         }
         // An `x509` login stores no identity, because each request takes the identity from the client certificate.
-        "x509" if !request.peer.ids.is_empty() => Some(Vec::new()),
+        "x509" if !request.certificate_ids.is_empty() => Some(Vec::new()),
         _ => None,
     }
 }

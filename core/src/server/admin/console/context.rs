@@ -1,5 +1,6 @@
 //! Per-request context of the console: the user's identities and the access checks based on them.
 
+use std::net::SocketAddr;
 use std::sync::Arc;
 
 use super::WebConsole;
@@ -7,7 +8,7 @@ use super::error::ConsoleError;
 use super::logins::ConsoleLoginSession;
 use super::params::{ConsoleRequestParams, MAX_PATH_BYTES};
 use crate::server::ServerContext;
-use crate::server::admin::request::{HttpPeer, HttpRequest};
+use crate::server::admin::request::HttpRequest;
 use crate::server::config::exposure;
 use crate::state::auth;
 use crate::state::tree::NodeRef;
@@ -16,10 +17,14 @@ use crate::wire::{Acl, Id, Perms, path};
 /// Maximum depth of a path in a list. Each level costs an ACL lookup.
 const MAX_LISTED_DEPTH: usize = 64;
 
+/// A request to the console. Renders and writes own it, and can outlive the connection. It must therefore not hold the
+/// `HttpPeer`, whose slot has to be released as soon as the connection is evicted.
 pub(super) struct ConsoleRequest {
     pub(super) console: Arc<WebConsole>,
     pub(super) context: Arc<ServerContext>,
-    pub(super) peer: Arc<HttpPeer>,
+    pub(super) remote: SocketAddr,
+    /// Identities from the client certificate.
+    pub(super) certificate_ids: Vec<Id>,
     /// The part of the URL path after `/console/`.
     pub(super) page: String,
     pub(super) params: ConsoleRequestParams,
@@ -39,7 +44,7 @@ pub(super) struct ConsoleRequest {
 
 impl ConsoleRequest {
     pub(super) fn new(console: &Arc<WebConsole>, request: &HttpRequest, page: &str) -> Self {
-        let (now, peer) = (console.context.clock.now(), Arc::clone(&request.peer));
+        let (now, peer) = (console.context.clock.now(), &request.peer);
         let port = request.header("host").and_then(|host| host.rsplit_once(':')?.1.parse::<u16>().ok());
         let cookie_name = format!("menagerie-{}", port.unwrap_or(0));
         let mut cookies = request.header("cookie").unwrap_or_default().split(';');
@@ -56,7 +61,8 @@ impl ConsoleRequest {
             login,
             cookie_name,
             is_https: peer.is_tls || request.header("origin").is_some_and(|origin| origin.starts_with("https://")),
-            peer,
+            remote: peer.address,
+            certificate_ids: peer.ids.clone(),
             now_ms: now.wall_ms,
         }
     }

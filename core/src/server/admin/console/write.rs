@@ -36,7 +36,7 @@ pub(super) async fn write(console_request: &ConsoleRequest, op: OpCode, body: By
     let reply = connection.request(session, 1, op, body).await;
     if let Some(audited) = audited {
         let new_record = |operation, result| {
-            AuditRecord::for_client(session, &console_request.ids, console_request.peer.address.ip(), operation, result)
+            AuditRecord::for_client(session, &console_request.ids, console_request.remote.ip(), operation, result)
         };
         for record in
             reply.as_ref().map_or_else(|| audited.unanswered(new_record), |reply| audited.answered(reply, new_record))
@@ -65,8 +65,7 @@ impl<'a> InProcessConnection<'a> {
         let context = &console_request.context;
         let conn = FIRST_CONN_ID + console_request.console.write_session_count.fetch_add(1, Ordering::Relaxed);
         let metrics = Arc::clone(&context.metrics);
-        let handle =
-            Arc::new(ConnectionHandle::new(console_request.peer.address, context.clock, metrics, &context.registry));
+        let handle = Arc::new(ConnectionHandle::new(console_request.remote, context.clock, metrics, &context.registry));
         context.registry.insert(conn, Arc::clone(&handle));
         InProcessConnection { console_request, conn, handle }
     }

@@ -15,7 +15,7 @@ use crate::wire::{Acl, ErrorCode, Perms};
 pub(super) fn login(request: &ConsoleRequest) -> Markup {
     let (context, params) = (&request.context, &request.params);
     let schemes = [
-        ("x509", "The browser's certificate", !request.peer.ids.is_empty()),
+        ("x509", "The browser's certificate", !request.certificate_ids.is_empty()),
         ("sasl", "SASL: a user of the JAAS file", context.config.sasl.is_some()),
         ("digest", "Digest: as in addauth digest", context.auth.digest.is_some()),
     ];
