@@ -155,7 +155,8 @@ impl TaskCommandRunner {
         let job = match RunningCommand::start(command).await {
             Err(error @ RunCliError::Spawn { .. }) => {
                 // The task is not at fault, so shut the worker down. That returns the task to the master without using
-                // up an attempt.
+                // up an attempt. It must not wait for the grace period, because the task's timeout is running.
+                context.mark_unstarted();
                 let _ = self.failures.try_send(error);
                 self.stop.notify_one();
                 return pending().await;

@@ -549,13 +549,14 @@ fn worker_stops_its_commands_gracefully_after_a_fatal_error() -> TestResult {
 
 #[test]
 fn worker_that_cannot_start_its_command_leaves_the_task_to_others() -> TestResult {
-    // Regression test: a worker that could not start its command failed every task. The script uses a missing
-    // interpreter, which is detected only when the command is started.
+    // Regression test: a worker that could not start its command failed every task. Later, it kept the task for the
+    // whole grace period, so a shorter timeout still failed the attempt. The script uses a missing interpreter, which
+    // is detected only when the command is started.
     let script = r"
         echo '#!/no/such/interpreter' >broken; chmod +x broken
         menagerie-run master &
-        task=$(echo kept | menagerie-run submit copy --max-attempts 1)
-        menagerie-run worker copy --grace-period 0 -- ./broken; echo $?
+        task=$(echo kept | menagerie-run submit copy --max-attempts 1 --timeout 20)
+        menagerie-run worker copy --grace-period 1h -- ./broken; echo $?
         menagerie-run worker copy -- cat &
         menagerie-run result $task
         kill $(jobs -p); wait";

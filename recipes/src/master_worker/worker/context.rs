@@ -38,7 +38,8 @@ pub(super) struct WorkerRegistrationContext {
     pub(super) client: Client,
     pub(super) paths: Arc<MasterWorkerPaths>,
     pub(super) czxid: Zxid,
-    pub(super) progress_reported: Notify,
+    /// Wakes the worker's loop when a handler reports progress or marks its attempt as not started.
+    pub(super) attempt_changed: Notify,
 }
 
 /// The state of one attempt, which its handler and the worker's loop share.
@@ -48,7 +49,7 @@ pub(super) struct TaskAttempt {
     /// The czxid of the assignment znode.
     czxid: Zxid,
     registration: Arc<WorkerRegistrationContext>,
-    /// Set by the handler's start or by a hand-back, whichever comes first.
+    /// Set by the handler's start or by a hand-back, whichever comes first. `mark_unstarted` clears it.
     is_claimed: AtomicBool,
     is_over: AtomicBool,
     progress: AtomicU64,
@@ -77,7 +78,7 @@ impl TaskContext {
         if !fraction.is_nan()
             && self.0.progress.swap(fraction.clamp(0.0, 1.0).to_bits(), Ordering::AcqRel) == NO_PROGRESS
         {
-            self.0.registration.progress_reported.notify_one();
+            self.0.registration.attempt_changed.notify_one();
         }
     }
 
@@ -109,6 +110,16 @@ impl TaskContext {
         let id = self.0.assignment.id_path(&registration.paths);
         FencedMulti::new(&registration.client, [assignment.as_str()].into_iter().chain(id.as_deref()))
             .while_version(registration.paths.task(task), *version)
+    }
+
+    /// Marks this attempt as not started, so that a worker that shuts down hands it back without a grace period.
+    ///
+    /// `menagerie-run` calls this if it cannot start a command. It is not part of the public interface.
+    #[doc(hidden)]
+    pub fn mark_unstarted(&self) {
+        self.0.is_claimed.store(false, Ordering::Release);
+        // The shutdown may have begun already.
+        self.0.registration.attempt_changed.notify_one();
     }
 }
 

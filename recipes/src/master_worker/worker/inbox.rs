@@ -227,7 +227,7 @@ impl<'a> AssignmentInbox<'a> {
             },
             Some(joined) = self.handlers.join_next_with_id() => self.on_joined(joined),
             Ok(()) = self.abandoned.changed() => {}
-            () = self.registration.progress_reported.notified() => {}
+            () = self.registration.attempt_changed.notified() => {}
             () = sleep_until(deadline.unwrap_or(self.next_progress)), if deadline.is_some() => {}
         }
     }

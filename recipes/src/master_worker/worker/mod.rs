@@ -261,7 +261,7 @@ impl Worker {
             client: client.clone(),
             paths: Arc::clone(paths),
             czxid: Zxid(held.token().number()),
-            progress_reported: tokio::sync::Notify::new(),
+            attempt_changed: tokio::sync::Notify::new(),
         };
         let mut inbox = AssignmentInbox::new(self, registration, held.lost(), &record, slots);
         let end = loop {
