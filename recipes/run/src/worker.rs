@@ -153,7 +153,8 @@ impl TaskCommandRunner {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).env(TOKEN_VARIABLE, context.token().number().to_string());
         command.env("MENAGERIE_TASK", context.task()).env("MENAGERIE_ATTEMPT", context.attempt().to_string());
         let job = match RunningCommand::start(command).await {
-            Err(error @ RunCliError::Spawn { .. }) => {
+            Ok(job) => job,
+            Err(error) => {
                 // The task is not at fault, so shut the worker down. That returns the task to the master without using
                 // up an attempt. It must not wait for the grace period, because the task's timeout is running.
                 context.mark_unstarted();
@@ -161,7 +162,6 @@ impl TaskCommandRunner {
                 self.stop.notify_one();
                 return pending().await;
             }
-            started => started?,
         };
         // If the worker drops this future, `_attempt` is dropped too, which makes the spawned task stop the command.
         let (_attempt, cancelled) = watch::channel(());

@@ -563,6 +563,24 @@ fn worker_that_cannot_start_its_command_leaves_the_task_to_others() -> TestResul
     check(script, "127\nkept\n")
 }
 
+/// Regression test: a worker that could not start the watchdog process, for example because it had no free file
+/// descriptors, turned every task into a dead letter.
+#[test]
+fn worker_that_cannot_start_its_watchdog_leaves_the_task_to_others() -> TestResult {
+    let script = r"
+        menagerie-run master &
+        menagerie-run worker copy -- cat &
+        menagerie-run submit copy --wait <<<ready
+        prlimit --pid $! --nofile=3
+        menagerie-run submit copy --max-attempts 1 --wait <<<kept &
+        submitter=$!
+        wait -n; echo $?
+        menagerie-run worker copy -- cat &
+        wait $submitter
+        kill $(jobs -p); wait";
+    check(script, "ready\n125\nkept\n")
+}
+
 /// Regression test: a worker stopped its command during an outage and counted a failed attempt, although the session
 /// survived.
 #[test]
