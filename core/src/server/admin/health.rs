@@ -34,10 +34,9 @@ fn liveness(context: &ServerContext) -> Vec<HealthCheckResult> {
         _ => Ok(()),
     };
     let metrics = &context.metrics;
-    vec![
-        ("event-loop", check_progress(&metrics.in_iteration, "one event-loop iteration")),
-        ("disk", check_progress(&metrics.in_log_write, "a write to the log")),
-    ]
+    let disk = check_progress(&metrics.in_log_write, "a write to the log")
+        .and_then(|()| check_progress(&metrics.in_file_operation, "a file operation"));
+    vec![("event-loop", check_progress(&metrics.in_iteration, "one event-loop iteration")), ("disk", disk)]
 }
 
 fn readiness(context: &ServerContext) -> Vec<HealthCheckResult> {

@@ -89,7 +89,7 @@ impl DiskWriter {
         if self.needs_thread() || self.due != RollOrSnapshotDecision::No || self.inline_exit.is_some() {
             return false;
         }
-        let limit = self.space.inline_allowance().min(MAX_INLINE_BYTES);
+        let limit = self.timed(|writer| writer.space.inline_allowance()).min(MAX_INLINE_BYTES);
         let bytes = |tasks: &[DiskTask]| tasks.iter().map(DiskTask::log_bytes).sum::<u64>();
         let is_short =
             |tasks: &[DiskTask]| tasks.iter().all(|task| matches!(task, DiskTask::Append(_))) && bytes(tasks) < limit;
@@ -117,7 +117,7 @@ impl DiskWriter {
         if tasks.is_empty() {
             // Measure free space while idle too, so that the health probes report a full disk before a write waits for
             // it.
-            self.space.admit(0, || self.snapshotter.purge());
+            self.admit(0);
         } else {
             let tasks = self.wait_for_space(tasks)?;
             self.execute(tasks)?;
@@ -186,17 +186,40 @@ impl DiskWriter {
             return Ok(true);
         }
         let with_epochs = self.is_ensemble_member();
-        let is_recreated = self.missing.run(&mut self.store, with_epochs, self.snapshotter.durable())?;
-        if is_recreated {
-            self.commits.rewrite_if_missing(self.snapshotter.durable_committed());
-        }
-        Ok(is_recreated)
+        self.timed(|writer| {
+            let is_recreated = writer.missing.run(&mut writer.store, with_epochs, writer.snapshotter.durable())?;
+            if is_recreated {
+                writer.commits.rewrite_if_missing(writer.snapshotter.durable_committed());
+            }
+            Ok(is_recreated)
+        })
     }
 
     /// Rolls the log. Checks the files first, because only an open log file is checked.
     fn roll(&mut self) -> Result<(), Error> {
         self.check_files()?;
-        self.store.roll()
+        self.timed(|writer| writer.store.roll())
+    }
+
+    /// Calls [`DiskSpaceMonitor::admit`]. Times the measurement like [`DiskWriter::timed`], but not the purge.
+    fn admit(&mut self, bytes: u64) -> bool {
+        self.timed(|writer| {
+            writer.space.admit(bytes, || {
+                writer.metrics.in_file_operation.end();
+                writer.snapshotter.purge();
+            })
+        })
+    }
+
+    /// Runs a short file operation, so that `/livez` fails if it hangs. Calls must not be nested.
+    ///
+    /// Do not use this for work that can take long on a healthy disk: a snapshot install, a truncation, a reload, a
+    /// purge, or a wait for free space or for the snapshot thread. A supervisor would interrupt every attempt.
+    fn timed<T>(&mut self, operation: impl FnOnce(&mut Self) -> T) -> T {
+        self.metrics.in_file_operation.begin(self.clock.monotonic_ms());
+        let result = operation(self);
+        self.metrics.in_file_operation.end();
+        result
     }
 
     /// Requests a restart without history if `error` shows that an ensemble member's files are damaged. Returns any
@@ -218,7 +241,7 @@ impl DiskWriter {
         loop {
             // The snapshot thread may free space and finish between `admit` and the sleep.
             let was_busy = self.snapshotter.is_busy();
-            if self.space.admit(tasks.iter().map(DiskTask::log_bytes).sum(), || self.snapshotter.purge()) {
+            if self.admit(tasks.iter().map(DiskTask::log_bytes).sum()) {
                 return Ok(tasks);
             }
             if std::mem::take(&mut is_first_refusal) {
@@ -347,9 +370,11 @@ impl DiskWriter {
         self.check_files()?;
         self.prepare_for(&operation);
         match operation {
-            DiskWriterOperation::AcceptedEpoch(epoch) => self.store.set_accepted_epoch(epoch)?,
-            DiskWriterOperation::CurrentEpoch(epoch) => self.store.set_current_epoch(epoch)?,
-            DiskWriterOperation::HistoryLost { reason } => self.store.mark_history_lost(&reason)?,
+            DiskWriterOperation::AcceptedEpoch(epoch) => self.timed(|writer| writer.store.set_accepted_epoch(epoch))?,
+            DiskWriterOperation::CurrentEpoch(epoch) => self.timed(|writer| writer.store.set_current_epoch(epoch))?,
+            DiskWriterOperation::HistoryLost { reason } => {
+                self.timed(|writer| writer.store.mark_history_lost(&reason))?;
+            }
             DiskWriterOperation::Truncate { to } => {
                 tracing::info!(%to, "truncating the transaction log to match the leader");
                 let snapshotter = Arc::clone(&self.snapshotter);
@@ -398,13 +423,13 @@ impl DiskWriter {
         self.next_maintenance = Instant::now() + MEASUREMENT_TTL;
         self.roll_if_due()?;
         if self.commits.is_due() {
-            self.commits.record(self.snapshotter.durable_committed());
+            self.timed(|writer| writer.commits.record(writer.snapshotter.durable_committed()));
         }
         // The owner of an embedded server may delete its directory as soon as it has dropped the server.
         if self.missing.is_due() && !self.queue.is_closed() {
             self.check_files()?;
         }
-        if self.commits.has_history && self.reclaimer.is_due(&self.snapshotter) {
+        if self.commits.has_history && self.timed(|writer| writer.reclaimer.is_due(&writer.snapshotter)) {
             self.roll()?;
             self.reclaimer.start(&self.snapshotter, &self.events);
         }
@@ -467,7 +492,7 @@ impl DiskWriter {
             // Keep the log open, because the next write may be unable to create a file. The requester gets no reply.
             return Ok(());
         }
-        self.store.roll()?;
+        self.timed(|writer| writer.store.roll())?;
         if checkpoint.snapshot {
             self.start_snapshot();
         }

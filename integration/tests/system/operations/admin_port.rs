@@ -1,7 +1,9 @@
 //! Tests the HTTP port: binding, connection limits and timeouts, HTTPS, and the health checks.
 
+use std::fs::{self, OpenOptions};
 use std::io::{Read, Write};
 use std::net::TcpListener;
+use std::process::Command;
 use std::time::Duration;
 
 use menagerie_core::server::{Server, ServerConfig};
@@ -51,6 +53,26 @@ async fn stuck_server_fails_livez_but_still_serves_metrics() -> TestResult {
     drop(pause_guard);
     http.wait("/livez", |reply| reply.status == 200)?;
     let _idle = http.connect()?;
+    server.stop().await;
+    Ok(())
+}
+
+/// Regression test: only log writes were timed. If the disk thread hung in its periodic file check, no log write began,
+/// so `/livez` kept answering 200.
+#[tokio::test(flavor = "multi_thread")]
+async fn disk_thread_stuck_outside_a_log_write_fails_livez() -> TestResult {
+    let home = tempfile::tempdir()?;
+    let server = Server::start(config(&home, 0).with_tick_time_ms(20)).await?;
+    let http = AdminHttpClient(server.admin_address().ok_or("no HTTP port")?.port());
+    // The check reads this file once per second. Opening a FIFO for reading blocks until it has a writer.
+    let fifo = home.path().join("version-2/committedZxid");
+    assert!(Command::new("mkfifo").arg(&fifo).status()?.success());
+    let stuck = http.wait("/livez", |reply| reply.status == 503 && reply.text().contains("[-]disk failed"));
+    // Unblock the disk thread before a failure ends the test, so that the server can stop.
+    let _writer = OpenOptions::new().read(true).write(true).open(&fifo)?;
+    fs::remove_file(&fifo)?;
+    stuck?;
+    http.wait("/livez", |reply| reply.status == 200)?;
     server.stop().await;
     Ok(())
 }

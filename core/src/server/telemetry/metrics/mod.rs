@@ -126,6 +126,8 @@ pub(crate) struct ServerMetrics {
     /// Stall timers for the current event-loop iteration and the current log write.
     pub(crate) in_iteration: StallDetectionTimer,
     pub(crate) in_log_write: StallDetectionTimer,
+    /// Stall timer for the disk writer's other short operations, such as a file check or an epoch write.
+    pub(crate) in_file_operation: StallDetectionTimer,
 }
 
 /// The results of scrubbing (the periodic verification of the data files) since startup. `srst` does not reset them.
