@@ -15,6 +15,7 @@ use tokio::task::JoinSet;
 
 use crate::inspect::activity::MemberReport;
 use crate::inspect::connections;
+use crate::inspect::split::SplitBrainCheckInput;
 use crate::server::monitor::{four_letter, report};
 use crate::server::quorum::PeerDiagnosticsExchange;
 use crate::server::{FourLetterClient, ServerContext, ServerId};
@@ -77,8 +78,16 @@ pub(super) struct MemberQueryCache {
     /// The latest statuses, and their monotonic expiry time in milliseconds.
     statuses: Mutex<(MemberStatuses, u64)>,
     sessions: Mutex<Option<Arc<SessionPacketRates>>>,
-    /// The latest disagreement between two members, and the monotonic time in milliseconds when it was first seen.
-    disagreement: Mutex<Option<(String, u64)>>,
+    disagreement: Mutex<DisagreementTracker>,
+}
+
+/// Measures how long two members have disagreed about their leader or their voters.
+#[derive(Default)]
+struct DisagreementTracker {
+    /// The disagreement at the last page load.
+    latest: Option<String>,
+    /// The monotonic time in milliseconds when `latest` was first seen.
+    since_ms: u64,
 }
 
 enum RawMemberStatusReply {
@@ -138,14 +147,16 @@ impl MemberQueryCache {
 
     /// Records the current disagreement between two members, and returns it if it has lasted for twice `syncLimit`. A
     /// deposed leader steps down within `syncLimit`, so a leader change cannot explain it then.
-    pub(super) fn confirm_disagreement(&self, context: &ServerContext, current: Option<String>) -> Option<String> {
+    pub(super) fn confirm_disagreement(
+        &self,
+        context: &ServerContext,
+        servers: &[SplitBrainCheckInput<'_>],
+    ) -> Option<String> {
         let (config, now_ms) = (&context.config, context.clock.monotonic_ms());
         let sync_limit_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit_ticks?);
-        let mut seen = self.disagreement.lock().unwrap_or_else(PoisonError::into_inner);
-        let (previous, current) = (seen.take(), current?);
-        let since_ms = previous.filter(|(text, _)| *text == current).map_or(now_ms, |(_, since_ms)| since_ms);
-        *seen = Some((current.clone(), since_ms));
-        (now_ms.saturating_sub(since_ms) / 2 >= sync_limit_ms).then_some(current)
+        let mut tracker = self.disagreement.lock().unwrap_or_else(PoisonError::into_inner);
+        let (text, age_ms) = tracker.observe(servers, now_ms)?;
+        (age_ms / 2 >= sync_limit_ms).then_some(text)
     }
 
     /// Returns the connections of this member and of the members that answer. With `needs_rates`, samples them twice, a
@@ -233,6 +244,19 @@ impl MemberQueryCache {
             }
             answers
         })
+    }
+}
+
+impl DisagreementTracker {
+    /// Returns the first disagreement between two of `servers`, and the milliseconds since it was first seen.
+    fn observe(&mut self, servers: &[SplitBrainCheckInput<'_>], now_ms: u64) -> Option<(String, u64)> {
+        let mut pairs = servers.iter().enumerate().flat_map(|(index, b)| servers[..index].iter().map(move |a| (a, b)));
+        let current = pairs.find_map(|(a, b)| a.disagreement(b));
+        if current != self.latest {
+            self.latest.clone_from(&current);
+            self.since_ms = now_ms;
+        }
+        current.map(|text| (text, now_ms.saturating_sub(self.since_ms)))
     }
 }
 

@@ -50,10 +50,9 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
 /// Returns one sentence that shows that two members are not in the same ensemble, if there are such members.
 fn conflict(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Option<String> {
     let servers: Vec<SplitBrainCheckInput<'_>> = members.iter().filter_map(compared).collect();
-    let pairs = || (0..servers.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
-    let disagreement = pairs().find_map(|(a, b)| servers[a].disagreement(&servers[b]));
-    let confirmed = request.console.members.confirm_disagreement(&request.context, disagreement);
-    pairs().find_map(|(a, b)| servers[a].contradiction(&servers[b])).or(confirmed)
+    let mut pairs = (0..servers.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
+    let confirmed = request.console.members.confirm_disagreement(&request.context, &servers);
+    pairs.find_map(|(a, b)| servers[a].contradiction(&servers[b])).or(confirmed)
 }
 
 /// Returns `None` for a member that neither sent a report nor is serving.
