@@ -19,7 +19,7 @@ use crate::inspect::split::SplitBrainCheckInput;
 use crate::server::monitor::{four_letter, report};
 use crate::server::quorum::PeerDiagnosticsExchange;
 use crate::server::{FourLetterClient, ServerContext, ServerId};
-use crate::wire::{HostPort, Id};
+use crate::wire::{HostPort, Id, Zxid};
 
 /// How long a page waits for the response to a four-letter word.
 const WORD_TIMEOUT: Duration = Duration::from_secs(1);
@@ -84,8 +84,9 @@ pub(super) struct MemberQueryCache {
 /// Measures how long two members have disagreed about their leader or their voters.
 #[derive(Default)]
 struct DisagreementTracker {
-    /// The disagreement at the last page load.
-    latest: Option<String>,
+    /// The disagreement at the last page load, and the epochs of the two members. Page loads can be hours apart, and
+    /// only the epochs distinguish a lasting disagreement from two leader changes with the same description.
+    latest: Option<(String, [Option<u32>; 2])>,
     /// The monotonic time in milliseconds when `latest` was first seen.
     since_ms: u64,
 }
@@ -251,12 +252,13 @@ impl DisagreementTracker {
     /// Returns the first disagreement between two of `servers`, and the milliseconds since it was first seen.
     fn observe(&mut self, servers: &[SplitBrainCheckInput<'_>], now_ms: u64) -> Option<(String, u64)> {
         let mut pairs = servers.iter().enumerate().flat_map(|(index, b)| servers[..index].iter().map(move |a| (a, b)));
-        let current = pairs.find_map(|(a, b)| a.disagreement(b));
+        let epoch = |server: &SplitBrainCheckInput<'_>| server.report.map(|report| Zxid(report.zxid).epoch());
+        let current = pairs.find_map(|(a, b)| Some((a.disagreement(b)?, [epoch(a), epoch(b)])));
         if current != self.latest {
             self.latest.clone_from(&current);
             self.since_ms = now_ms;
         }
-        current.map(|text| (text, now_ms.saturating_sub(self.since_ms)))
+        current.map(|(text, _)| (text, now_ms.saturating_sub(self.since_ms)))
     }
 }
 
@@ -268,4 +270,36 @@ fn own_report(context: &ServerContext, with_history: bool) -> MemberReport {
 fn parse_address(text: &str) -> Option<HostPort> {
     let (host, port) = text.rsplit_once(':')?;
     Some(HostPort { host: host.trim_matches(['[', ']']).to_owned(), port: port.parse().ok()? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Regression test: two page loads that each fell into a leader change counted as one lasting disagreement, even if
+    /// they were hours apart, so the console reported separate ensembles.
+    #[test]
+    fn disagreement_in_a_later_epoch_is_timed_from_its_own_start() {
+        let mut tracker = DisagreementTracker::default();
+        let mut age_ms = |zxid: Zxid, now_ms: u64| {
+            let reports = [1, 2].map(|id| MemberReport {
+                id: Some(id),
+                leader: Some(id),
+                zxid: zxid.0,
+                ..MemberReport::default()
+            });
+            let servers = reports.each_ref().map(|report| SplitBrainCheckInput {
+                name: format!("{:?}", report.id),
+                id: report.id,
+                role: "leader",
+                report: Some(report),
+                has_listed_address: false,
+            });
+            tracker.observe(&servers, now_ms).map(|(_, age_ms)| age_ms)
+        };
+        assert_eq!(age_ms(Zxid::new(1, 1), 0), Some(0));
+        assert_eq!(age_ms(Zxid::new(3, 1), 3_600_000), Some(0));
+        // A lasting disagreement is still confirmed if page loads are rare.
+        assert_eq!(age_ms(Zxid::new(3, 9), 7_200_000), Some(3_600_000));
+    }
 }
