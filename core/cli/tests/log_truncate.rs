@@ -3,9 +3,10 @@
 
 use std::collections::BTreeMap;
 use std::fs;
+use std::io::Read;
 use std::os::unix::fs::{MetadataExt, PermissionsExt, chown};
 use std::path::{Path, PathBuf};
-use std::process::Command;
+use std::process::{Command, Stdio};
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
@@ -315,6 +316,36 @@ fn fix_checksums_reports_an_unreadable_last_record() {
     let output = command.output().unwrap();
     let text = String::from_utf8_lossy(&output.stdout);
     assert!(output.status.success() && text.contains("not copied: the record at byte 104"), "{output:?}");
+}
+
+/// Regression test: an interrupted `fix-checksums` left the start of the copy under its final name. That file passed
+/// `log verify`, although it lacked the later transactions.
+#[test]
+fn interrupted_fix_checksums_leaves_no_log() {
+    let home = tempfile::tempdir().unwrap();
+    let (original, fixed) = (home.path().join("log.1"), home.path().join("fixed"));
+    let options = TxnLogOptions { pre_alloc_bytes: 0, force_sync: false, ..TxnLogOptions::default() };
+    let mut log = TxnLog::open(Arc::new(RealDisk), home.path(), options);
+    // The first four records exceed the 4 MiB after which the tool writes to the copy.
+    for zxid in (1..=5).map(Zxid) {
+        let txn = Txn::Delete { path: format!("/{}", "a".repeat(1_500_000)) };
+        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+        log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+    }
+    log.sync().unwrap();
+    let mut bytes = fs::read(&original).unwrap();
+    let last_checksum_byte = offline_files::record_offsets(&bytes)[4] + 7;
+    bytes[last_checksum_byte] ^= 1;
+    fs::write(&original, bytes).unwrap();
+
+    let mut command = menagerie();
+    command.args(["log", "fix-checksums", "--output"]).arg(&fixed).arg(&original);
+    let mut tool = command.stdout(Stdio::piped()).spawn().unwrap();
+    // The line that reports the last record exceeds the pipe's buffer, so the tool blocks before it copies that record.
+    tool.stdout.as_mut().unwrap().read_exact(&mut [0; 1]).unwrap();
+    tool.kill().unwrap();
+    tool.wait().unwrap();
+    assert!(!fixed.join("log.1").exists());
 }
 
 /// Waits until no process has a file below `dir` open, because `log truncate` refuses a directory that is in use.

@@ -20,6 +20,7 @@ const BATCH_BYTES: u64 = 4 << 20;
 const MAX_QUEUED_RECORDS: usize = 16;
 
 /// Writes the copy and prints every transaction whose checksum was wrong.
+#[expect(clippy::disallowed_methods, reason = "names and removes a temporary directory, which `Disk` cannot do")]
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptions) -> OfflineToolResult {
     let (disk, dir) = (Arc::new(RealDisk), &options.output);
     let mut reader = LogReader::open(&tool.disk, &options.file, options.limits.max_buffer)?;
@@ -42,21 +43,18 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptio
     }
     tool.start_progress(&options.file);
     let log = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: options.limits.max_buffer };
-    let mut copy = TxnLog::open(disk.clone(), dir, log);
-    match write(tool, entries, reading, &mut copy) {
-        Ok((txns, fixed)) => {
-            tool.progress.finish_and_clear();
-            report(tool.out, dir, txns, fixed)?;
-            Ok(true)
-        }
-        Err(failure) => {
-            // Remove the partial copy, which could be mistaken for a complete one.
-            for (_, path) in log_files(disk.as_ref(), dir)? {
-                disk.remove(&path).map_err(|source| Error::Io { action: "remove", path, source })?;
-            }
-            Err(failure)
-        }
-    }
+    // A partial copy is a valid log, so it must not appear in `dir`, even if the process is killed.
+    let staging = dir.join(format!("incomplete.{:08x}", fastrand::u32(..)));
+    disk.create_dir_all(&staging).map_err(|source| Error::Io { action: "create", path: staging.clone(), source })?;
+    let written = write(tool, entries, reading, &mut TxnLog::open(disk, &staging, log));
+    let published = if written.is_ok() { publish(&staging, dir) } else { Ok(()) };
+    // A directory that remains is harmless, because the server and the tools ignore it.
+    let _ = std::fs::remove_dir_all(&staging);
+    let (txns, fixed) = written?;
+    published?;
+    tool.progress.finish_and_clear();
+    report(tool.out, dir, txns, fixed)?;
+    Ok(true)
 }
 
 /// Copies the `entries` that `reading` sends. Returns the number of transactions, and how many had a wrong checksum.
@@ -86,6 +84,15 @@ fn write(
         writeln!(tool.out, "not copied: the record at byte {offset}, which ends the log ({reason})")?;
     }
     Ok((txns, fixed))
+}
+
+/// Durably moves the complete copy, if there is one, from `staging` to `dir`.
+fn publish(staging: &Path, dir: &Path) -> Result<(), Error> {
+    for (_, path) in log_files(&RealDisk, staging)? {
+        let target = dir.join(source::name(&path));
+        RealDisk.rename(&path, &target).map_err(|source| Error::Io { action: "create", path: target, source })?;
+    }
+    RealDisk.sync_dir(dir).map_err(|source| Error::Io { action: "sync", path: dir.to_owned(), source })
 }
 
 fn report(out: &mut dyn Write, dir: &Path, txns: u64, fixed: u64) -> std::io::Result<()> {
