@@ -388,3 +388,16 @@ fn skip_damage_continues_after_a_damaged_file_header() {
     assert!(stderr(&output).contains("log.1 is damaged at byte 0"), "{output:?}");
     assert_eq!(output.status.code(), Some(1));
 }
+
+/// Regression test: once a file had gone past `--to`, `log dump` skipped all other files of that directory, including
+/// files with earlier transactions, and exited with 0.
+#[test]
+fn dump_to_a_zxid_reads_files_in_any_order() {
+    let home = offline_files::prepare();
+    let dir = home.path().join("whole");
+    fs::copy(dir.join("log.1"), dir.join("other-member.log")).unwrap();
+    for (files, expected) in [(["log.28", "log.1"], 1), (["log.1", "other-member.log"], 2)] {
+        let output = run_ok(menagerie().current_dir(&dir).args(["log", "dump", "--to", "0x2"]).args(files));
+        assert_eq!(String::from_utf8_lossy(&output.stdout).matches(" zxid 0x2 ").count(), expected, "{files:?}");
+    }
+}

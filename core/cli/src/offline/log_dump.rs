@@ -16,10 +16,12 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogDumpOptions) -
     }
     let files = source::logs(tool.disk.as_ref(), &options.files)?;
     let mut is_intact = true;
-    // The directory whose logs have gone past the `--to` zxid. Its remaining files are skipped.
+    // The directory whose logs have gone past the `--to` zxid. Its files that start later are skipped.
     let mut done = None;
     for path in &files {
-        if done.is_some() && path.parent() == done {
+        let starts_later =
+            source::first_zxid(path).zip(options.to).is_some_and(|(first, to)| first > to.0.cast_unsigned());
+        if starts_later && path.parent() == done {
             continue;
         }
         if files.len() > 1 && !options.json {

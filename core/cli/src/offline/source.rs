@@ -36,7 +36,7 @@ pub(super) fn logs(disk: &dyn Disk, arguments: &[PathBuf]) -> Result<Vec<PathBuf
 }
 
 /// Returns the zxid in the name of a log file, or `None` if the name is not `log.<zxid>`.
-fn first_zxid(path: &Path) -> Option<u64> {
+pub(super) fn first_zxid(path: &Path) -> Option<u64> {
     u64::from_str_radix(path.file_name()?.to_str()?.strip_prefix("log.")?, 16).ok()
 }
 
