@@ -1,6 +1,7 @@
-//! Tests signal handling in `menagerie server`.
+//! Tests signal handling in `menagerie server` and `menagerie top`.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
+use std::io::Read;
 use std::net::TcpListener;
 use std::process::Stdio;
 
@@ -62,4 +63,27 @@ fn sighup_is_logged_and_ignored() {
     send_signal(&server, Signal::TERM);
     let rest: Vec<_> = log.collect();
     assert_eq!(server.wait().unwrap().code(), Some(0), "{rest:?}");
+}
+
+/// Regression test: if a signal ended `top --json` before it had printed its document, the exit code was 0.
+#[test]
+fn interrupted_top_fails_unless_it_runs_until_interrupted() {
+    for (args, code) in [("--json", 1), ("--json --follow", 0)] {
+        let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+        let server = silent.local_addr().unwrap().to_string();
+        let mut command = menagerie();
+        command.args(["top", "--timeout", "600000", "--server", &server]).args(args.split(' '));
+        let top = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        // `top` sends `srvr` only after it has installed its signal handlers.
+        let (mut connections, mut word) = (Vec::new(), [0; 4]);
+        while word != *b"srvr" {
+            let (mut connection, _) = silent.accept().unwrap();
+            connection.read_exact(&mut word).unwrap();
+            connections.push(connection);
+        }
+        send_signal(&top, Signal::TERM);
+        let output = top.wait_with_output().unwrap();
+        drop(connections);
+        assert_eq!(output.status.code(), Some(code), "{args}: {output:?}");
+    }
 }

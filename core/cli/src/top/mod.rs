@@ -18,7 +18,7 @@ use crate::text::positive;
 use screen::TopViewState;
 use snapshot::{EnsembleOverview, HeavyHittersWindow};
 
-/// The exit code if the terminal cannot be used or the output cannot be written.
+/// The exit code if the terminal cannot be used, the output cannot be written, or a signal prevents the only output.
 const EXIT_FAILURE: u8 = 1;
 const EXIT_USAGE: u8 = 2;
 const EXIT_NO_CONNECTION: u8 = 3;
@@ -30,7 +30,8 @@ const AFTER_HELP: &str = "\
 One member's address is enough to find the others. Without zoo.cfg or --server, uses the first available of: zoo.cfg \
 in ZOO_CONF_DIR, MENAGERIE_CONNECT, 127.0.0.1:2181. If standard output is not a terminal, prints once and exits.
 
-Exit codes: 0 success, with or without findings, 1 cannot write the output, 2 bad arguments, 3 no server answered.";
+Exit codes: 0 success, with or without findings, 1 cannot write the output, or interrupted before printing once, \
+2 bad arguments, 3 no server answered.";
 
 /// The arguments of `menagerie top`.
 #[derive(Debug, Clone, clap::Args)]
@@ -66,16 +67,13 @@ pub(crate) async fn run(options: &TopOptions) -> u8 {
         }
     };
     let mut signals = SignalReceiver::install().unwrap_or_default();
-    let show = async {
-        if options.json || !io::stdout().is_terminal() {
-            print(&mut poller, options).await
-        } else {
-            show_live(&mut poller, options).await
-        }
-    };
+    let is_live = !options.json && io::stdout().is_terminal();
+    let show =
+        async { if is_live { show_live(&mut poller, options).await } else { print(&mut poller, options).await } };
     let outcome = tokio::select! {
         outcome = show => outcome,
-        _ = signals.recv() => Ok(0),
+        // A signal is the normal end only for the modes that run until they are interrupted.
+        _ = signals.recv() => Ok(if is_live || options.follow { 0 } else { EXIT_FAILURE }),
     };
     poller.close().await;
     match outcome {
