@@ -2,6 +2,17 @@
 
 use std::io::{self, Write};
 
+/// Writes `text` to standard output. If that fails, prints the reason to standard error and returns `false`. A closed
+/// pipe is not a failure: `grep -q`, for example, closes it at the first match.
+pub(crate) fn print(text: &str) -> bool {
+    let mut out = IgnoreBrokenPipe(io::stdout().lock());
+    let written = out.write_all(text.as_bytes()).and_then(|()| out.flush());
+    if let Err(error) = &written {
+        note!("error: cannot write the output: {error}");
+    }
+    written.is_ok()
+}
+
 /// A writer that discards its output once the reader has closed the pipe, as `head` does. The command can then finish
 /// its work and return the correct exit code.
 pub(crate) struct IgnoreBrokenPipe<W>(pub(crate) W);

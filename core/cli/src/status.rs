@@ -1,7 +1,6 @@
 //! `menagerie status` and `menagerie health`. Both report in the exit code whether the named servers work.
 
 use std::error::Error;
-use std::io::{self, Write};
 use std::time::Duration;
 
 use menagerie_core::client::ClientBuilder;
@@ -10,6 +9,7 @@ use serde_json::json;
 use tokio::time::{Instant, sleep};
 
 use crate::members::{self, EnsembleConnectOptions, MemberStatus, ServersToQueryOptions, SrvrSummary};
+use crate::pipe;
 use crate::text::{escape, positive};
 
 /// Delay between attempts with `--wait`.
@@ -19,7 +19,8 @@ const AFTER_HELP: &str = "\
 Without zoo.cfg or --server, uses the first available of: zoo.cfg in ZOO_CONF_DIR, MENAGERIE_CONNECT, 127.0.0.1:2181.
 
 Exit codes: 0 all of these servers pass; 1 at least one fails, or a configuration file or the
-connect string is invalid; 2 other bad arguments.";
+connect string is invalid; 2 other bad arguments. If the output cannot be written, `status` exits
+with 1, but the exit code of `health` is unaffected.";
 
 /// The arguments of `menagerie status`.
 #[derive(Debug, Clone, clap::Args)]
@@ -74,7 +75,8 @@ impl StatusTimeoutOptions {
 
 /// Prints all members. Returns the exit code: like `zkServer.sh status`, 0 if the named servers are serving and 1
 /// otherwise. The other members need not serve, so that a script can check one member during a rolling restart. A named
-/// server also fails if it is in read-only mode, or not in the same ensemble as another one.
+/// server also fails if it is in read-only mode, or not in the same ensemble as another one. The exit code is
+/// also 1 if the output cannot be written.
 pub(crate) async fn status(options: &StatusOptions) -> u8 {
     let passes = |members: &Vec<MemberStatus>| {
         members.iter().filter(|it| it.is_named).all(|it| it.has_quorum() && it.conflict.is_none())
@@ -95,8 +97,7 @@ pub(crate) async fn status(options: &StatusOptions) -> u8 {
     };
     let text =
         if options.json { format!("{}\n", json!({ "members": members })) } else { members::table(&members).text() };
-    // Ignore write errors: `grep -q` closes the pipe at its first match.
-    let _ = io::stdout().write_all(text.as_bytes());
+    let is_printed = pipe::print(&text);
     for member in &members {
         if let Some(problem) = &member.problem {
             note!("{}: {}", escape(&member.name()), escape(problem));
@@ -105,7 +106,7 @@ pub(crate) async fn status(options: &StatusOptions) -> u8 {
     for conflict in members::conflicts(&members) {
         note!("separate ensembles: {} {CONFLICT_ADVICE}", escape(conflict));
     }
-    u8::from(!passes(&members))
+    u8::from(!(is_printed && passes(&members)))
 }
 
 /// Prints one line per server. Returns the exit code that Docker health checks expect: 0 if all servers accept reads
@@ -117,7 +118,10 @@ pub(crate) async fn health(options: &HealthOptions) -> u8 {
         Ok(results) => {
             for result in &results {
                 match result {
-                    Ok(line) => drop(writeln!(io::stdout(), "{}", escape(line))),
+                    Ok(line) => {
+                        // A write error must not change the exit code, or a probe would restart a healthy server.
+                        pipe::print(&format!("{}\n", escape(line)));
+                    }
                     Err(line) => note!("{}", escape(line)),
                 }
             }

@@ -1,4 +1,4 @@
-//! Tests the exit code when the reader of standard output has closed the pipe, as `head` does.
+//! Tests the exit code when the reader of standard output has closed the pipe, as `head` does, or a write fails.
 #![allow(clippy::unwrap_used, reason = "tests")]
 
 use std::io::Write;
@@ -66,4 +66,21 @@ async fn script_fails_if_a_closed_pipe_skips_commands() {
         child.stdin.take().unwrap().write_all(script.as_bytes()).unwrap();
         assert_eq!(child.wait().unwrap().code(), Some(code), "{script:?}");
     }
+}
+
+/// Regression test: these commands ignored every write error, so `status --json` to a full disk exited with 0.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+#[expect(clippy::disallowed_methods, reason = "the test opens a device")]
+async fn report_that_cannot_be_written_is_an_error() {
+    let server = Server::start().await.unwrap();
+    let with_server = |command: &str| format!("{command} --server {}", server.connect_string());
+    // The exit code of `health` depends only on the servers.
+    for (command, code) in [("status --json", 1), ("migrate --json", 1), ("bench --sessions 1", 2), ("health", 0)] {
+        let full = std::fs::File::create("/dev/full").unwrap();
+        let output = menagerie().args(with_server(command).split(' ')).stdout(full).output().unwrap();
+        let is_reported = crate::program::stderr(&output).contains("cannot write the output");
+        assert!(is_reported && output.status.code() == Some(code), "{command}: {output:?}");
+    }
+    assert_eq!(exit_code(Path::new("."), &with_server("status")), Some(0), "a closed pipe is not an error");
 }

@@ -18,7 +18,6 @@ mod sessions;
 mod watchers;
 mod window;
 
-use std::io::Write;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -38,7 +37,7 @@ pub mod exit_code {
     pub const OK: u8 = 0;
     /// Some requests failed; the report counts them.
     pub const ERRORS: u8 = 1;
-    /// The command line is invalid, or a local operation such as spawning a thread failed.
+    /// The command line is invalid, or a local operation such as spawning a thread or writing the report failed.
     pub const USAGE: u8 = 2;
     /// The server could not be reached, or a request that prepares the benchmark failed.
     pub const NO_SERVER: u8 = 3;
@@ -62,8 +61,9 @@ pub async fn run(options: &BenchOptions) -> u8 {
     match measure(options, &mut InterruptCounter::listen()).await {
         Ok(report) => {
             let text = if options.json { report.json().to_string() } else { report.text() };
-            // The reader may have closed the pipe.
-            let _ = writeln!(std::io::stdout(), "{text}");
+            if !crate::pipe::print(&format!("{text}\n")) {
+                return exit_code::USAGE;
+            }
             for code in ErrorCode::ALL.iter().filter(|code| report.errors.contains_key(code.name())) {
                 if let Some(advice) = code.advice() {
                     note!("hint: {code}: {advice}");

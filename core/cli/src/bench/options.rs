@@ -192,7 +192,8 @@ With --rate, latency is measured from the scheduled time, so a stall affects eve
 With --server-pid, the report includes the server's CPU time and memory (per item with --znodes and --sessions).
 Failed requests are counted by error, and are excluded from the throughput and the latencies.
 
-Exit codes: 0 done, 1 some requests failed, 2 bad arguments, 3 no server, 130 interrupted before the measurement.";
+Exit codes: 0 done, 1 some requests failed, 2 bad arguments or a local error, 3 no server,
+130 interrupted before the measurement.";
 
 impl BenchOptions {
     /// Returns the number of requests in flight per connection.

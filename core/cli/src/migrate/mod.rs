@@ -35,8 +35,6 @@ mod survey;
 mod tests;
 mod text;
 
-use std::io::{self, Write};
-
 use collect::MigrationSurveyTargets;
 use menagerie_core::server::FourLetterClient;
 use reporter::MigrationReporter;
@@ -51,7 +49,7 @@ pub use options::MigrateOptions;
 pub mod exit_code {
     /// There are no blockers, or the migration succeeded.
     pub const OK: u8 = 0;
-    /// There is a blocker, or a step failed.
+    /// There is a blocker, a step failed, or the plan could not be written.
     pub const BLOCKED: u8 = 1;
     /// The command line is invalid.
     pub const USAGE: u8 = 2;
@@ -97,11 +95,10 @@ pub async fn run(options: MigrateOptions) -> u8 {
     } else {
         text::findings(&findings)
     };
-    // The reader may have closed the pipe.
-    let _ = io::stdout().write_all(report.as_bytes());
+    let is_printed = crate::pipe::print(&report);
     match () {
         () if is_unreachable(&survey) => exit_code::UNREACHABLE,
-        () if checks::has_blocker(&findings) => exit_code::BLOCKED,
+        () if !is_printed || checks::has_blocker(&findings) => exit_code::BLOCKED,
         () => exit_code::OK,
     }
 }

@@ -84,7 +84,7 @@ Without `hash`, trees cannot be compared. That is a blocker, unless you pass --w
 
 Exit codes: 0 no blockers, or done; 1 blocked, or a step failed; 2 bad arguments; 3 no member is
 reachable (1 with --apply). --apply exits with 130 after Ctrl-C and 143 after SIGTERM, and prints
-the rollback commands if a step was in progress.";
+the rollback commands if a step was in progress. A plan that cannot be written gives exit code 1.";
 
 #[cfg(test)]
 mod tests {
