@@ -304,21 +304,18 @@ fn execute(plan: &TxnLogTruncatePlan, snap_dir: &Path, backup: Option<&Path>) ->
     if let Some((path, end, _)) = &plan.cut {
         RealDisk.truncate(path, *end).map_err(io("truncate", path))?;
     }
-    if let Some(backup) = backup {
-        RealDisk.sync_dir(backup).map_err(io("sync", backup))?;
-        sync_parent(backup)?;
-    }
     Ok(())
 }
 
-/// Renames a file. Across file systems, copies it durably and then removes the original.
+/// Renames a file or, across file systems, copies it and removes the original. The new name is durable on return, so a
+/// crash cannot lose the file once the caller has fsynced the old directory.
 fn move_file(from: &Path, to: &Path) -> Result<(), Error> {
     match RealDisk.rename(from, to) {
         Err(error) if error.kind() == std::io::ErrorKind::CrossesDevices => {
             copy(from, to)?;
             RealDisk.remove(from).map_err(io("remove", from))
         }
-        renamed => renamed.map_err(io("move", from)),
+        renamed => renamed.map_err(io("move", from)).and_then(|()| sync_parent(to)),
     }
 }
 
