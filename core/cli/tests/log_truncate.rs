@@ -401,3 +401,18 @@ fn dump_to_a_zxid_reads_files_in_any_order() {
         assert_eq!(String::from_utf8_lossy(&output.stdout).matches(" zxid 0x2 ").count(), expected, "{files:?}");
     }
 }
+
+/// Regression test: these commands reported an intact file with a large record as damaged, and did not mention the
+/// option that raises the limit.
+#[test]
+fn oversized_record_gets_the_max_buffer_hint() {
+    for (command, file) in
+        [("snapshot verify", "snapshot.26"), ("log verify", "log.4d"), ("log dump --skip-damage", "log.4d")]
+    {
+        let mut tool = menagerie();
+        tool.args(command.split(' ')).args(["--max-buffer", "1"]).arg(offline_files::vectors().join(file));
+        let output = tool.output().unwrap();
+        let has_hint = stderr(&output).contains("pass it as --max-buffer");
+        assert!(has_hint && output.status.code() == Some(1), "{command}: {output:?}");
+    }
+}

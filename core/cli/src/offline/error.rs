@@ -7,6 +7,10 @@ use menagerie_core::storage;
 use super::exit_code;
 use crate::owner::SwitchUserError;
 
+/// The advice for a record that exceeds the size limit. The file may be intact.
+pub(super) const MAX_BUFFER_HINT: &str =
+    "hint: if the servers run with a larger jute.maxbuffer, pass it as --max-buffer";
+
 /// An error that stops an offline tool. The messages are written for operators.
 #[derive(Debug, thiserror::Error)]
 pub(super) enum OfflineToolError {
@@ -50,10 +54,7 @@ impl OfflineToolError {
     }
 }
 
-fn hint(error: &storage::Error) -> &'static str {
-    if error.exceeds_limit() {
-        "\n  hint: if the servers run with a larger jute.maxbuffer, pass it as --max-buffer"
-    } else {
-        ""
-    }
+/// Returns a line to append to the message of `error`, or an empty string if there is no advice.
+pub(super) fn hint(error: &storage::Error) -> String {
+    if error.exceeds_limit() { format!("\n  {MAX_BUFFER_HINT}") } else { String::new() }
 }

@@ -6,6 +6,7 @@ use std::path::Path;
 use menagerie_core::storage::{Error, LogFileEndState, LogFileTxn, LogReader};
 use menagerie_core::wire::txn::TxnRecord;
 
+use super::error::hint;
 use super::options::LogDumpOptions;
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_json, txn_text};
 
@@ -82,7 +83,7 @@ fn dump(
 /// Reports the damage and advances the reader to the next valid record.
 fn skip(tool: &OfflineToolContext<'_>, reader: &mut LogReader, error: &Error) -> Result<(), Error> {
     tool.progress.finish_and_clear();
-    note!("error: {error}");
+    note!("error: {error}{}", hint(error));
     // If the record was intact but could not be decoded, the reader is already past it.
     if error.offset().is_some_and(|offset| offset < reader.offset()) {
         return Ok(());

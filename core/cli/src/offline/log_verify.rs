@@ -8,6 +8,7 @@ use menagerie_core::storage::{self, Disk, Error, LogFileEndState, LogFileTxn, Lo
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
+use super::error::MAX_BUFFER_HINT;
 use super::options::LogVerifyOptions;
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source};
 
@@ -21,6 +22,8 @@ struct TxnLogFileVerifyReport {
     used: u64,
     torn: Option<(u64, &'static str)>,
     is_empty: bool,
+    /// Whether the length of a record exceeds `--max-buffer`.
+    exceeds_limit: bool,
     problems: Vec<TxnLogDefect>,
     /// Gaps that a snapshot covers, so that they do not affect recovery.
     notes: Vec<TxnLogDefect>,
@@ -137,6 +140,10 @@ fn verify_directory(
         let length = tool.disk.len(path).map_err(|source| Error::Io { action: "read", path: path.clone(), source })?;
         tool.progress.finish_and_clear();
         print(tool.out, &source::name(path), length, &findings, options.json)?;
+        if findings.exceeds_limit {
+            tool.out.flush()?;
+            note!("  {MAX_BUFFER_HINT}");
+        }
     }
     if is_whole && history.snapshot.is_none() && history.durable.is_empty() {
         // Flush first, so that the note appears after the results.
@@ -197,7 +204,9 @@ fn verify_file(
         Err(error) => return Err(error.into()),
     };
     loop {
-        match reader.next_entry() {
+        let next = reader.next_entry();
+        findings.exceeds_limit |= next.as_ref().is_err_and(Error::exceeds_limit);
+        match next {
             Ok(None) => break,
             Ok(Some(entry)) => findings.check_entry(&entry, history),
             Err(Error::Corrupt { offset, reason: description, .. }) => {

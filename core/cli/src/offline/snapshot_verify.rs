@@ -10,6 +10,7 @@ use menagerie_core::storage::{
 use menagerie_core::wire::Zxid;
 use serde_json::json;
 
+use super::error::MAX_BUFFER_HINT;
 use super::options::SnapshotVerifyOptions;
 use super::source::{self, CliSelectedSnapshotFile};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render};
@@ -54,6 +55,10 @@ fn verify(
         Err(error @ Error::Corrupt { .. }) => {
             tool.progress.finish_and_clear();
             print_damage(tool.out, snapshot, &error, options.json)?;
+            if error.exceeds_limit() {
+                tool.out.flush()?;
+                note!("  {MAX_BUFFER_HINT}");
+            }
             return Ok(false);
         }
         Err(error) => return Err(error.into()),
@@ -101,8 +106,7 @@ fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: 
         });
         return writeln!(out, "{object}");
     }
-    let verdict = if error.is_corruption() { "DAMAGED" } else { "NOT CHECKED" };
-    writeln!(out, "{}: {verdict}\n  {error}", snapshot.name())
+    writeln!(out, "{}: DAMAGED\n  {error}", snapshot.name())
 }
 
 fn print_text(
