@@ -58,6 +58,15 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
     }
     owner::switch_to(DirectoryOwner::of(&config.data_dir)).map_err(|error| error.to_string())?;
     let dir = version_dir(&config.data_dir);
+    let no_loss = || {
+        format!(
+            "no loss is recorded in {}. A server checks its files when it starts; see `menagerie status`",
+            dir.display()
+        )
+    };
+    if !storage::is_loss_recorded(&RealDisk, &dir).map_err(|error| error.to_string())? {
+        return Err(no_loss());
+    }
     let left = last_readable_zxid(config).map_err(|error| error.to_string())?;
     if left == Zxid::ZERO && !may_be_empty {
         return Err("no transaction is left on this server, and a quorum of empty members would elect an empty tree. \
@@ -65,16 +74,12 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
                     repeat this command with --empty"
             .to_owned());
     }
-    match storage::accept_loss(&RealDisk, &dir).map_err(|error| error.to_string())? {
-        Some(reason) => Ok(format!(
-            "accepted the loss: {reason}\nThe data up to zxid {left} is left. If this server is stopped, start it. A \
-             running member restarts by itself."
-        )),
-        None => Err(format!(
-            "no loss is recorded in {}. A server checks its files when it starts; see `menagerie status`",
-            dir.display()
-        )),
-    }
+    // A running member may have repaired itself in the meantime.
+    let reason = storage::accept_loss(&RealDisk, &dir).map_err(|error| error.to_string())?.ok_or_else(no_loss)?;
+    Ok(format!(
+        "accepted the loss: {reason}\nThe data up to zxid {left} is left. If this server is stopped, start it. A \
+         running member restarts by itself."
+    ))
 }
 
 fn last_readable_zxid(config: &ServerConfig) -> Result<Zxid, storage::Error> {

@@ -1,5 +1,6 @@
 //! Tests of the `menagerie` program, built as one test binary.
 
+mod accept_loss;
 mod backup;
 mod bench;
 mod closed_pipe;

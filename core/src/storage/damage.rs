@@ -38,7 +38,7 @@ struct StorageDamageMarker {
 /// # Errors
 /// Returns [`Error::Io`].
 pub fn accept_loss(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<String>, Error> {
-    if !is_damaged(disk, snap_dir)? && !EpochFile::current(snap_dir).is_marked_no_history(disk)? {
+    if !is_loss_recorded(disk, snap_dir)? {
         return Ok(None);
     }
     let (reason, path) = (reason(disk, snap_dir)?, snap_dir.join(ACCEPT_LOSS_FILE));
@@ -46,6 +46,14 @@ pub fn accept_loss(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<String>, E
     disk.create(&path).map_err(Error::io("create", &path))?;
     disk::sync_dir(disk, snap_dir)?;
     Ok(Some(reason))
+}
+
+/// Returns whether a server has recorded in `snap_dir` that it may have lost data.
+///
+/// # Errors
+/// Returns [`Error::Io`].
+pub fn is_loss_recorded(disk: &dyn Disk, snap_dir: &Path) -> Result<bool, Error> {
+    Ok(is_damaged(disk, snap_dir)? || EpochFile::current(snap_dir).is_marked_no_history(disk)?)
 }
 
 /// Returns whether [`accept_loss`] was called and no start has acted on it yet.
