@@ -26,6 +26,7 @@
 //!   Curator version is adopted unchanged.
 //! * **Testing.** Tested with deletions, lost replies and session expiry.
 
+use std::future::pending;
 use std::pin::Pin;
 use std::time::Duration;
 
@@ -219,7 +220,7 @@ impl PersistentNodeBuilder {
             NodeKeeper::start(NodeKeeperConfig { client: client.clone(), path, mode, ttl, data, parents, on_conflict });
         node.wait_until_created().await?;
         let touching = if let Some(ttl) = ttl {
-            Some(start_touching(&client, child, ttl, node.keep_alive()).await?)
+            Some(start_touching(&client, child, ttl, node.status(), node.keep_alive()).await?)
         } else {
             None
         };
@@ -247,21 +248,26 @@ impl IntoFuture for PersistentNodeBuilder {
 }
 
 /// Creates the `touch` child, and spawns a task that writes it periodically until the returned sender is used or
-/// dropped.
+/// dropped, or a fatal error ends the maintenance of the parent.
 ///
 /// The task then deletes the child. `keep_parent` delays the deletion of the parent until that is done.
 async fn start_touching(
     client: &Client,
     child: String,
     ttl: Duration,
+    mut parent_status: watch::Receiver<PersistentNodeStatus>,
     keep_parent: NodeKeepAliveGuard,
 ) -> Result<oneshot::Sender<TouchCleanupDoneSender>, Error> {
     let target = ZnodeCleanupTarget::Unique(child.clone());
     let cleanup =
         ZnodeCleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
-    touch(client, &child, ttl).await?;
+    tokio::select! {
+        biased;
+        error = fatal_error(&mut parent_status) => return Err(error),
+        touched = touch(client, &child, ttl) => touched?,
+    }
     let (stop_tx, stop_rx) = oneshot::channel();
-    client.spawn(keep_touching(client.clone(), child, ttl, cleanup, stop_rx, keep_parent));
+    client.spawn(keep_touching(client.clone(), child, ttl, cleanup, stop_rx, parent_status, keep_parent));
     Ok(stop_tx)
 }
 
@@ -271,6 +277,7 @@ async fn keep_touching(
     ttl: Duration,
     cleanup: ZnodeCleanupGuard,
     stop_rx: oneshot::Receiver<TouchCleanupDoneSender>,
+    mut parent_status: watch::Receiver<PersistentNodeStatus>,
     keep_parent: NodeKeepAliveGuard,
 ) {
     let touches = async {
@@ -284,11 +291,26 @@ async fn keep_touching(
     let removed = tokio::select! {
         biased;
         removed = stop_rx => removed.ok(),
+        // A znode that appears at the parent's path later belongs to another owner.
+        _error = fatal_error(&mut parent_status) => None,
         () = touches => None,
     };
     // Ignore the result: if the child remains, deleting the parent reports the error.
     drop(cleanup.finish_or_expire().await);
     drop((keep_parent, removed));
+}
+
+/// Waits until `status` is [`PersistentNodeStatus::Ended`], and returns its error.
+async fn fatal_error(status: &mut watch::Receiver<PersistentNodeStatus>) -> Error {
+    loop {
+        let current = status.borrow_and_update().clone();
+        if let PersistentNodeStatus::Ended(error) = current {
+            return error;
+        }
+        if status.changed().await.is_err() {
+            return pending().await;
+        }
+    }
 }
 
 /// Writes the `touch` child to restart its TTL, and creates it if it is missing. Idempotent.
@@ -305,7 +327,7 @@ async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<(), Error>
         }
         match client.create(child, "", CreateOptions::new(CreateMode::Persistent).ttl(ttl)).await {
             Err(error) if error.is_node_exists() => {}
-            // `NONODE` means that the parent is missing and about to be recreated.
+            // `NONODE` means that the parent is missing. The caller stops waiting if it cannot be recreated.
             Err(error) if error.is_no_node() || error.is_retryable() => backoff.pause().await,
             created => return Ok(created.map(drop)?),
         }

@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
-use menagerie_recipes::{NodeConflictPolicy, PersistentNode, PersistentNodeStatus};
+use menagerie_recipes::{Error, NodeConflictPolicy, ParentPolicy, PersistentNode, PersistentNodeStatus};
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, start_with_client,
@@ -297,6 +297,43 @@ async fn refused_removal_keeps_the_touch_child_of_the_next_owner() -> TestResult
     // A slow machine retries less often in this time, so it cannot make the test fail.
     tokio::time::sleep(Duration::from_millis(500)).await;
     assert_eq!(service.children(&path).await?, ["touch"]);
+    Ok(())
+}
+
+/// Regression test: after a fatal error had ended the maintenance of a TTL znode, its handle kept writing the `touch`
+/// child at that path. Removing the handle then deleted the child of the next owner.
+#[tokio::test]
+async fn ended_ttl_handle_keeps_the_touch_child_of_the_next_owner() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (directory, path, touch) = (service.path("dir"), service.path("dir/kept"), service.path("dir/kept/touch"));
+    let kind = PersistentNodeKind::Ttl(Duration::from_hours(1));
+    service.create_znode(&directory).await?;
+    let first = PersistentNode::start(&path, kind, "here").on(&client).parents(ParentPolicy::Require).await?;
+    let mut status = first.status();
+    client.multi().delete(&touch, -1).delete(&path, -1).delete(&directory, -1).commit().await?;
+    soon("the maintenance ends", status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_)))).await??;
+
+    let _next = PersistentNode::start(&path, kind, "here").on(&client).await?;
+    assert!(soon("the removal returns", first.remove()).await?.is_err());
+    assert_eq!(service.children(&path).await?, ["touch"]);
+    Ok(())
+}
+
+/// Regression test: if a TTL znode was deleted before its `touch` child existed, and could not be recreated, the start
+/// retried the create of the child forever.
+#[tokio::test]
+async fn ttl_start_fails_if_the_znode_cannot_be_recreated() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, directory, path) = (service.client().await?, service.path("dir"), service.path("dir/kept"));
+    service.create_znode(&directory).await?;
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
+    let start = PersistentNode::start(&path, PersistentNodeKind::Ttl(Duration::from_hours(1)), "here");
+    let starting = tokio::spawn(start.on(&client).parents(ParentPolicy::Require).into_future());
+    eventually("the client is partitioned", async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
+    other.multi().delete(&path, -1).delete(&directory, -1).commit().await?;
+    proxy.heal();
+    let started = soon("the start returns", starting).await??;
+    assert!(matches!(&started, Err(Error::Client(error)) if error.is_no_node()), "{started:?}");
     Ok(())
 }
 
