@@ -219,12 +219,15 @@ impl PersistentNodeBuilder {
         let mut node =
             NodeKeeper::start(NodeKeeperConfig { client: client.clone(), path, mode, ttl, data, parents, on_conflict });
         node.wait_until_created().await?;
-        let touching = if let Some(ttl) = ttl {
-            Some(start_touching(&client, child, ttl, node.status(), node.keep_alive()).await?)
-        } else {
-            None
-        };
-        Ok(PersistentNode { node, touching })
+        let Some(ttl) = ttl else { return Ok(PersistentNode { node, touching: None }) };
+        let started = start_touching(&client, child, ttl, node.status(), node.keep_alive()).await;
+        match started {
+            Ok(touching) => Ok(PersistentNode { node, touching: Some(touching) }),
+            Err(error) => {
+                node.abort();
+                Err(error)
+            }
+        }
     }
 }
 
@@ -236,11 +239,12 @@ impl IntoFuture for PersistentNodeBuilder {
     ///
     /// # Errors
     /// [`Error::Client`] if the server rejects a request. An existing znode that cannot be overwritten is left
-    /// unchanged.
+    /// unchanged. If only the write of the `touch` child fails, an adopted znode remains, with the new data.
     ///
     /// # Cancel safety
-    /// Dropping the future removes its watch and deletes the znode in the background. A non-ephemeral znode can remain
-    /// if the reply to the create had not arrived and another client has overwritten the data.
+    /// Dropping the future removes its watch and deletes the znode in the background, even if it was adopted. A timeout
+    /// has the same effect. A non-ephemeral znode can remain if the reply to the create had not arrived and another
+    /// client has overwritten the data.
     fn into_future(self) -> Self::IntoFuture {
         let wait_timeout = RecipeWaitTimeout::new("persistent node", self.client.as_ref(), &self.path, self.timeout);
         Box::pin(wait_timeout.apply(self.begin()))
@@ -261,10 +265,15 @@ async fn start_touching(
     let target = ZnodeCleanupTarget::Unique(child.clone());
     let cleanup =
         ZnodeCleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
-    tokio::select! {
+    let touched = tokio::select! {
         biased;
         error = fatal_error(&mut parent_status) => return Err(error),
-        touched = touch(client, &child, ttl) => touched?,
+        touched = touch(client, &child, ttl) => touched,
+    };
+    if let Err(error) = touched {
+        // An existing child may belong to another owner. A child from an unconfirmed create expires with its TTL.
+        cleanup.disarm();
+        return Err(error);
     }
     let (stop_tx, stop_rx) = oneshot::channel();
     client.spawn(keep_touching(client.clone(), child, ttl, cleanup, stop_rx, parent_status, keep_parent));

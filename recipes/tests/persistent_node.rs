@@ -283,6 +283,32 @@ async fn refused_start_keeps_the_existing_znode() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a TTL start adopted an existing znode, failed because it was not allowed to create or write the
+/// `touch` child, and then deleted the znode and any existing child.
+#[tokio::test]
+async fn refused_touch_keeps_the_adopted_znodes() -> TestResult {
+    let (service, other) = start_with_client().await?;
+    let (childless, parent, touch) = (service.path("childless"), service.path("parent"), service.path("parent/touch"));
+    for path in [&childless, &parent, &touch] {
+        service.create_znode(path).await?;
+    }
+    service.set_permissions(&childless, "drwa").await?;
+    service.set_permissions(&touch, "ra").await?;
+    let client = service.client().await?;
+    for path in [&childless, &parent] {
+        let refused =
+            PersistentNode::start(path, PersistentNodeKind::Ttl(Duration::from_hours(1)), "").on(&client).await;
+        assert!(matches!(refused, Err(Error::Client(_))), "{refused:?}");
+    }
+    // Closing the client waits for any cleanup.
+    client.close().await?;
+    other.sync(&parent).await?;
+    for path in [&childless, &parent, &touch] {
+        assert!(other.exists(path).await?.is_some(), "{path} was deleted");
+    }
+    Ok(())
+}
+
 /// Regression test: a refused delete of the `touch` child was retried in the background. Once the ACL was repaired, it
 /// deleted the child although the next owner had adopted it.
 #[tokio::test]

@@ -24,6 +24,15 @@ type NodeKeeperSetDataRequest = (Bytes, NodeKeeperReplySender);
 
 type NodeKeeperReplySender = oneshot::Sender<Result<(), Error>>;
 
+/// A request that ends the task.
+#[derive(Debug)]
+enum NodeKeeperStopRequest {
+    /// See [`NodeKeeper::remove`].
+    Remove(NodeKeeperReplySender),
+    /// See [`NodeKeeper::abort`].
+    Abort,
+}
+
 /// The data that the task has reverted to because the newest update was rejected. The next update clears it.
 type RevertedZnodeDataSlot = Arc<Mutex<Option<Bytes>>>;
 
@@ -31,7 +40,7 @@ type RevertedZnodeDataSlot = Arc<Mutex<Option<Bytes>>>;
 /// [`NodeKeeper::remove`] still deletes the znode.
 #[derive(Debug)]
 pub(crate) struct NodeKeepAliveGuard {
-    _remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
+    _stop_tx: mpsc::UnboundedSender<NodeKeeperStopRequest>,
 }
 
 /// A handle to the task that keeps a znode in place. Dropping it deletes the znode in the background.
@@ -43,7 +52,7 @@ pub(crate) struct NodeKeeper {
     /// The task owns the queue, so that its end drops the reply senders.
     updates: Weak<NodeKeeperUpdateQueue>,
     reverted: RevertedZnodeDataSlot,
-    remove_tx: mpsc::UnboundedSender<NodeKeeperReplySender>,
+    stop_tx: mpsc::UnboundedSender<NodeKeeperStopRequest>,
     status: watch::Receiver<PersistentNodeStatus>,
     /// `true` while another owner's znode occupies the path.
     is_displaced: watch::Receiver<bool>,
@@ -69,7 +78,7 @@ impl NodeKeeper {
     pub(crate) fn start(spec: NodeKeeperConfig) -> Self {
         let queue = Arc::new(NodeKeeperUpdateQueue::default());
         let updates = Arc::downgrade(&queue);
-        let (remove_tx, remove_rx) = mpsc::unbounded_channel();
+        let (stop_tx, stop_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (displaced_tx, is_displaced) = watch::channel(false);
         let (path, outage_limit) = (spec.path.clone(), ShutdownOutageTimeout::new(&spec.client));
@@ -86,7 +95,7 @@ impl NodeKeeper {
         let close_delay = Arc::new(OnceLock::new());
         let task_delay = Arc::clone(&close_delay);
         spec.client.clone().spawn(async move {
-            run(spec, desired, remove_rx, status_tx, displaced_tx).await;
+            run(spec, desired, stop_rx, status_tx, displaced_tx).await;
             drop(task_delay);
         });
         NodeKeeper {
@@ -95,7 +104,7 @@ impl NodeKeeper {
             create_options,
             updates,
             reverted,
-            remove_tx,
+            stop_tx,
             status,
             is_displaced,
             outage_limit,
@@ -135,7 +144,7 @@ impl NodeKeeper {
     /// Returns a guard that keeps the znode in place after this `NodeKeeper` is dropped, for a caller that must delete
     /// a child znode first.
     pub(crate) fn keep_alive(&self) -> NodeKeepAliveGuard {
-        NodeKeepAliveGuard { _remove_tx: self.remove_tx.clone() }
+        NodeKeepAliveGuard { _stop_tx: self.stop_tx.clone() }
     }
 
     /// Sets the desired data. The update is queued immediately; the future only waits until this or newer data has been
@@ -174,8 +183,14 @@ impl NodeKeeper {
     /// delete.
     pub(crate) async fn remove(self) -> Result<(), Error> {
         let (reply, reply_rx) = oneshot::channel();
-        drop(self.remove_tx.send(reply));
+        drop(self.stop_tx.send(NodeKeeperStopRequest::Remove(reply)));
         reply_rx.await.unwrap_or_else(|_| Err(self.fatal_error()))
+    }
+
+    /// Stops the task because a later step of the recipe's start has failed. Unlike a drop, this keeps a znode that was
+    /// adopted.
+    pub(crate) fn abort(self) {
+        drop(self.stop_tx.send(NodeKeeperStopRequest::Abort));
     }
 
     /// Returns the error that stopped the task.
@@ -274,11 +289,11 @@ impl NodeKeeperDataState {
     }
 }
 
-/// Keeps the znode in place until removal is requested, all handles are dropped, or a fatal error occurs.
+/// Keeps the znode in place until a stop is requested, all handles are dropped, or a fatal error occurs.
 async fn run(
     spec: NodeKeeperConfig,
     mut desired: NodeKeeperDataState,
-    mut remove_rx: mpsc::UnboundedReceiver<NodeKeeperReplySender>,
+    mut stop_rx: mpsc::UnboundedReceiver<NodeKeeperStopRequest>,
     status: watch::Sender<PersistentNodeStatus>,
     is_displaced: watch::Sender<bool>,
 ) {
@@ -287,12 +302,13 @@ async fn run(
     let mut reconciler = NodeReconciler::new(NodeKeeperConfig { client: client.bind_session(), ..spec }, is_displaced);
     tokio::select! {
         biased;
-        request = remove_rx.recv() => {
+        request = stop_rx.recv() => {
             status.send_replace(PersistentNodeStatus::Absent);
-            // `None` means that all handles were dropped. Dropping the reconciler then deletes the znode in the
-            // background.
-            if let Some(reply) = request {
-                drop(reply.send(reconciler.remove().await));
+            match request {
+                Some(NodeKeeperStopRequest::Remove(reply)) => drop(reply.send(reconciler.remove().await)),
+                Some(NodeKeeperStopRequest::Abort) => reconciler.abort(),
+                // All handles were dropped. Dropping the reconciler deletes the znode in the background.
+                None => {}
             }
         }
         error = reconcile_forever(&client, &mut reconciler, &mut desired, &status) => {

@@ -26,6 +26,8 @@ pub(crate) struct NodeReconciler {
     spec: NodeKeeperConfig,
     /// The czxid of the znode that this reconciler owns, if known.
     czxid: Option<Zxid>,
+    /// The czxid from the last reply to a successful create. It differs from `czxid` if the znode was adopted.
+    created: Option<Zxid>,
     /// Whether a create may have been applied although no reply confirmed it.
     in_doubt: bool,
     /// Whether a `sync` has completed since the last create, so that the next read resolves `in_doubt`.
@@ -55,6 +57,7 @@ impl NodeReconciler {
         NodeReconciler {
             spec,
             czxid: None,
+            created: None,
             in_doubt,
             is_synced,
             was_established,
@@ -171,6 +174,13 @@ impl NodeReconciler {
         }
     }
 
+    /// Deletes the znode in the background, unless it may have been created by another client.
+    pub(crate) fn abort(mut self) {
+        if self.czxid != self.created {
+            self.disarm_cleanup();
+        }
+    }
+
     async fn read(&mut self) -> Result<(Bytes, Stat), client::Error> {
         let (data, stat, watch) = until_answered(|| self.spec.client.get_data_and_watch(&self.spec.path)).await?;
         self.watch = Some(watch);
@@ -256,6 +266,7 @@ impl NodeReconciler {
         let NodeKeeperConfig { client, path, data, .. } = &self.spec;
         match client.create(path, data.clone(), self.spec.options()).await {
             Ok(created) => {
+                self.created = Some(created.stat.czxid);
                 self.adopt(created.stat.czxid);
                 Ok(())
             }
