@@ -260,3 +260,9 @@ async fn poll_times_does_not_count_its_own_timer() {
     let polled = poll_times(std::future::pending::<()>(), 2, Duration::from_millis(10)).await;
     assert_eq!(polled, PollTimesOutcome::Idle);
 }
+
+/// Regression test: `poll_times` polled the future once when the limit was zero.
+#[tokio::test]
+async fn poll_times_with_a_limit_of_zero_does_not_poll() {
+    assert_eq!(poll_times(std::future::ready(()), 0, WAIT_TIMEOUT).await, PollTimesOutcome::LimitReached);
+}

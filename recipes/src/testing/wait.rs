@@ -110,6 +110,9 @@ pub enum PollTimesOutcome<T> {
 /// # }
 /// ```
 pub async fn poll_times<F: Future>(future: F, times: usize, idle: Duration) -> PollTimesOutcome<F::Output> {
+    if times == 0 {
+        return PollTimesOutcome::LimitReached;
+    }
     let mut future = pin!(future);
     let (started, mut polls) = (Instant::now(), 0);
     let limited = poll_fn(|context| {
