@@ -218,6 +218,9 @@ impl DockerEnsemble {
     }
 
     /// Moves the running members to another subnet, so that their host names resolve to new IP addresses.
+    ///
+    /// This also ends a [partition](DockerEnsemble::partition). The members in its `side` keep their addresses, because
+    /// they are already in that subnet.
     pub async fn change_addresses(&mut self) -> Result {
         std::mem::swap(&mut self.member_network, &mut self.spare_network);
         self.heal().await
