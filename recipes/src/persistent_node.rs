@@ -267,7 +267,7 @@ async fn start_touching(
         ZnodeCleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
     let touched = tokio::select! {
         biased;
-        error = fatal_error(&mut parent_status) => return Err(error),
+        error = fatal_error(&mut parent_status) => Err(error),
         touched = touch(client, &child, ttl) => touched,
     };
     if let Err(error) = touched {
