@@ -340,12 +340,23 @@ fn interrupted_fix_checksums_leaves_no_log() {
 
     let mut command = menagerie();
     command.args(["log", "fix-checksums", "--output"]).arg(&fixed).arg(&original);
-    let mut tool = command.stdout(Stdio::piped()).spawn().unwrap();
     // The line that reports the last record exceeds the pipe's buffer, so the tool blocks before it copies that record.
-    tool.stdout.as_mut().unwrap().read_exact(&mut [0; 1]).unwrap();
+    let mut start_until_blocked = || {
+        let mut tool = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
+        tool.stdout.as_mut().unwrap().read_exact(&mut [0; 1]).unwrap();
+        tool
+    };
+    let mut tool = start_until_blocked();
     tool.kill().unwrap();
     tool.wait().unwrap();
     assert!(!fixed.join("log.1").exists());
+
+    // A log that appears during the copy is not replaced.
+    let tool = start_until_blocked();
+    fs::write(fixed.join("log.1"), "another copy").unwrap();
+    let output = tool.wait_with_output().unwrap();
+    assert!(!output.status.success() && stderr(&output).contains("already contains log.1"), "{}", stderr(&output));
+    assert_eq!(fs::read(fixed.join("log.1")).unwrap(), b"another copy");
 }
 
 /// Waits until no process has a file below `dir` open, because `log truncate` refuses a directory that is in use.

@@ -34,13 +34,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &FixChecksumsOptio
     let reading = reading.map_err(|source| Error::Io { action: "read", path: options.file.clone(), source })?;
     owner::switch_to(DirectoryOwner::of(dir))?;
     disk.create_dir_all(dir).map_err(|source| Error::Io { action: "create", path: dir.clone(), source })?;
-    if let Some((_, path)) = log_files(disk.as_ref(), dir)?.pop() {
-        return Err(OfflineToolError::Refused(format!(
-            "{} already contains {}; --output must be a directory without logs",
-            dir.display(),
-            source::name(&path)
-        )));
-    }
+    check_no_logs(dir)?;
     tool.start_progress(&options.file);
     let log = TxnLogOptions { pre_alloc_bytes: 0, force_sync: true, max_entry_bytes: options.limits.max_buffer };
     // A partial copy is a valid log, so it must not appear in `dir`, even if the process is killed.
@@ -87,12 +81,23 @@ fn write(
 }
 
 /// Durably moves the complete copy, if there is one, from `staging` to `dir`.
-fn publish(staging: &Path, dir: &Path) -> Result<(), Error> {
+fn publish(staging: &Path, dir: &Path) -> Result<(), OfflineToolError> {
+    // Another run may have written a log meanwhile, which the rename could replace.
+    check_no_logs(dir)?;
     for (_, path) in log_files(&RealDisk, staging)? {
         let target = dir.join(source::name(&path));
         RealDisk.rename(&path, &target).map_err(|source| Error::Io { action: "create", path: target, source })?;
     }
-    RealDisk.sync_dir(dir).map_err(|source| Error::Io { action: "sync", path: dir.to_owned(), source })
+    Ok(RealDisk.sync_dir(dir).map_err(|source| Error::Io { action: "sync", path: dir.to_owned(), source })?)
+}
+
+fn check_no_logs(dir: &Path) -> Result<(), OfflineToolError> {
+    let Some((_, path)) = log_files(&RealDisk, dir)?.pop() else { return Ok(()) };
+    Err(OfflineToolError::Refused(format!(
+        "{} already contains {}; --output must be a directory without logs",
+        dir.display(),
+        source::name(&path)
+    )))
 }
 
 fn report(out: &mut dyn Write, dir: &Path, txns: u64, fixed: u64) -> std::io::Result<()> {
