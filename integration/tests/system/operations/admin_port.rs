@@ -68,7 +68,8 @@ async fn disk_thread_stuck_outside_a_log_write_fails_livez() -> TestResult {
     let fifo = home.path().join("version-2/committedZxid");
     assert!(Command::new("mkfifo").arg(&fifo).status()?.success());
     let stuck = http.wait("/livez", |reply| reply.status == 503 && reply.text().contains("[-]disk failed"));
-    // Unblock the disk thread before a failure ends the test, so that the server can stop.
+    // Unblock the disk thread before a failure ends the test, so that the server can stop. Its read then fails, because
+    // it seeks first, which a FIFO does not support.
     let _writer = OpenOptions::new().read(true).write(true).open(&fifo)?;
     fs::remove_file(&fifo)?;
     stuck?;

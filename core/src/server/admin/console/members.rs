@@ -84,8 +84,8 @@ pub(super) struct MemberQueryCache {
 /// Measures how long two members have disagreed about their leader or their voters.
 #[derive(Default)]
 struct DisagreementTracker {
-    /// The disagreement at the last page load, and the epochs of the two members. Page loads can be hours apart, and
-    /// only the epochs distinguish a lasting disagreement from two leader changes with the same description.
+    /// The disagreement at the last page load, and the epochs of the two members' last writes. Page loads can be hours
+    /// apart, and only the epochs distinguish a lasting disagreement from two leader changes with the same description.
     latest: Option<(String, [Option<u32>; 2])>,
     /// The monotonic time in milliseconds when `latest` was first seen.
     since_ms: u64,
