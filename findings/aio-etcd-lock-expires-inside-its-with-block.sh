@@ -2,9 +2,8 @@
 # aio-etcd 0.4.6.1 (PyPI) on etcd 3.4.16 (conda-forge): a lock taken with `async with` expires while the block is still
 # running, and another client acquires it. The README presents the context manager as a way to hold the lock.
 #
-# `__aenter__` passes `lock_ttl=0`, and etcd's v2 API treats a TTL of zero as already expired rather than as unlimited.
-# The method then calls `acquire` again without a TTL, but does not await that call. The control case calls
-# `acquire(lock_ttl=None)` directly. Observed on 2026-12-31:
+# `__aenter__` passes `lock_ttl=0`, and etcd's v2 API treats a TTL of zero as expiring at once rather than as unlimited.
+# Nothing removes that TTL afterwards. The control case calls `acquire(lock_ttl=None)` directly. Observed on 2026-12-31:
 #
 #     acquire(lock_ttl=None): after 5 s, is_acquired: True; another client acquires: False
 #     async with: after 5 s, is_acquired: False; another client acquires: True

@@ -1,7 +1,7 @@
 #!/usr/bin/env bash
 # dynamo-dlm 2.1.0 (PyPI) on the DynamoDB emulator of moto 5.2.7: after `acquire` with `wait_forever=False` has failed
-# once, the same object cannot acquire the lock, even when the lock is free. The package says that its lock works like
-# `threading.Lock`, where a failed attempt changes nothing.
+# once, the same object cannot acquire the lock, even when the lock is free, until it calls `release` for the lock that
+# it never held. The package describes its lock as similar to `threading.Lock`, where a failed attempt changes nothing.
 #
 # `acquire` stores its release code before it writes to the table, and keeps the code if the write is refused. Later
 # calls treat that code as proof of ownership. They raise the same exception class as contention does, so a loop that

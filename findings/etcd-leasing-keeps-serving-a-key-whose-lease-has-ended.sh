@@ -1,7 +1,8 @@
 #!/usr/bin/env bash
 # etcd 3.4.23 (Debian), Go package `leasing`: a client that reads a key and then writes it with a lease keeps reading
 # the value after the lease has ended and the server has deleted the key. The package is documented to serve
-# linearizable reads. Every write of the key goes through the package.
+# linearizable reads. The only `Put` goes through the package. The script revokes the lease with the plain client
+# instead of waiting for it to expire.
 #
 # `Get` does not start to cache a key that has a lease, but `Put` updates an existing cache entry without that check. A
 # key that is written before its first read is the control case. Observed on 2026-12-31:

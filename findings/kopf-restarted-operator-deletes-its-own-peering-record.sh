@@ -1,13 +1,14 @@
 #!/usr/bin/env bash
-# kopf 1.45.2 (PyPI) on kube-apiserver 1.34.3: an operator that restarts with the same `POD_ID` can delete its own new
-# peering record. Until its next keep-alive, an operator with a lower priority does not pause, and both handle the same
-# objects. Peering is documented to leave only the operator with the highest priority active.
+# kopf 1.45.2 (PyPI) on kube-apiserver 1.34.3: an operator that is killed, and restarts with the same `POD_ID` after its
+# old record has expired, can delete its own new peering record. Until its next keep-alive, an operator with a lower
+# priority does not pause, and both handle the same objects. Peering is documented to leave only the operator with the
+# highest priority active.
 #
 # At startup one task writes the keep-alive, while another task reads the peering object and deletes the expired
 # records, including the one from before the restart. That deletion has no precondition. A proxy makes the order
-# certain: read, keep-alive, deletion. Two runs without that ordering had the same result. The `lifetime` is an hour
-# here; with the default, the next keep-alive follows within a minute. The control case restarts with a new `POD_ID`.
-# Observed on 2026-12-31:
+# certain: read, keep-alive, deletion. The `lifetime` is 20 seconds before the restart and an hour after it; with the
+# default, the next keep-alive follows within a minute. The control case restarts with a new `POD_ID`. Observed on
+# 2026-12-31:
 #
 #     new-id: priorities in the peering object: [0, 100]; priorities that handle a new object: [100]
 #     same-id: priorities in the peering object: [0]; priorities that handle a new object: [0, 100]
