@@ -98,7 +98,7 @@ pub(super) enum TaskBatchOutcome {
 /// A rejection halves the number of items and a success doubles it, so the work that rejections waste is linear in the
 /// number of items.
 #[derive(Debug)]
-pub(super) struct AdaptiveMultiSender {
+pub(super) struct SizeLimitedMultiWriter {
     max_items: usize,
     /// A byte limit below [`MAX_WRITE_BYTES`], and the time at which it was set.
     lowered: Option<(usize, Instant)>,
@@ -107,10 +107,10 @@ pub(super) struct AdaptiveMultiSender {
     losses: u32,
 }
 
-impl AdaptiveMultiSender {
+impl SizeLimitedMultiWriter {
     pub(super) fn new() -> Self {
         let largest_accepted = MIN_SERVER_LIMIT_BYTES;
-        AdaptiveMultiSender { max_items: MAX_WRITE_ITEMS, lowered: None, largest_accepted, losses: 0 }
+        SizeLimitedMultiWriter { max_items: MAX_WRITE_ITEMS, lowered: None, largest_accepted, losses: 0 }
     }
 
     pub(super) fn max_items(&self) -> usize {

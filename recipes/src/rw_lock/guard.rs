@@ -5,7 +5,7 @@ use std::ops::Deref;
 
 use bytes::Bytes;
 
-use super::{RwLockNaming, RwLockReadAccess, RwLockWriteAccess};
+use super::{RwLockNaming, RwLockReadMarker, RwLockWriteMarker};
 use crate::common::error::Error;
 use crate::guard::fence::FencedMulti;
 use crate::guard::held::HeldResource;
@@ -22,7 +22,7 @@ use crate::guard::held::HeldResource;
 /// let writer = table.write().await?;
 /// # Ok(()) });
 /// ```
-pub type ReadGuard = RwLockGuard<RwLockReadAccess>;
+pub type ReadGuard = RwLockGuard<RwLockReadMarker>;
 
 /// A guard that holds an [`RwLock`](super::RwLock) for writing.
 ///
@@ -36,7 +36,7 @@ pub type ReadGuard = RwLockGuard<RwLockReadAccess>;
 /// assert!(table.read().try_acquire().await?.is_some());
 /// # Ok(()) });
 /// ```
-pub type WriteGuard = RwLockGuard<RwLockWriteAccess>;
+pub type WriteGuard = RwLockGuard<RwLockWriteMarker>;
 
 /// A guard that holds an [`RwLock`](super::RwLock) with access `A`.
 ///

@@ -2,7 +2,7 @@
 
 use menagerie_core::client::Client;
 
-use super::{RwLockBuilder, RwLockContender, RwLockMode, RwLockNaming, RwLockReadAccess, RwLockWriteAccess};
+use super::{RwLockBuilder, RwLockContender, RwLockMode, RwLockNaming, RwLockReadMarker, RwLockWriteMarker};
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::guard::revocation_request::RevocationRequestEncoding;
@@ -32,12 +32,12 @@ impl RwLock {
     /// Acquires the lock at `path` for reading. Contenders are created as children of that znode.
     ///
     /// Returns a builder: set any options, then await it to get the guard.
-    pub fn read(path: impl Into<String>) -> RwLockBuilder<RwLockReadAccess> {
+    pub fn read(path: impl Into<String>) -> RwLockBuilder<RwLockReadMarker> {
         RwLock::at(path).read()
     }
 
     /// Acquires the lock at `path` for writing. Returns a builder, like [`RwLock::read`].
-    pub fn write(path: impl Into<String>) -> RwLockBuilder<RwLockWriteAccess> {
+    pub fn write(path: impl Into<String>) -> RwLockBuilder<RwLockWriteMarker> {
         RwLock::at(path).write()
     }
 
@@ -90,12 +90,12 @@ impl RwLockHandle {
     }
 
     /// Acquires the lock for reading. Returns a builder: set any options, then await it to get the guard.
-    pub fn read(&self) -> RwLockBuilder<RwLockReadAccess> {
+    pub fn read(&self) -> RwLockBuilder<RwLockReadMarker> {
         RwLockBuilder::new(self.client.clone(), self.path.clone()).naming(self.naming)
     }
 
     /// Acquires the lock for writing. Returns a builder: set any options, then await it to get the guard.
-    pub fn write(&self) -> RwLockBuilder<RwLockWriteAccess> {
+    pub fn write(&self) -> RwLockBuilder<RwLockWriteMarker> {
         RwLockBuilder::new(self.client.clone(), self.path.clone()).naming(self.naming)
     }
 

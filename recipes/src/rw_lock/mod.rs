@@ -41,4 +41,4 @@ mod naming;
 pub use acquire::RwLockBuilder;
 pub use guard::{ReadGuard, RwLockGuard, WriteGuard};
 pub use handle::{RwLock, RwLockHandle};
-pub use naming::{RwLockContender, RwLockMode, RwLockModeMarker, RwLockNaming, RwLockReadAccess, RwLockWriteAccess};
+pub use naming::{RwLockContender, RwLockMode, RwLockModeMarker, RwLockNaming, RwLockReadMarker, RwLockWriteMarker};

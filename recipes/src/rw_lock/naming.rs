@@ -29,7 +29,7 @@ pub enum RwLockMode {
 
 /// The marker type for read access.
 ///
-/// A [`ReadGuard`](super::ReadGuard) is an `RwLockGuard<RwLockReadAccess>`.
+/// A [`ReadGuard`](super::ReadGuard) is an `RwLockGuard<RwLockReadMarker>`.
 ///
 /// ```
 /// # use menagerie_core::wire::CreateMode;
@@ -37,9 +37,9 @@ pub enum RwLockMode {
 /// # use bytes::Bytes;
 /// # use menagerie_recipes::Error;
 /// # client.create("/rows", "three", CreateMode::Persistent).await?;
-/// use menagerie_recipes::rw_lock::{RwLockReadAccess, RwLockGuard, RwLock};
+/// use menagerie_recipes::rw_lock::{RwLockReadMarker, RwLockGuard, RwLock};
 /// /// Callable only with a read guard.
-/// async fn rows(table: &RwLockGuard<RwLockReadAccess>) -> Result<Bytes, Error> {
+/// async fn rows(table: &RwLockGuard<RwLockReadMarker>) -> Result<Bytes, Error> {
 ///     Ok(table.client().get_data("/rows").await?.0)
 /// }
 /// let table = RwLock::read("/table").on(&client).await?;
@@ -47,20 +47,20 @@ pub enum RwLockMode {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy)]
-pub enum RwLockReadAccess {}
+pub enum RwLockReadMarker {}
 
 /// The marker type for write access.
 ///
-/// A [`WriteGuard`](super::WriteGuard) is an `RwLockGuard<RwLockWriteAccess>`.
+/// A [`WriteGuard`](super::WriteGuard) is an `RwLockGuard<RwLockWriteMarker>`.
 ///
 /// ```
 /// # use menagerie_core::{client::Version, wire::CreateMode};
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// # use menagerie_recipes::Error;
 /// # client.create("/rows", "three", CreateMode::Persistent).await?;
-/// use menagerie_recipes::rw_lock::{RwLockGuard, RwLock, RwLockWriteAccess};
+/// use menagerie_recipes::rw_lock::{RwLockGuard, RwLock, RwLockWriteMarker};
 /// /// Callable only with a write guard.
-/// async fn clear(table: &RwLockGuard<RwLockWriteAccess>) -> Result<(), Error> {
+/// async fn clear(table: &RwLockGuard<RwLockWriteMarker>) -> Result<(), Error> {
 ///     table.fenced().set_data("/rows", "", Version::Any).commit().await?;
 ///     Ok(())
 /// }
@@ -69,9 +69,9 @@ pub enum RwLockReadAccess {}
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy)]
-pub enum RwLockWriteAccess {}
+pub enum RwLockWriteMarker {}
 
-/// A sealed trait for the access marker types [`RwLockReadAccess`] and [`RwLockWriteAccess`].
+/// A sealed trait for the access marker types [`RwLockReadMarker`] and [`RwLockWriteMarker`].
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -88,20 +88,20 @@ pub trait RwLockModeMarker: sealed::Sealed + Send + Sync + 'static {
     const MODE: RwLockMode;
 }
 
-impl RwLockModeMarker for RwLockReadAccess {
+impl RwLockModeMarker for RwLockReadMarker {
     const MODE: RwLockMode = RwLockMode::Read;
 }
 
-impl RwLockModeMarker for RwLockWriteAccess {
+impl RwLockModeMarker for RwLockWriteMarker {
     const MODE: RwLockMode = RwLockMode::Write;
 }
 
 mod sealed {
     pub trait Sealed {}
 
-    impl Sealed for super::RwLockReadAccess {}
+    impl Sealed for super::RwLockReadMarker {}
 
-    impl Sealed for super::RwLockWriteAccess {}
+    impl Sealed for super::RwLockWriteMarker {}
 }
 
 /// The naming scheme for the znodes of an [`RwLock`](super::RwLock).

@@ -22,7 +22,7 @@ use tracing_subscriber::{Layer, Registry};
 use audit_text::AuditTextFormatter;
 use escape::EscapingFieldFormatter;
 use rate_limit::RateLimitedFormatter;
-use retention::{PruningAppender, is_daily_file};
+use retention::{RotatingLogAppender, is_daily_file};
 use stderr::StderrWriter;
 pub(crate) use stderr::{flush, start_queue};
 
@@ -107,7 +107,7 @@ fn open_audit_layer(audit: &AuditConfig, log: LogFormat) -> Result<BoxedLayer, A
     let directory = absolute.parent().unwrap_or(&absolute);
     let opened = builder.build(directory);
     let opened = opened.map_err(|source| AuditFileError::Create { file: file.display().to_string(), source })?;
-    Ok(audit_layer(audit.format, PruningAppender::new(opened, directory.to_owned(), name, audit.max_files)))
+    Ok(audit_layer(audit.format, RotatingLogAppender::new(opened, directory.to_owned(), name, audit.max_files)))
 }
 
 /// Returns whether `file`, whose file name is `name`, exists and is not a link to one of its daily files. The appender

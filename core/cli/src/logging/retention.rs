@@ -15,7 +15,7 @@ use tracing_subscriber::fmt::MakeWriter;
 const MILLISECONDS_PER_DAY: i64 = 24 * 60 * 60 * 1000;
 
 /// A daily appender that deletes its old files when it is created, and at the first write of each day in UTC.
-pub(super) struct PruningAppender {
+pub(super) struct RotatingLogAppender {
     appender: RollingFileAppender,
     directory: PathBuf,
     /// The name of the daily files, without the date.
@@ -26,9 +26,9 @@ pub(super) struct PruningAppender {
     pruned_day: AtomicI64,
 }
 
-impl PruningAppender {
+impl RotatingLogAppender {
     pub(super) fn new(appender: RollingFileAppender, directory: PathBuf, name: String, max_old_files: usize) -> Self {
-        let pruning = PruningAppender { appender, directory, name, max_old_files, pruned_day: AtomicI64::new(-1) };
+        let pruning = RotatingLogAppender { appender, directory, name, max_old_files, pruned_day: AtomicI64::new(-1) };
         pruning.prune_if_due();
         pruning
     }
@@ -54,7 +54,7 @@ impl PruningAppender {
     }
 }
 
-impl<'a> MakeWriter<'a> for PruningAppender {
+impl<'a> MakeWriter<'a> for RotatingLogAppender {
     type Writer = <RollingFileAppender as MakeWriter<'a>>::Writer;
 
     fn make_writer(&'a self) -> Self::Writer {

@@ -137,7 +137,8 @@ impl DiskQueue {
 
     /// Blocks the disk thread until it is woken or `timeout` passes. Returns false if the queue is closed and empty.
     ///
-    /// If tasks are queued already, returns at once if `keeps_tasks` is set, and otherwise leaves them to the log task.
+    /// If the queue is not empty and `keeps_tasks` is set, returns at once, so that the disk thread runs the queued
+    /// writes. Otherwise, any queued writes go to the queue's other consumer, the async task for short log writes.
     pub(super) fn wait_for_tasks(&self, keeps_tasks: bool, timeout: Duration) -> bool {
         let mut state = self.lock();
         if state.tasks.is_empty() || !keeps_tasks {

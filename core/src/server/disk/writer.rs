@@ -294,7 +294,7 @@ impl DiskWriter {
         match &self.restart_requested {
             Some(restarts) if self.snapshotter.retained_snapshots().is_some() => {
                 tracing::warn!(
-                    "the disk filled up while a snapshot waited for the transaction log; restarting, so that a \
+                    "the disk is too full to log the transactions that a snapshot needs; restarting, so that a \
                      snapshot can replace the log (no data is lost)"
                 );
                 restarts.store(true, Ordering::Release);

@@ -326,7 +326,8 @@ impl EventLoop {
             _ => {
                 tracing::error!(
                     seq = expected,
-                    "internal error: state reload does not follow the last disk operation; stopping the server"
+                    "internal error: a reload of the tree was requested for a disk operation that is not the last one \
+                     queued; stopping the server"
                 );
                 Err(EventLoopStoppedError)
             }

@@ -82,7 +82,7 @@ pub enum GreedyClientKind {
     SmallWrites,
     /// Multis of 20,000 writes
     Multis,
-    /// 40 multis in flight, whose recursive delete of the large directory fails (Menagerie only)
+    /// 40 multis in flight that recursively delete the large directory and then fail a check (Menagerie only)
     FailingDeletes,
     /// Writes of 1 MB
     LargeWrites,

@@ -43,8 +43,8 @@ pub struct ZooKeeperInstall {
 const FAST_STARTUP_OPTIONS: &[&str] = &["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC"];
 
 impl ZooKeeperInstall {
-    /// Locates a JDK, the jars and the C shell. If one is missing, prints a skip notice and returns `None`, or fails if
-    /// `MENAGERIE_REQUIRE` lists `apache`.
+    /// Locates a JDK, the jars and `cli_mt`, ZooKeeper's C command-line client. If one is missing, prints a skip notice
+    /// and returns `None`, or fails if `MENAGERIE_REQUIRE` lists `apache`.
     pub fn find() -> io::Result<Option<Self>> {
         match locate() {
             Ok(found) => Ok(Some(found)),

@@ -29,7 +29,7 @@ impl ZooKeeperInstall {
         command
     }
 
-    /// Starts the C shell and waits until it has connected to `hosts`.
+    /// Starts `cli_mt`, ZooKeeper's C command-line client, and waits until it has connected to `hosts`.
     pub fn c_shell(&self, hosts: &str) -> io::Result<InteractiveProcess> {
         let mut command = Command::new(C_SHELL);
         command.arg(hosts);

@@ -1,4 +1,4 @@
-//! Runs sessions with ZooKeeper's own clients: the Java shell, the C shell, and multi operations of the Java client.
+//! Runs sessions with ZooKeeper's own clients: the shells `zkCli.sh` and `cli_mt`, and multis of the Java client.
 //! Each session runs against Menagerie and against ZooKeeper, which confirms that the expected output is ZooKeeper's.
 
 use menagerie_integration::TestResult;

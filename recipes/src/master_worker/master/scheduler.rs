@@ -25,7 +25,7 @@ use super::unhandled::TaskKindsWithoutWorker;
 use crate::common::error::is_session_over;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    AdaptiveMultiSender, MAX_READ_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult,
+    MAX_READ_ITEMS, MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult,
     is_conflict, optional,
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
@@ -48,7 +48,7 @@ pub(super) struct MasterTaskScheduler<'a> {
     feed: MasterWatchFeed,
     cluster: MasterSchedulingState,
     reader: ZnodeBatchReader,
-    writer: AdaptiveMultiSender,
+    writer: SizeLimitedMultiWriter,
     needs_listing: bool,
     /// The czxid of `/tasks`. If it changes, the directory was recreated, and a known name may belong to a new task.
     tasks_czxid: Option<Zxid>,
@@ -85,7 +85,7 @@ impl<'a> MasterTaskScheduler<'a> {
             feed: MasterWatchFeed::start(&term.client, [&paths.assign, &paths.workers, &paths.tasks]).await?,
             cluster: MasterSchedulingState::new(Arc::clone(paths), result_ttl),
             reader: ZnodeBatchReader::new(),
-            writer: AdaptiveMultiSender::new(),
+            writer: SizeLimitedMultiWriter::new(),
             needs_listing: true,
             tasks_czxid: None,
             deferred: BTreeSet::new(),

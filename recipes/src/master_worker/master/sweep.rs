@@ -9,7 +9,7 @@ use tracing::{info, warn};
 
 use super::term::MasterTerm;
 use crate::common::retry::{children_or_empty, until_answered};
-use crate::master_worker::batch::{AdaptiveMultiSender, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader};
+use crate::master_worker::batch::{MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader};
 use crate::master_worker::transition::dead_letter_znodes;
 
 const SWEEPS_PER_TTL: u32 = 10;
@@ -59,7 +59,7 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     let mut prefix = term.fence();
     prefix.push(MasterWorkerMultiOp::Set(directory.to_owned(), newest.to_string().into(), Version::Any));
     info!(directory, znodes = expired.len(), "deleting expired znodes");
-    let (mut writer, mut rest) = (AdaptiveMultiSender::new(), expired);
+    let (mut writer, mut rest) = (SizeLimitedMultiWriter::new(), expired);
     let mut denied = None;
     while !rest.is_empty() {
         let batch = writer.fit(rest.iter().rev().map(Vec::as_slice));

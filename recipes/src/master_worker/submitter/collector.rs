@@ -10,7 +10,7 @@ use tracing::warn;
 use super::receipt::ObsoleteReceiptZnodes;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    AdaptiveMultiSender, MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader,
+    MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader,
 };
 use crate::master_worker::paths::MasterWorkerPaths;
 
@@ -48,7 +48,7 @@ pub(super) async fn delete_tasks(
     receipts: &ObsoleteReceiptZnodes,
     mut requests: mpsc::UnboundedReceiver<TaskDeleteRequest>,
 ) {
-    let (mut writer, mut received) = (AdaptiveMultiSender::new(), Vec::new());
+    let (mut writer, mut received) = (SizeLimitedMultiWriter::new(), Vec::new());
     while requests.recv_many(&mut received, MAX_WRITE_ITEMS).await > 0 {
         let with_ops = |request: TaskDeleteRequest| {
             (
@@ -75,7 +75,7 @@ async fn delete_batch(
     client: &Client,
     paths: &MasterWorkerPaths,
     receipts: &ObsoleteReceiptZnodes,
-    writer: &mut AdaptiveMultiSender,
+    writer: &mut SizeLimitedMultiWriter,
     queue: &mut FinishedTaskDeleteQueue,
 ) -> Result<(), client::Error> {
     let batch = writer.fit(queue.iter().map(|(ops, _)| &ops[..]));

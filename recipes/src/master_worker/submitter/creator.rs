@@ -14,7 +14,7 @@ use super::receipt::{self, LostMultiOutcome, ObsoleteReceiptZnodes};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{pause_after, until_answered};
-use crate::master_worker::batch::{AdaptiveMultiSender, MAX_WRITE_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome};
+use crate::master_worker::batch::{MAX_WRITE_ITEMS, MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
 use crate::reliable_write::sequential::created_name;
@@ -46,12 +46,12 @@ pub(super) struct TaskCreateRequest {
     pub(super) reply: oneshot::Sender<Result<String, Error>>,
 }
 
-pub(super) struct TaskCreator<'a> {
+pub(super) struct TaskZnodeCreator<'a> {
     client: &'a Client,
     paths: &'a MasterWorkerPaths,
     receipts: &'a ObsoleteReceiptZnodes,
     queue: VecDeque<TaskCreateRequest>,
-    writer: AdaptiveMultiSender,
+    writer: SizeLimitedMultiWriter,
     counter: Option<SequenceLowerBound>,
     /// The highest zxid that the client has seen in any session.
     last_zxid: Zxid,
@@ -68,10 +68,10 @@ struct SequenceLowerBound {
     at: Instant,
 }
 
-impl<'a> TaskCreator<'a> {
+impl<'a> TaskZnodeCreator<'a> {
     pub(super) fn new(client: &'a Client, paths: &'a MasterWorkerPaths, receipts: &'a ObsoleteReceiptZnodes) -> Self {
-        let (queue, writer) = (VecDeque::new(), AdaptiveMultiSender::new());
-        TaskCreator {
+        let (queue, writer) = (VecDeque::new(), SizeLimitedMultiWriter::new());
+        TaskZnodeCreator {
             client,
             paths,
             receipts,

@@ -9,7 +9,7 @@ use menagerie_core::wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
 use super::collector::{TaskDeleteRequest, TaskOutcomeReadRequest, delete_tasks, read_statuses};
-use super::creator::{TaskCreateRequest, TaskCreator};
+use super::creator::{TaskCreateRequest, TaskZnodeCreator};
 use super::receipt::ObsoleteReceiptZnodes;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
@@ -68,7 +68,7 @@ impl TaskBatcherHandle {
         driver.client.spawn_on_session_thread(async move {
             let receipts = ObsoleteReceiptZnodes::default();
             let serve = futures_util::future::join3(
-                TaskCreator::new(&client, &paths, &receipts).run(create_requests),
+                TaskZnodeCreator::new(&client, &paths, &receipts).run(create_requests),
                 read_statuses(&client, read_requests),
                 delete_tasks(&client, &paths, &receipts, delete_requests),
             );

@@ -14,7 +14,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid};
 use crate::common::random;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    AdaptiveMultiSender, MAX_READ_ITEMS, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader, optional,
+    MAX_READ_ITEMS, MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader, optional,
 };
 use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX, ensure_directory};
 
@@ -42,10 +42,10 @@ impl ObsoleteReceiptZnodes {
         self.paths().is_empty()
     }
 
-    /// Like [`AdaptiveMultiSender::commit`], but also deletes the used receipts.
+    /// Like [`SizeLimitedMultiWriter::commit`], but also deletes the used receipts.
     pub(super) async fn commit(
         &self,
-        writer: &mut AdaptiveMultiSender,
+        writer: &mut SizeLimitedMultiWriter,
         client: &Client,
         mut prefix: Vec<MasterWorkerMultiOp>,
         items: &[&[MasterWorkerMultiOp]],

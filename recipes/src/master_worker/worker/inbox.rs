@@ -29,7 +29,7 @@ use crate::execution::drain::DrainableJobConsumer;
 use crate::execution::slots::TaskHandlerLimiter;
 use crate::guard::monitor::LossSignal;
 use crate::master_worker::batch::{
-    AdaptiveMultiSender, MasterWorkerMultiOp, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult, optional,
+    MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult, optional,
 };
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::paths::{ensure_directory, relative};
@@ -66,7 +66,7 @@ pub(super) struct AssignmentInbox<'a> {
     is_draining: bool,
     next_progress: Instant,
     reader: ZnodeBatchReader,
-    writer: AdaptiveMultiSender,
+    writer: SizeLimitedMultiWriter,
 }
 
 /// An assignment in the inbox.
@@ -183,7 +183,7 @@ impl<'a> AssignmentInbox<'a> {
             is_draining: false,
             next_progress: Instant::now(),
             reader: ZnodeBatchReader::new(),
-            writer: AdaptiveMultiSender::new(),
+            writer: SizeLimitedMultiWriter::new(),
         }
     }
 

@@ -12,7 +12,7 @@ const SECOND: Duration = Duration::from_secs(1);
 
 /// How a simulated host responds to a connection attempt.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum HostBehavior {
+enum FakeServerBehavior {
     Refuses,
     /// Accepts and then closes the connection, like a server without a quorum.
     Closes,
@@ -24,7 +24,7 @@ enum HostBehavior {
 }
 
 /// Simulates `hosts` for `time`, or until the session connects. Returns the number of connection attempts.
-fn simulate(harness: &mut SessionHarness, hosts: &[HostBehavior], time: Duration) -> usize {
+fn simulate(harness: &mut SessionHarness, hosts: &[FakeServerBehavior], time: Duration) -> usize {
     let (end, mut connects) = (harness.now + time, 0);
     loop {
         let log = harness.log();
@@ -32,17 +32,17 @@ fn simulate(harness: &mut SessionHarness, hosts: &[HostBehavior], time: Duration
             log.iter().filter_map(|line| line.strip_prefix("connect ")).map(|port| port.parse().unwrap()).collect();
         connects += ports.len();
         match ports.last().map(|port| hosts[port - 1]) {
-            Some(HostBehavior::Refuses) => harness.fail_connection_with(ErrorKind::ConnectionRefused),
-            Some(HostBehavior::Closes) => {
+            Some(FakeServerBehavior::Refuses) => harness.fail_connection_with(ErrorKind::ConnectionRefused),
+            Some(FakeServerBehavior::Closes) => {
                 harness.open();
                 harness.fail_connection_with(ErrorKind::UnexpectedEof);
             }
-            Some(HostBehavior::Hangs) => drop(harness.open()),
-            Some(HostBehavior::Serves) => {
+            Some(FakeServerBehavior::Hangs) => drop(harness.open()),
+            Some(FakeServerBehavior::Serves) => {
                 harness.accept();
                 return connects;
             }
-            Some(HostBehavior::Unreachable) | None => {
+            Some(FakeServerBehavior::Unreachable) | None => {
                 let due = harness.session.poll_timeout().unwrap();
                 harness.advance(due.min(end).saturating_sub(harness.now));
                 if due > end {
@@ -57,7 +57,7 @@ fn simulate(harness: &mut SessionHarness, hosts: &[HostBehavior], time: Duration
 /// jitter.
 #[test]
 fn restarted_host_is_found_within_a_second() {
-    use HostBehavior::{Closes, Refuses, Serves, Unreachable};
+    use FakeServerBehavior::{Closes, Refuses, Serves, Unreachable};
     for (kind, others) in [
         (Refuses, vec![]),
         (Unreachable, vec![]),
@@ -86,7 +86,7 @@ fn restarted_host_is_found_within_a_second() {
 /// Regression test: a hung server delayed every client that tried it by three seconds.
 #[test]
 fn a_minority_that_hangs_costs_less_than_a_second() {
-    use HostBehavior::{Hangs, Serves, Unreachable};
+    use FakeServerBehavior::{Hangs, Serves, Unreachable};
     for seed in 0..20 {
         for hosts in [
             vec![Hangs, Serves, Serves],
@@ -110,10 +110,10 @@ fn a_minority_that_hangs_costs_less_than_a_second() {
 fn single_host_is_retried_before_the_session_expires() {
     let mut harness = SessionHarness::connected(1);
     // The read timeout leaves a third of the session timeout.
-    let connects = simulate(&mut harness, &[HostBehavior::Hangs], TIMEOUT);
+    let connects = simulate(&mut harness, &[FakeServerBehavior::Hangs], TIMEOUT);
     assert_eq!(connects, 3);
     // A server that is only slow still gets the whole session timeout in the end.
-    simulate(&mut harness, &[HostBehavior::Hangs], TIMEOUT * 2);
+    simulate(&mut harness, &[FakeServerBehavior::Hangs], TIMEOUT * 2);
     harness.advance_until_connecting();
     harness.open();
     harness.advance(TIMEOUT - SECOND);
@@ -123,7 +123,7 @@ fn single_host_is_retried_before_the_session_expires() {
 /// Ten thousand reconnecting clients must not overload servers that are restarting.
 #[test]
 fn long_outage_makes_one_or_two_attempts_per_host_per_second() {
-    for kind in [HostBehavior::Refuses, HostBehavior::Closes, HostBehavior::Unreachable] {
+    for kind in [FakeServerBehavior::Refuses, FakeServerBehavior::Closes, FakeServerBehavior::Unreachable] {
         for hosts in [1, 3, 7] {
             let mut harness = SessionHarness::with(hosts, |config| config.seed = 3);
             harness.accept();
@@ -143,7 +143,7 @@ fn handshake_timeout_grows_when_all_hosts_are_slow() {
     let mut harness = SessionHarness::new(3);
     harness.accept();
     harness.fail_connection();
-    simulate(&mut harness, &[HostBehavior::Hangs; 3], SECOND * 8);
+    simulate(&mut harness, &[FakeServerBehavior::Hangs; 3], SECOND * 8);
     let log = harness.log();
     assert!(log.is_empty(), "{log:?}");
     assert_eq!(harness.session.poll_timeout().map(|due| due > harness.now), Some(true));
@@ -188,7 +188,7 @@ fn long_outage_emits_warnings_and_a_recovery() {
     let mut harness = SessionHarness::connected(2);
     harness.advance(SECOND);
     harness.fail_connection();
-    let hosts = [HostBehavior::Refuses, HostBehavior::Unreachable];
+    let hosts = [FakeServerBehavior::Refuses, FakeServerBehavior::Unreachable];
     simulate(&mut harness, &hosts, TIMEOUT - SECOND * 2);
     assert!(harness.outage_log.is_empty());
     simulate(&mut harness, &hosts, SECOND);
@@ -199,7 +199,7 @@ fn long_outage_emits_warnings_and_a_recovery() {
     assert!(failures.contains(&"h:2: connection timed out".to_owned()), "{failures:?}");
     simulate(&mut harness, &hosts, TIMEOUT * 4);
     assert_eq!(harness.outage_log, ["outage 9.0", "outage 18.0", "outage 36.0"]);
-    simulate(&mut harness, &[HostBehavior::Serves; 2], SECOND);
+    simulate(&mut harness, &[FakeServerBehavior::Serves; 2], SECOND);
     assert_eq!(harness.outage_log.len(), 4);
     assert!(
         harness.outage_log[3].starts_with("recovered 45") && harness.failures.is_empty(),
@@ -212,8 +212,8 @@ fn long_outage_emits_warnings_and_a_recovery() {
 fn short_outage_emits_no_warning() {
     let mut harness = SessionHarness::connected(1);
     harness.fail_connection();
-    simulate(&mut harness, &[HostBehavior::Refuses], TIMEOUT / 2);
-    simulate(&mut harness, &[HostBehavior::Serves], SECOND);
+    simulate(&mut harness, &[FakeServerBehavior::Refuses], TIMEOUT / 2);
+    simulate(&mut harness, &[FakeServerBehavior::Serves], SECOND);
     harness.advance(TIMEOUT / 2);
     assert!(harness.outage_log.is_empty(), "{:?}", harness.outage_log);
 }
@@ -230,23 +230,23 @@ fn host_that_closes_connections_is_probed() {
     // The first attempt is immediate, because the previous connection was healthy.
     harness.open();
     harness.fail_connection_with(ErrorKind::UnexpectedEof);
-    simulate(&mut harness, &[HostBehavior::Closes], SECOND * 3);
+    simulate(&mut harness, &[FakeServerBehavior::Closes], SECOND * 3);
     assert_eq!(harness.outage_log, ["probe 1"]);
     let failure = |harness: &SessionHarness| harness.failures[0].failure;
     assert_eq!(failure(&harness), ConnectFailure::Closed);
     harness.complete_state_probe(Some(ServingState::Serving(Zxid(0x5))));
     assert_eq!(failure(&harness), ConnectFailure::Behind(Zxid(0x5)));
-    simulate(&mut harness, &[HostBehavior::Closes], TIMEOUT);
+    simulate(&mut harness, &[FakeServerBehavior::Closes], TIMEOUT);
     assert_eq!(harness.outage_log[..2], ["probe 1", "outage 9.0"]);
     assert_eq!(
         failure(&harness),
         ConnectFailure::Behind(Zxid(0x5)),
         "later closed connections keep the specific reason"
     );
-    simulate(&mut harness, &[HostBehavior::Closes], TIMEOUT);
+    simulate(&mut harness, &[FakeServerBehavior::Closes], TIMEOUT);
     harness.complete_state_probe(Some(ServingState::NotServing));
     assert_eq!(failure(&harness), ConnectFailure::NoQuorum);
-    simulate(&mut harness, &[HostBehavior::Refuses], SECOND);
+    simulate(&mut harness, &[FakeServerBehavior::Refuses], SECOND);
     assert_eq!(failure(&harness), ConnectFailure::Refused);
 }
 
@@ -256,7 +256,7 @@ fn early_expiry_is_distinguished_from_a_timeout() {
     for (away, is_early) in [(TIMEOUT / 3, true), (TIMEOUT * 2, false)] {
         let mut harness = SessionHarness::connected(1);
         harness.fail_connection();
-        simulate(&mut harness, &[HostBehavior::Refuses], away);
+        simulate(&mut harness, &[FakeServerBehavior::Refuses], away);
         harness.advance_until_connecting();
         harness.open();
         harness.grant(Duration::ZERO, false);

@@ -90,7 +90,8 @@ impl ClientConnection {
             if !std::mem::replace(&mut waited, true) {
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
                 release_at = Some(Instant::now() + PERMIT_RELEASE_INTERVAL);
-                // The client now causes the stall, so an earlier pause must no longer keep its session alive.
+                // A session is kept alive while the server pauses reads on its connection. This client is not reading
+                // its replies, so clear that flag to let the session expire.
                 self.host.context.registry.set_read_paused(&self.host.handle, false);
             }
             let timeout = *deadline.get_or_insert_with(|| Instant::now() + UNSENT_REPLY_TIMEOUT);
