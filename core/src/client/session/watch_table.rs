@@ -32,7 +32,10 @@ const RECURSIVE: usize = 3;
 
 #[derive(Debug)]
 struct PathWatchesOfKind<W> {
+    /// Sorted by serial. A removed watch leaves a tombstone, so that a removal does not shift the other entries.
     watches: Vec<WatchEntry<W>>,
+    /// The number of tombstones. They are at most half of `watches`, so a non-empty list has a live watch.
+    tombstones: usize,
     pending: u32,
     armed: bool,
 }
@@ -42,7 +45,8 @@ struct WatchEntry<W> {
     serial: u64,
     /// Whether the watch was set by `exists` on a missing znode.
     missing: bool,
-    watcher: W,
+    /// `None` for a tombstone.
+    watcher: Option<W>,
 }
 
 /// Whether a request set its watch on the server.
@@ -101,11 +105,10 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
         if outcome != WatchRegistrationOutcome::NotSet {
             slot.armed = true;
             if !watcher.is_abandoned() {
-                slot.watches.push(WatchEntry {
-                    serial: id.serial,
-                    missing: outcome == WatchRegistrationOutcome::SetOnMissing,
-                    watcher,
-                });
+                // Serials arrive almost in order, so this inserts at or near the end.
+                let index = slot.watches.partition_point(|watch| watch.serial < id.serial);
+                let missing = outcome == WatchRegistrationOutcome::SetOnMissing;
+                slot.watches.insert(index, WatchEntry { serial: id.serial, missing, watcher: Some(watcher) });
                 self.recursive += usize::from(id.kind == WatchKind::PersistentRecursive);
             }
         }
@@ -115,9 +118,7 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
     /// Removes a watch that the application dropped. Returns the server watch to remove, if any.
     pub(crate) fn remove(&mut self, id: &WatchId) -> Option<UnneededServerWatch> {
         let slot = &mut self.nodes.get_mut(&id.path)?.slots[slot_of(id.kind)];
-        let before = slot.watches.len();
-        slot.watches.retain(|watch| watch.serial != id.serial);
-        if slot.watches.len() < before {
+        if slot.remove(id.serial) {
             self.recursive -= usize::from(id.kind == WatchKind::PersistentRecursive);
         }
         self.release(&id.path, slot_of(id.kind))
@@ -137,8 +138,8 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
         {
             for index in one_shot {
                 let slot = &mut node.slots[*index];
-                slot.armed = false;
-                triggered.extend(slot.watches.drain(..).map(|watch| watch.watcher));
+                (slot.armed, slot.tombstones) = (false, 0);
+                triggered.extend(slot.watches.drain(..).filter_map(|watch| watch.watcher));
             }
             triggered.extend(node.slots[PERSISTENT].watchers());
             self.remove_if_unused(&path);
@@ -166,6 +167,7 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
         let mut lists = Vec::new();
         for (path, node) in &mut self.nodes {
             for (index, slot) in node.slots.iter_mut().enumerate() {
+                slot.compact();
                 slot.armed = !slot.watches.is_empty();
                 let mut add = |list| lists.push((list, Arc::clone(path)));
                 match index {
@@ -253,12 +255,33 @@ impl<W> PathWatches<W> {
 impl<W> Default for PathWatches<W> {
     fn default() -> Self {
         PathWatches {
-            slots: std::array::from_fn(|_| PathWatchesOfKind { watches: Vec::new(), pending: 0, armed: false }),
+            slots: std::array::from_fn(|_| PathWatchesOfKind {
+                watches: Vec::new(),
+                tombstones: 0,
+                pending: 0,
+                armed: false,
+            }),
         }
     }
 }
 
 impl<W> PathWatchesOfKind<W> {
+    /// Removes a watch in amortized logarithmic time. Returns `false` if there is none with this serial.
+    fn remove(&mut self, serial: u64) -> bool {
+        let found = self.watches.binary_search_by_key(&serial, |watch| watch.serial);
+        let is_removed = found.is_ok_and(|index| self.watches[index].watcher.take().is_some());
+        self.tombstones += usize::from(is_removed);
+        if self.tombstones > self.watches.len() / 2 {
+            self.compact();
+        }
+        is_removed
+    }
+
+    fn compact(&mut self) {
+        self.watches.retain(|watch| watch.watcher.is_some());
+        self.tombstones = 0;
+    }
+
     fn is_unused(&self) -> bool {
         self.watches.is_empty() && self.pending == 0 && !self.armed
     }
@@ -266,7 +289,7 @@ impl<W> PathWatchesOfKind<W> {
 
 impl<W: Clone> PathWatchesOfKind<W> {
     fn watchers(&self) -> impl Iterator<Item = W> + '_ {
-        self.watches.iter().map(|watch| watch.watcher.clone())
+        self.watches.iter().filter_map(|watch| watch.watcher.clone())
     }
 }
 
@@ -281,6 +304,8 @@ fn slot_of(kind: WatchKind) -> usize {
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use super::*;
     use crate::client::WatchedEvent;
 
@@ -425,5 +450,42 @@ mod tests {
         assert_eq!(lists, expected);
         assert_eq!(table.persistent().len(), 2);
         assert_eq!(table.drain().len(), 5);
+    }
+
+    /// Regression test: each removal scanned all watches of the path, so this test took quadratic time.
+    #[test]
+    fn many_watches_on_one_path_are_removed_in_any_order() {
+        let (mut table, mut rng) = (ClientWatchTable::new(), fastrand::Rng::with_seed(1));
+        let mut serials: Vec<u64> = (0..50_000).map(|number| 2 * number).collect();
+        // Threads can queue their requests in another order than that of their serials.
+        serials.chunks_mut(4).for_each(|chunk| rng.shuffle(chunk));
+        for serial in &serials {
+            set(&mut table, "/a", WatchKind::PersistentRecursive, *serial);
+        }
+        rng.shuffle(&mut serials);
+        while let Some(serial) = serials.pop() {
+            let id = id("/a", WatchKind::PersistentRecursive, serial);
+            assert_eq!(table.remove(&id).is_some(), serials.is_empty());
+            assert_eq!((table.remove(&id), table.recursive), (None, serials.len()));
+            if serials.len().is_power_of_two() {
+                let fired = BTreeSet::from_iter(triggered(&mut table, WatchedEventKind::NodeCreated, "/a"));
+                assert_eq!(fired, serials.iter().copied().collect());
+                assert!(table.nodes["/a"].slots[RECURSIVE].watches.len() <= 2 * serials.len());
+            }
+        }
+        assert!(table.nodes.is_empty());
+    }
+
+    #[test]
+    fn dropped_one_shot_watch_is_neither_restored_nor_fired() {
+        let mut table = ClientWatchTable::new();
+        let missing = id("/a", WatchKind::Exist, 2);
+        table.add_pending(&missing);
+        let registration = WatchRegistration { id: missing.clone(), watcher: NumberedWatchSink(2) };
+        table.resolve_pending(registration, WatchRegistrationOutcome::SetOnMissing);
+        set(&mut table, "/a", WatchKind::Data, 4);
+        table.remove(&missing);
+        assert_eq!(table.rearm(), [(SetWatchesList::Data, "/a".into())]);
+        assert_eq!(triggered(&mut table, WatchedEventKind::NodeDeleted, "/a"), [4]);
     }
 }
