@@ -37,6 +37,8 @@ pub(crate) struct MissingFileCheckState {
     pub(crate) wants_final_check: AtomicBool,
     /// The marker files that should exist. The lock is held while one of them is written or removed.
     markers: Mutex<Vec<MemberMarkerFile>>,
+    /// The locks on the directories that have replaced the original ones. They are held until the last snapshot ends.
+    locks: Mutex<BTreeMap<DirId, DirLock>>,
 }
 
 impl MissingFileCheckState {
@@ -57,6 +59,10 @@ impl MissingFileCheckState {
         self.markers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
+    pub(super) fn locks(&self) -> MutexGuard<'_, BTreeMap<DirId, DirLock>> {
+        self.locks.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
     /// Locks the error of the last check.
     pub(super) fn failure(&self) -> MutexGuard<'_, Option<String>> {
         self.failure.lock().unwrap_or_else(PoisonError::into_inner)
@@ -75,8 +81,6 @@ pub(crate) struct MissingFileCheck {
     original: [Option<DirId>; 4],
     /// The same IDs at the last successful check. A lock keeps its directory open, so these inodes are not reused.
     current: [Option<DirId>; 4],
-    /// The locks on the directories that have replaced the original ones.
-    locks: BTreeMap<DirId, DirLock>,
     /// The path and the value of `myid`, if this server is a member and had that file at startup.
     my_id: Option<(PathBuf, i64)>,
     /// Whether the last check could not write `myid` or a marker file. Repeated failures are not logged.
@@ -97,7 +101,6 @@ impl MissingFileCheck {
             parents,
             original,
             current: original,
-            locks: BTreeMap::new(),
             my_id,
             has_logged_write_error: false,
             next_check,
@@ -199,14 +202,14 @@ impl MissingFileCheck {
                 disk.create_dir_all(dir).map_err(Error::io("create", dir))?;
             }
             let id = id_of(dir).map_err(Error::io("find", dir))?;
-            let is_locked = self.original.contains(&Some(id)) || self.locks.contains_key(&id);
+            let is_locked = self.original.contains(&Some(id)) || self.status.locks().contains_key(&id);
             if !is_locked {
-                self.locks.insert(id, storage::lock(disk.as_ref(), dir)?);
+                self.status.locks().insert(id, storage::lock(disk.as_ref(), dir)?);
             }
             found[index] = Some(id);
             has_new_dir |= is_missing || found[index] != self.current[index];
         }
-        self.locks.retain(|id, _| found.contains(&Some(*id)));
+        self.status.locks().retain(|id, _| found.contains(&Some(*id)));
         if has_new_dir && storage::snapshot_files(disk.as_ref(), &dirs[1])?.iter().any(|file| file.zxid > durable) {
             let cause = io::Error::other("it has a snapshot that is newer than this server's data; move it away");
             return Err(Error::io("use", &dirs[1])(cause));

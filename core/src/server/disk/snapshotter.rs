@@ -219,10 +219,11 @@ impl Snapshotter {
         (*current == version).then(work)
     }
 
-    /// Stops the purge thread, then blocks until any snapshot in progress has finished or aborted.
+    /// Stops the purge thread, and blocks until no snapshot, purge or scrub can replace or remove a file any more.
+    /// Then unlocks the directories that have replaced the original ones.
     pub(crate) fn shutdown(&self) {
         lock(&self.stop_purging).take();
-        self.join();
+        self.with_exclusive_files(|| self.missing.locks().clear());
     }
 
     fn join(&self) {
@@ -297,20 +298,22 @@ impl Snapshotter {
     /// so one that is not yet checked does not count as retained.
     pub(crate) fn purge(&self) {
         if self.purge.is_some() {
-            self.purge_retaining(self.checker.retain_count(&self.snapshot_dir, self.retain, false));
+            self.purge_retaining(self.checker.retain_count(&self.snapshot_dir, self.retain, false), || false);
         }
     }
 
     fn purge_unless(&self, is_stopped: impl FnOnce() -> bool) {
         // This can take long, so it runs without the lock, which a sync with the leader needs.
         let count = self.checker.retain_count(&self.snapshot_dir, self.retain, true);
-        if !is_stopped() {
-            self.purge_retaining(count);
-        }
+        self.purge_retaining(count, is_stopped);
     }
 
-    fn purge_retaining(&self, count: Result<usize, storage::Error>) {
+    fn purge_retaining(&self, count: Result<usize, storage::Error>, is_stopped: impl FnOnce() -> bool) {
         let mut version = lock(&self.files);
+        // Check under the lock, so that `shutdown` either waits for this purge or prevents it.
+        if is_stopped() {
+            return;
+        }
         let purged = count.and_then(|count| storage::purge(disk().as_ref(), &self.snapshot_dir, &self.log_dir, count));
         *version += u64::from(!purged.as_ref().is_ok_and(Vec::is_empty));
         match purged {

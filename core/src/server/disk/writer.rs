@@ -203,12 +203,8 @@ impl DiskWriter {
 
     /// Calls [`DiskSpaceMonitor::admit`]. Times the measurement like [`DiskWriter::timed`], but not the purge.
     fn admit(&mut self, bytes: u64) -> bool {
-        self.timed(|writer| {
-            writer.space.admit(bytes, || {
-                writer.metrics.in_file_operation.end();
-                writer.snapshotter.purge();
-            })
-        })
+        let (snapshotter, metrics, clock) = (&self.snapshotter, &self.metrics, self.clock);
+        timed_except_purge(snapshotter, metrics, clock, |purge| self.space.admit(bytes, purge))
     }
 
     /// Runs a short file operation, so that `/livez` fails if it hangs. Calls must not be nested.
@@ -518,10 +514,30 @@ impl DiskWriter {
 
     /// Starts a background snapshot, if the disk has room for it.
     pub(crate) fn start_snapshot(&self) {
-        if self.space.admit_snapshot(self.snapshotter.min_bytes(), || self.snapshotter.purge()) {
+        let min_bytes = self.snapshotter.min_bytes();
+        let admit = |purge: &dyn Fn()| self.space.admit_snapshot(min_bytes, purge);
+        if timed_except_purge(&self.snapshotter, &self.metrics, self.clock, admit) {
             self.snapshotter.start();
         }
     }
+}
+
+/// Like [`DiskWriter::timed`], for a free-space check. `check` gets a callback that purges with the timer stopped.
+fn timed_except_purge(
+    snapshotter: &Snapshotter,
+    metrics: &ServerMetrics,
+    clock: UptimeClock,
+    check: impl FnOnce(&dyn Fn()) -> bool,
+) -> bool {
+    let timer = &metrics.in_file_operation;
+    timer.begin(clock.monotonic_ms());
+    let has_space = check(&|| {
+        timer.end();
+        snapshotter.purge();
+        timer.begin(clock.monotonic_ms());
+    });
+    timer.end();
+    has_space
 }
 
 /// Returns the number of log bytes of `tasks`, up to and including the first task that reaches `zxid`.
@@ -632,5 +648,31 @@ mod tests {
         writer.snapshotter.shutdown();
         assert!(matches!(exit, Err(DiskThreadExit::RestartRequested)));
         assert!(restart_requested.load(Ordering::Acquire));
+    }
+
+    /// Regression test: a directory that had replaced the original one was unlocked when the writer exited, although a
+    /// snapshot could still be writing to it.
+    #[test]
+    fn replaced_directory_stays_locked_until_the_snapshotter_shuts_down() {
+        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+        let mut writer = new_writer(home.path(), Some(0), events);
+        let (snapshotter, dir) = (Arc::clone(&writer.snapshotter), home.path().join("version-2"));
+        std::fs::rename(&dir, home.path().join("moved")).unwrap();
+        writer.check_files().unwrap();
+        drop(writer);
+        let is_locked = || std::fs::File::open(&dir).unwrap().try_lock_shared().is_err();
+        assert!(is_locked());
+        snapshotter.shutdown();
+        assert!(!is_locked());
+    }
+
+    /// Regression test: a scrub could move files aside after the server had unlocked its directories.
+    #[test]
+    fn shutdown_cancels_the_removal_of_files_by_a_scrub() {
+        let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+        let writer = new_writer(home.path(), Some(0), events);
+        let version = writer.snapshotter.files_version();
+        writer.snapshotter.shutdown();
+        assert_eq!(writer.snapshotter.if_files_unchanged(version, || ()), None);
     }
 }
