@@ -1,7 +1,6 @@
 //! Reports the progress of `--apply`, as text or as JSON lines.
 
 use std::fmt::Display;
-use std::io::{self, Write};
 
 use serde_json::{Value, json};
 
@@ -102,7 +101,7 @@ impl MigrationReporter {
     }
 }
 
-/// Prints a line and ignores errors. `println!` would panic on a closed pipe and abort the migration halfway.
+/// Prints a line. A failure is only reported on standard error, because it must not abort the migration halfway.
 fn print(line: &dyn Display) {
-    let _ = writeln!(io::stdout(), "{line}");
+    crate::pipe::print(&format!("{line}\n"));
 }
