@@ -73,6 +73,8 @@ compile_error!(
 
 #[cfg(feature = "client")]
 pub mod client;
+#[cfg(any(feature = "server", feature = "tls"))]
+mod dns;
 #[cfg(feature = "server")]
 pub mod embedded;
 #[cfg(feature = "server")]

@@ -2,13 +2,13 @@
 
 use rustls::CertificateError;
 use rustls::pki_types::{CertificateDer, UnixTime};
-use tokio::net::lookup_host;
 
 use super::certificate::TlsExtendedKeyUsage;
 use super::reload::{self, FileMetadataFingerprint};
 use super::settings::{ClientAuth, TlsConfig};
 use super::stream::certificate_belongs_to_host;
 use super::{build, store};
+use crate::dns::lookup_host;
 
 /// Warns once for each version of the files if a member's trust store rejects its own certificate.
 ///
@@ -83,7 +83,7 @@ impl OwnCertificateChecker {
 async fn is_for_another_host(certificate: &CertificateDer<'_>, hosts: &[String]) -> bool {
     let mut addresses = Vec::new();
     for host in hosts {
-        if let Ok(found) = lookup_host((host.as_str(), 0)).await {
+        if let Ok(found) = lookup_host(host.as_str(), 0).await {
             addresses.extend(found.map(|address| address.ip()).filter(|address| !address.is_unspecified()));
         }
     }

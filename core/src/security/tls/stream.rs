@@ -7,7 +7,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 use rustls::pki_types::{CertificateDer, ServerName};
 use tokio::io::{AsyncRead, AsyncWrite};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 use tokio_rustls::{TlsAcceptor, TlsConnector};
 
 use super::build;
@@ -17,6 +17,7 @@ use super::failure::TlsHandshakeFailureReason;
 use super::reload::ReloadingTlsConfig;
 use super::settings::TlsConfig;
 use super::socket::TlsSocket;
+use crate::dns::lookup_host;
 
 /// A client or server TLS stream over TCP.
 pub(crate) type TlsStream = tokio_rustls::TlsStream<TcpStream>;
@@ -136,7 +137,7 @@ pub(crate) async fn certificate_belongs_to_host(
 async fn any_resolves_to(names: &CertificateNames, address: IpAddr) -> bool {
     for name in names.resolvable_names().take(MAX_DNS_LOOKUPS) {
         // A name that does not resolve is skipped.
-        if let Ok(mut found) = lookup_host((name, 0)).await
+        if let Ok(mut found) = lookup_host(name, 0).await
             && found.any(|found| found.ip().to_canonical() == address.to_canonical())
         {
             return true;

@@ -6,10 +6,11 @@ use std::net::SocketAddr;
 use std::pin::Pin;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::time::sleep;
 
+use crate::dns::lookup_host;
 use crate::server::ServerError;
 use crate::server::config::{ConfigError, ServerConfig, bind};
 use crate::server::context::client_tls::TlsMode;
@@ -146,7 +147,7 @@ impl PendingRebind {
 }
 
 async fn resolve(target: HostPort) -> io::Result<SocketAddr> {
-    let mut addresses = bind::ipv4_first(lookup_host((target.host, target.port)).await?);
+    let mut addresses = bind::ipv4_first(lookup_host(&target.host, target.port).await?);
     addresses.next().ok_or_else(|| io::Error::new(io::ErrorKind::NotFound, "the name has no address"))
 }
 

@@ -5,8 +5,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::net::{TcpStream, lookup_host};
+use tokio::net::TcpStream;
 
+use crate::dns::lookup_host;
 use crate::security::tls::{TlsConfig, TlsError};
 use crate::server::config::bind;
 use crate::wire::{HostPort, frame};
@@ -63,7 +64,7 @@ impl FourLetterClient {
     /// # Errors
     /// The lookup fails, or no address accepts the connection.
     pub async fn connect_tcp(address: &HostPort) -> io::Result<TcpStream> {
-        let addresses = bind::ipv4_first(lookup_host((address.host.as_str(), address.port)).await?);
+        let addresses = bind::ipv4_first(lookup_host(address.host.as_str(), address.port).await?);
         TcpStream::connect(addresses.as_slice()).await
     }
 

@@ -11,11 +11,15 @@ use tokio::task::JoinSet;
 
 use super::QuorumTransportState;
 use super::security::PeerStream;
+use crate::dns::{self, DnsLookupPool};
 use crate::server::config::bind;
 use crate::wire::HostPort;
 
 /// How long to wait for a lookup before using the previous result. Shorter than a learner's time to join a leader.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
+
+/// The pool for the names of listed members, so that names from certificates and greetings cannot delay an election.
+static MEMBER_POOL: DnsLookupPool = DnsLookupPool::new();
 
 /// The result of the last successful lookup of each member's host name.
 pub(super) type ResolvedHosts = Mutex<BTreeMap<String, Vec<SocketAddr>>>;
@@ -41,9 +45,12 @@ pub(super) async fn connect_any(
         let security = Arc::clone(&shared.security);
         // Peers can advertise any number of other hosts, so only listed ones are remembered.
         let is_listed = shared.addresses.hosts().contains(&host);
-        let known = if is_listed { Arc::clone(&shared.resolved_hosts) } else { Arc::default() };
+        let known = is_listed.then(|| Arc::clone(&shared.resolved_hosts));
         let open = async move {
-            let resolved = resolve(&host, known, on_lookup_failure).await?;
+            let resolved = match known {
+                Some(known) => resolve(&host, known, on_lookup_failure).await?,
+                None => dns::lookup_host(&host, port).await?.collect(),
+            };
             let stream = connect_in_order(resolved, port).await?;
             // Only complete messages are written, so Nagle's algorithm would just add latency.
             stream.set_nodelay(true)?;
@@ -79,15 +86,15 @@ async fn resolve(host: &str, known: Arc<ResolvedHosts>, on_failure: OnLookupFail
     let previous = known.lock().unwrap_or_else(PoisonError::into_inner).get(host).cloned();
     let name = host.to_owned();
     // The lookup records its own result, so that a late answer still replaces an outdated address.
-    let lookup = tokio::task::spawn_blocking(move || -> io::Result<Vec<SocketAddr>> {
+    let lookup = MEMBER_POOL.run(move || {
         let found: Vec<SocketAddr> = (name.as_str(), 0_u16).to_socket_addrs()?.collect();
         known.lock().unwrap_or_else(PoisonError::into_inner).insert(name, found.clone());
         Ok(found)
     });
     let Some(previous) = previous.filter(|_| on_failure == OnLookupFailure::UsePrevious) else {
-        return lookup.await.map_err(io::Error::other)?;
+        return lookup.await;
     };
-    if let Ok(Ok(Ok(found))) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
+    if let Ok(Ok(found)) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
         return Ok(found);
     }
     tracing::warn!(host, "host name lookup failed or is slow; using the last known address");
@@ -110,6 +117,7 @@ async fn connect_in_order(addresses: Vec<SocketAddr>, port: u16) -> io::Result<T
 
 #[cfg(test)]
 mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
 
     #[test]
@@ -119,5 +127,19 @@ mod tests {
         forget_if_moved(&known, &["a".to_owned()], IpAddr::from([10, 0, 0, 1]));
         forget_if_moved(&known, &["b".to_owned()], IpAddr::from([10, 0, 0, 9]));
         assert_eq!(known.into_inner().ok(), Some(BTreeMap::from([entry("a", 1)])));
+    }
+
+    /// Regression test: every attempt queued another lookup in tokio's blocking pool, which snapshot transfers need.
+    #[test]
+    fn member_lookups_do_not_use_the_blocking_pool() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().max_blocking_threads(1).build();
+        runtime.unwrap().block_on(async {
+            let (_release, blocked) = std::sync::mpsc::channel::<()>();
+            let _busy = tokio::task::spawn_blocking(move || blocked.recv());
+            let known = Arc::new(ResolvedHosts::default());
+            let lookup = resolve("localhost", Arc::clone(&known), OnLookupFailure::Fail);
+            let found = tokio::time::timeout(Duration::from_mins(1), lookup).await.unwrap().unwrap();
+            assert_eq!(known.lock().unwrap()["localhost"], found);
+        });
     }
 }

@@ -6,7 +6,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::net::{TcpListener, TcpStream, lookup_host};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Mutex;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
@@ -14,6 +14,7 @@ use super::QuorumTransportState;
 use super::election_port::ElectionPortHandle;
 use super::links::QuorumLinks;
 use super::security::PeerStream;
+use crate::dns::lookup_host;
 use crate::server::ServerError;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
@@ -216,7 +217,7 @@ fn open(
 /// Binds the first address of `host` that this machine has, preferring IPv4.
 async fn bind(host: &str, number: u16) -> io::Result<TcpListener> {
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "the host name resolves to no address");
-    for address in bind::ipv4_first(lookup_host((host, number)).await?) {
+    for address in bind::ipv4_first(lookup_host(host, number).await?) {
         match bind::listen(address, BACKLOG) {
             Ok(listener) => return Ok(listener),
             // Peers would connect to the socket that has the port, and never try the next address.
