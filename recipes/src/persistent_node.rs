@@ -14,7 +14,8 @@
 //! * **Guarantee.** While the handle exists and the client has a session, the znode exists with the data that was set
 //!   last. It is recreated after a delete or session expiry, and rewritten if another client changes its data. If
 //!   another session has taken the path, the znode is recreated once the path is free. A fatal error, such as `NOAUTH`,
-//!   ends the maintenance. A rejected [`PersistentNode::set`] is not fatal: the previous data is kept.
+//!   ends the maintenance, and leaves a TTL znode to expire. A rejected [`PersistentNode::set`] is not fatal: the
+//!   previous data is kept.
 //! * **Failures.** If the process dies, an ephemeral znode remains until the session expires, a TTL znode remains for
 //!   about its TTL, and a persistent znode remains indefinitely. Lost replies are handled transparently.
 //! * **Fencing.** None: the znode grants no exclusive access.
@@ -254,7 +255,8 @@ impl IntoFuture for PersistentNodeBuilder {
 /// Creates the `touch` child, and spawns a task that writes it periodically until the returned sender is used or
 /// dropped, or a fatal error ends the maintenance of the parent.
 ///
-/// The task then deletes the child. `keep_parent` delays the deletion of the parent until that is done.
+/// Except after a fatal error, the task then deletes the child. `keep_parent` delays the deletion of the parent until
+/// that is done.
 async fn start_touching(
     client: &Client,
     child: String,
@@ -299,9 +301,9 @@ async fn keep_touching(
     };
     let removed = tokio::select! {
         biased;
+        // The child may belong to another owner by now. Otherwise it expires with its TTL.
+        _error = fatal_error(&mut parent_status) => return cleanup.disarm(),
         removed = stop_rx => removed.ok(),
-        // A znode that appears at the parent's path later belongs to another owner.
-        _error = fatal_error(&mut parent_status) => None,
         () = touches => None,
     };
     // Ignore the result: if the child remains, deleting the parent reports the error.

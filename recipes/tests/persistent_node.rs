@@ -345,6 +345,35 @@ async fn ended_ttl_handle_keeps_the_touch_child_of_the_next_owner() -> TestResul
     Ok(())
 }
 
+/// Regression test: a znode was replaced during a partition. The old handle was not allowed to write the new znode, so
+/// it ended, and deleted the new owner's znodes.
+#[tokio::test]
+async fn handle_that_cannot_write_a_replacement_keeps_it() -> TestResult {
+    let ttl = PersistentNodeKind::Ttl(Duration::from_hours(1));
+    for (kind, leaf) in [(PersistentNodeKind::Persistent, "kept"), (ttl, "kept/touch")] {
+        let (service, client, proxy) = start_with_proxy().await?;
+        let (other, path, leaf) = (service.client().await?, service.path("kept"), service.path(leaf));
+        let first = PersistentNode::start(&path, kind, "first").on(&client).await?;
+        let mut status = first.status();
+        proxy.partition().await;
+        other.sync(&path).await?;
+        other.delete_recursive(&path).await?;
+        service.create_znode(&path).await?;
+        if leaf != path {
+            service.create_znode(&leaf).await?;
+        }
+        service.set_permissions(&path, "cdra").await?;
+        proxy.heal();
+        soon("the handle ends", status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_)))).await??;
+        assert!(soon("the removal returns", first.remove()).await?.is_err());
+        // Closing the client waits for any cleanup.
+        client.close().await?;
+        other.sync(&path).await?;
+        assert!(other.exists(&leaf).await?.is_some(), "{leaf} was deleted");
+    }
+    Ok(())
+}
+
 /// Regression test: if a TTL znode was deleted before its `touch` child existed, and could not be recreated, the start
 /// retried the create of the child forever.
 #[tokio::test]

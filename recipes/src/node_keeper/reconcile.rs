@@ -32,8 +32,9 @@ pub(crate) struct NodeReconciler {
     in_doubt: bool,
     /// Whether a `sync` has completed since the last create, so that the next read resolves `in_doubt`.
     is_synced: bool,
-    /// Whether the znode has been established at least once. `NodeConflictPolicy::Replace` applies only before that.
-    was_established: bool,
+    /// The czxid of the last znode that had the desired data. `NodeConflictPolicy::Replace` applies only while this is
+    /// `None`.
+    established: Option<Zxid>,
     /// The czxid of the znode that the unconfirmed create was meant to replace. This reconciler does not own that
     /// znode, even if its session does.
     replaced: Option<Zxid>,
@@ -53,14 +54,13 @@ pub(crate) struct NodeReconciler {
 impl NodeReconciler {
     pub(crate) fn new(spec: NodeKeeperConfig, is_displaced: watch::Sender<bool>) -> Self {
         let backoff = ResettingBackoff::new();
-        let (in_doubt, is_synced, was_established) = (false, false, false);
         NodeReconciler {
             spec,
             czxid: None,
             created: None,
-            in_doubt,
-            is_synced,
-            was_established,
+            in_doubt: false,
+            is_synced: false,
+            established: None,
             replaced: None,
             seen_before_create: Zxid::ZERO,
             cleanup: None,
@@ -101,7 +101,7 @@ impl NodeReconciler {
         set_status: impl Fn(PersistentNodeStatus),
     ) -> Result<(), Error> {
         self.spec.data = desired_data();
-        if self.cleanup.is_none() && !self.was_established {
+        if self.cleanup.is_none() && self.established.is_none() {
             // The path is usually free, so try the create before reading.
             self.create().await?;
         }
@@ -128,14 +128,15 @@ impl NodeReconciler {
             if data != self.spec.data {
                 if let Err(error) = self.write(&stat).await {
                     // The takeover of an existing znode was refused, so that znode must not be deleted.
-                    if !self.was_established && !self.is_ephemeral() && !error.is_session_over() {
+                    let is_takeover = ![self.established, self.created].contains(&Some(stat.czxid));
+                    if is_takeover && !self.is_ephemeral() && !error.is_session_over() {
                         self.disarm_cleanup();
                     }
                     return Err(error);
                 }
                 continue;
             }
-            self.was_established = true;
+            self.established = Some(stat.czxid);
             set_status(PersistentNodeStatus::Present { session: self.spec.client.session_id() });
             return Ok(());
         }
@@ -231,7 +232,7 @@ impl NodeReconciler {
         let identity = match self.czxid {
             Some(czxid) => ZnodeIncarnation::Known(czxid),
             // Once established, the reconciler adopts any non-ephemeral znode at this path, so it deletes any.
-            None if self.was_established && !self.is_ephemeral() => ZnodeIncarnation::Any,
+            None if self.established.is_some() && !self.is_ephemeral() => ZnodeIncarnation::Any,
             None => ZnodeIncarnation::Unanswered { sent: self.spec.data.clone(), after: self.seen_before_create },
         };
         if self.is_ephemeral() {
@@ -314,7 +315,7 @@ impl NodeReconciler {
 
     /// Handles a znode that belongs to another owner: replaces it, or waits until it changes.
     async fn resolve_conflict(&mut self, stat: &Stat) -> Result<(), Error> {
-        if self.spec.on_conflict == NodeConflictPolicy::Replace && !self.was_established {
+        if self.spec.on_conflict == NodeConflictPolicy::Replace && self.established.is_none() {
             return self.replace(stat).await;
         }
         debug!(path = self.spec.path, owner = stat.ephemeral_owner, "znode belongs to another owner; waiting");
