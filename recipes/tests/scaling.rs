@@ -1,19 +1,23 @@
 //! Tests that the cost of one event does not grow with the size of a recipe. They count requests, callbacks and copies.
 
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, soon, start_with_client, start_with_proxy, total_requests,
 };
-use futures_util::StreamExt;
+use futures_util::future::try_join_all;
+use futures_util::{FutureExt, StreamExt};
 use menagerie_core::client::Client;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::cache::CacheEvent;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceResolver};
+use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::QueueLayout;
+use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::topic::{TopicRetentionPolicy, TopicStartPosition};
-use menagerie_recipes::{Cache, Election, Group, Lock, Queue, Topic};
+use menagerie_recipes::{Cache, Election, Group, Lock, Queue, Semaphore, Topic, TwoPhaseCommit, TxnRunner};
 
 const SIZE: usize = 200;
 const EVENTS: usize = 20;
@@ -295,5 +299,68 @@ async fn is_empty_ignores_a_page_of_other_znodes() -> TestResult {
     assert!(!topic.is_empty().await?);
     client.delete(&service.path("topic/messages/message-0000000000"), -1).await?;
     assert!(topic.is_empty().await?);
+    Ok(())
+}
+
+/// Runs `work`, and asserts that it needs far fewer than `SIZE` round trips on `client`.
+///
+/// A session's replies arrive in order. So each poll finds the replies to all earlier requests, on any machine.
+async fn assert_pipelined<T>(client: &Client, work: impl IntoFuture<Output = T>) -> TestResult<T> {
+    let mut work = pin!(tokio::task::unconstrained(work.into_future()));
+    for _ in 0..SIZE / 4 {
+        if let Some(output) = work.as_mut().now_or_never() {
+            return Ok(output);
+        }
+        client.exists("/").await?;
+    }
+    Err(format!("not finished after {} round trips", SIZE / 4).into())
+}
+
+#[tokio::test]
+async fn unfinished_transactions_and_votes_are_read_in_a_pipeline() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
+    let first = transactions.coordinate((0..SIZE).map(|number| number.to_string())).begin().await?;
+    try_join_all((1..SIZE).map(|_| transactions.coordinate(["a"]).begin())).await?;
+    let unfinished = assert_pipelined(&client, transactions.unfinished()).await??;
+    assert_eq!((unfinished.len(), unfinished[0].id.as_str()), (SIZE, first.id()));
+    assert_eq!(assert_pipelined(&client, first.votes()).await??.len(), SIZE);
+    Ok(())
+}
+
+#[tokio::test]
+async fn blind_writes_are_checked_in_a_pipeline() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (root, runner) = (&service.path("data"), TxnRunner::new().on(&client));
+    service.create_znode(root).await?;
+    fill(&client, root, |_| String::new()).await?;
+    // Half of these znodes do not exist.
+    let delete = runner
+        .run(|txn| async move { (0..2 * SIZE).try_for_each(|number| txn.delete(&format!("{root}/{number:03}"))) });
+    assert_pipelined(&client, delete).await??;
+    assert!(client.get_children(root).await?.is_empty());
+    Ok(())
+}
+
+#[tokio::test]
+async fn permits_are_read_in_a_pipeline() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Fixed(SIZE as u32)).on(&client);
+    let _permits = assert_pipelined(&client, pool.acquire_many(SIZE as u32)).await??;
+    assert_eq!(client.get_children(&service.path("pool/leases")).await?.len(), SIZE);
+    Ok(())
+}
+
+#[tokio::test]
+async fn assignments_are_listed_in_a_pipeline() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    service.create_znode(&service.path("jobs")).await?;
+    service.create_znode(&service.path("jobs/assign")).await?;
+    fill(&client, &service.path("jobs/assign"), |_| String::new()).await?;
+    let tasks = TaskClient::new().root(service.path("jobs")).on(&client);
+    let task = tasks.submit_raw("echo", "").await?;
+    client.create(&service.path(&format!("jobs/assign/123/{}", task.name())), "", CreateMode::Persistent).await?;
+    let listed = assert_pipelined(&client, tasks.list()).await??;
+    assert_eq!(listed[0].1.to_string(), "assigned to 123, attempt 1");
     Ok(())
 }

@@ -6,6 +6,7 @@ pub(crate) mod fnv;
 pub(crate) mod metrics;
 pub(crate) mod number;
 pub(crate) mod paths;
+pub(crate) mod pipeline;
 pub(crate) mod random;
 pub(crate) mod retry;
 pub(crate) mod server_clock;

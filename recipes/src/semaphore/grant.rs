@@ -12,6 +12,7 @@ use uuid::Uuid;
 use super::SemaphorePermit;
 use super::permits::{self, SemaphoreLimit};
 use crate::common::error::{Error, LossReason};
+use crate::common::pipeline::pipelined;
 use crate::common::random;
 use crate::common::retry::{self, children_or_empty, until_answered};
 use crate::guard::held::HeldResourceOptions;
@@ -134,14 +135,11 @@ impl PermitGrantAttempt {
         // the holders of permits would not exclude each other.
         let directory = path::parent(&request.leases);
         contenders(&SemaphoreLeaseNamingScheme, directory, children_or_empty(&client, directory).await?)?;
-        let mut nodes = Vec::with_capacity(paths.len());
-        let mut node_losses = Vec::with_capacity(paths.len());
-        for (path, cleanup) in paths.into_iter().zip(&mut cleanups) {
+        for (path, cleanup) in paths.iter().zip(&mut cleanups) {
             cleanup.retarget(ZnodeCleanupTarget::Unique(path.clone()));
-            let (node, node_loss) = read_and_watch_node(&client, path).await?;
-            nodes.push(node);
-            node_losses.push(node_loss);
         }
+        let reads = paths.into_iter().map(|path| read_and_watch_node(&client, path)).collect();
+        let (nodes, node_losses) = pipelined(reads).await?.into_iter().unzip();
         debug!(path = request.leases, count = request.count, "permits acquired");
         let permit = SemaphorePermit::new(client, nodes, node_losses, cleanups, request.hold_options);
         permit.ok_or_else(|| Error::lost(request.leases, LossReason::NodeDeleted))

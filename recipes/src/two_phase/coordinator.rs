@@ -13,6 +13,7 @@ use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use super::txn_node::{TwoPhaseAckOnBehalfOf, TwoPhaseTxnZnode};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
+use crate::common::pipeline::pipelined;
 use crate::common::random;
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
@@ -202,11 +203,9 @@ impl TwoPhaseCoordinator {
     /// - [`Error::Malformed`] if a participant's znode does not contain a valid vote.
     /// - [`Error::Client`] if the server rejects a read.
     pub async fn votes(&self) -> Result<BTreeMap<String, Option<(TwoPhaseVote, String)>>, Error> {
-        let mut votes = BTreeMap::new();
-        for name in &self.record.participants {
-            votes.insert(name.clone(), self.node.vote_of(name).await?);
-        }
-        Ok(votes)
+        let names = &self.record.participants;
+        let votes = pipelined(names.iter().map(|name| self.node.vote_of(name)).collect()).await?;
+        Ok(names.iter().cloned().zip(votes).collect())
     }
 
     /// Waits for the votes, then makes and returns the decision.

@@ -10,6 +10,7 @@ use super::txn_node::TwoPhaseTxnZnode;
 use super::{TwoPhaseCoordinator, TwoPhaseCoordinatorBuilder, TwoPhaseDecision, TwoPhaseParticipant};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
+use crate::common::pipeline::pipelined;
 use crate::common::retry::{children_or_empty, until_answered};
 use crate::session::ambient::{self, on_client};
 
@@ -164,18 +165,9 @@ impl TwoPhaseRootHandle {
         let client = ambient::select(self.client.clone(), &self.path).await?;
         until_answered(|| client.sync(&self.path)).await?;
         let names = children_or_empty(&client, &self.path).await?;
-        let mut found: Vec<(Zxid, UnfinishedTwoPhaseTxn)> = Vec::new();
-        for id in names.into_iter().filter(|name| Uuid::try_parse(name).is_ok()) {
-            match self.node(&id).await?.read().await {
-                Ok(state) => {
-                    let created = state.created_zxid();
-                    let TwoPhaseRecord { decision, participants, payload, .. } = state.record;
-                    found.push((created, UnfinishedTwoPhaseTxn { id, participants, payload, decision }));
-                }
-                Err(Error::Client(error)) if error.is_no_node() => {}
-                Err(error) => return Err(error),
-            }
-        }
+        let ids = names.into_iter().filter(|name| Uuid::try_parse(name).is_ok());
+        let reads = ids.map(|id| self.read_unfinished(&client, id)).collect();
+        let mut found: Vec<_> = pipelined(reads).await?.into_iter().flatten().collect();
         found.sort_by_key(|(created, _)| *created);
         Ok(found.into_iter().map(|(_, unfinished)| unfinished).collect())
     }
@@ -190,6 +182,21 @@ impl TwoPhaseRootHandle {
     /// This method is read-only and cancel safe.
     pub async fn participant(&self, id: &str, name: impl Into<String>) -> Result<TwoPhaseParticipant, Error> {
         TwoPhaseParticipant::open(self.node(id).await?, name.into()).await
+    }
+
+    /// Returns a transaction and the zxid that created it, or `None` if it has finished.
+    async fn read_unfinished(
+        &self,
+        client: &Client,
+        id: String,
+    ) -> Result<Option<(Zxid, UnfinishedTwoPhaseTxn)>, Error> {
+        let path = path::join(&self.path, &id);
+        let (data, stat) = match until_answered(|| client.get_data(&path)).await {
+            Err(error) if error.is_no_node() => return Ok(None),
+            read => read?,
+        };
+        let TwoPhaseRecord { decision, participants, payload, .. } = TwoPhaseRecord::decode(&path, &data)?;
+        Ok(Some((stat.czxid, UnfinishedTwoPhaseTxn { id, participants, payload, decision })))
     }
 
     async fn node(&self, id: &str) -> Result<TwoPhaseTxnZnode, Error> {

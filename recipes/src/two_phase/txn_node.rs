@@ -1,7 +1,7 @@
 //! Operations on a transaction's znodes that coordinators and participants share: read, decide and acknowledge.
 
 use menagerie_core::client::{self, Client, OneshotWatch, Version};
-use menagerie_core::wire::{ErrorCode, Stat, Zxid, path};
+use menagerie_core::wire::{ErrorCode, Stat, path};
 use tokio::time::Instant;
 use tracing::debug;
 
@@ -30,13 +30,6 @@ pub(super) struct WatchedTwoPhaseRecord {
     pub(super) record: TwoPhaseRecord,
     stat: Stat,
     pub(super) watch: OneshotWatch,
-}
-
-impl WatchedTwoPhaseRecord {
-    /// Returns the zxid that created the transaction, which orders transactions by age.
-    pub(super) fn created_zxid(&self) -> Zxid {
-        self.stat.czxid
-    }
 }
 
 /// The participants on whose behalf a decision is acknowledged.

@@ -10,6 +10,7 @@ use super::plan::{self, TxnCommitOps};
 use super::transaction::{OptimisticTxnBufferedWrite, ReadSetEntry, ReadWriteSet};
 use super::witness::CommitWitness;
 use crate::common::error::Error;
+use crate::common::pipeline::pipelined;
 use crate::common::random;
 use crate::common::retry::{self, until_answered};
 
@@ -33,16 +34,14 @@ impl OptimisticTxnCommitter<'_> {
         if rw_set.writes.is_empty() {
             return self.validate(rw_set).await;
         }
-        let mut present = BTreeMap::new();
-        for path in plan::blind_writes(&rw_set) {
-            present.insert(path.clone(), until_answered(|| self.client.exists(path)).await?.is_some());
-        }
+        let paths: Vec<String> = plan::blind_writes(&rw_set).cloned().collect();
+        let stats = pipelined(paths.iter().map(|path| until_answered(|| self.client.exists(path))).collect()).await?;
+        let present: BTreeMap<_, _> = paths.iter().cloned().zip(stats.iter().map(Option::is_some)).collect();
         // The delete of a missing znode is left out of the multi, which is correct only while the znode stays missing.
-        for (path, &exists) in &present {
-            if !exists && rw_set.writes.get(path) == Some(&OptimisticTxnBufferedWrite::Delete) {
-                rw_set.reads.insert(path.clone(), ReadSetEntry::absent(self.client, path).await?);
-            }
-        }
+        let is_skipped = |path: &String| !present[path] && rw_set.writes[path] == OptimisticTxnBufferedWrite::Delete;
+        let skipped: Vec<String> = paths.into_iter().filter(is_skipped).collect();
+        let entries = pipelined(skipped.iter().map(|path| ReadSetEntry::absent(self.client, path)).collect()).await?;
+        rw_set.reads.extend(skipped.into_iter().zip(entries));
         let rejection = match self.apply(&plan::plan(&rw_set, &present)).await {
             Err(Error::Client(error)) if error.multi_failure().is_some() && !rw_set.reads.is_empty() => error,
             outcome => return outcome,

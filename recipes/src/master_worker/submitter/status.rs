@@ -13,6 +13,7 @@ use tracing::warn;
 
 use super::driver::TaskBatcherHandle;
 use crate::common::error::Error;
+use crate::common::pipeline::pipelined;
 use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::master_worker::batch::{ZnodeBatchReader, optional};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths};
@@ -137,19 +138,10 @@ pub(super) async fn list(
 ) -> Result<Vec<(String, String, TaskStatus)>, Error> {
     // Read assignments before statuses, so that a task that finishes in between is seen as done, not waiting.
     let (mut reader, mut placements) = (ZnodeBatchReader::new(), BTreeMap::new());
-    for worker in children_or_empty(client, &paths.assign).await? {
-        let tasks = match children_or_empty(client, &paths.inbox(&worker)).await {
-            Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
-                warn!(%error, "cannot read a worker's inbox; listing its tasks as waiting");
-                continue;
-            }
-            tasks => tasks?,
-        };
-        let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(&worker, task)).collect();
-        for (task, read) in tasks.into_iter().zip(reader.read_all(client, &assignments).await?) {
-            let progress = read.ok().flatten().and_then(|(data, _)| decode_progress(&data));
-            placements.insert(task, (worker.clone(), progress));
-        }
+    let workers = children_or_empty(client, &paths.assign).await?;
+    let inboxes = pipelined(workers.iter().map(|worker| read_inbox(client, paths, worker)).collect()).await?;
+    for (worker, inbox) in workers.iter().zip(inboxes) {
+        placements.extend(inbox.into_iter().map(|(task, progress)| (task, (worker.clone(), progress))));
     }
     let tasks = children_or_empty(client, &paths.tasks).await?;
     let task_paths: Vec<_> = tasks.iter().map(|task| paths.task(task)).collect();
@@ -187,6 +179,25 @@ pub(super) async fn list(
     }
     found.sort_unstable_by(|one, other| (one.0, &one.1).cmp(&(other.0, &other.1)));
     Ok(found.into_iter().map(|(_, task, kind, status)| (task, kind, status)).collect())
+}
+
+/// Returns the name and the progress of each task that is assigned to `worker`.
+async fn read_inbox(
+    client: &Client,
+    paths: &MasterWorkerPaths,
+    worker: &str,
+) -> Result<Vec<(String, Option<f64>)>, Error> {
+    let tasks = match children_or_empty(client, &paths.inbox(worker)).await {
+        Err(error) if error.code() == Some(ErrorCode::NoAuth) => {
+            warn!(%error, "cannot read a worker's inbox; listing its tasks as waiting");
+            return Ok(Vec::new());
+        }
+        tasks => tasks?,
+    };
+    let assignments: Vec<_> = tasks.iter().map(|task| paths.assignment(worker, task)).collect();
+    let reads = ZnodeBatchReader::new().read_all(client, &assignments).await?;
+    let progress = reads.into_iter().map(|read| read.ok().flatten().and_then(|(data, _)| decode_progress(&data)));
+    Ok(tasks.into_iter().zip(progress).collect())
 }
 
 /// Returns a stream of one task's status changes, which ends after a final status or an error. `outcome` is the cache
