@@ -14,8 +14,8 @@
 //! * **Guarantee.** While the handle exists and the client has a session, the znode exists with the data that was set
 //!   last. It is recreated after a delete or session expiry, and rewritten if another client changes its data. If
 //!   another session has taken the path, the znode is recreated once the path is free. A fatal error, such as `NOAUTH`,
-//!   ends the maintenance, and leaves a TTL znode to expire. A rejected [`PersistentNode::set`] is not fatal: the
-//!   previous data is kept.
+//!   ends the maintenance; a TTL znode may then stay until it expires. A rejected [`PersistentNode::set`] is not fatal:
+//!   the previous data is kept.
 //! * **Failures.** If the process dies, an ephemeral znode remains until the session expires, a TTL znode remains for
 //!   about its TTL, and a persistent znode remains indefinitely. Lost replies are handled transparently.
 //! * **Fencing.** None: the znode grants no exclusive access.
@@ -33,7 +33,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, Version};
-use menagerie_core::wire::{CreateMode, path};
+use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::sync::{oneshot, watch};
 use tracing::debug;
 
@@ -41,7 +41,7 @@ use crate::common::error::Error;
 use crate::common::retry::Backoff;
 use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
 use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
-use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
@@ -255,8 +255,8 @@ impl IntoFuture for PersistentNodeBuilder {
 /// Creates the `touch` child, and spawns a task that writes it periodically until the returned sender is used or
 /// dropped, or a fatal error ends the maintenance of the parent.
 ///
-/// Except after a fatal error, the task then deletes the child. `keep_parent` delays the deletion of the parent until
-/// that is done.
+/// The task then deletes the child, or after a fatal error only the child that existed at the start. `keep_parent`
+/// delays the deletion of the parent by a dropped handle until that is done.
 async fn start_touching(
     client: &Client,
     child: String,
@@ -272,21 +272,24 @@ async fn start_touching(
         error = fatal_error(&mut parent_status) => Err(error),
         touched = touch(client, &child, ttl) => touched,
     };
-    if let Err(error) = touched {
-        // An existing child may belong to another owner. A child from an unconfirmed create expires with its TTL.
-        cleanup.disarm();
-        return Err(error);
-    }
+    let czxid = match touched {
+        Ok(czxid) => czxid,
+        Err(error) => {
+            // An existing child may belong to another owner. A child from an unconfirmed create expires with its TTL.
+            cleanup.disarm();
+            return Err(error);
+        }
+    };
     let (stop_tx, stop_rx) = oneshot::channel();
-    client.spawn(keep_touching(client.clone(), child, ttl, cleanup, stop_rx, parent_status, keep_parent));
+    client.spawn(keep_touching(client.clone(), (child, czxid), ttl, cleanup, stop_rx, parent_status, keep_parent));
     Ok(stop_tx)
 }
 
 async fn keep_touching(
     client: Client,
-    child: String,
+    (child, first_czxid): (String, Zxid),
     ttl: Duration,
-    cleanup: ZnodeCleanupGuard,
+    mut cleanup: ZnodeCleanupGuard,
     stop_rx: oneshot::Receiver<TouchCleanupDoneSender>,
     mut parent_status: watch::Receiver<PersistentNodeStatus>,
     keep_parent: NodeKeepAliveGuard,
@@ -301,8 +304,12 @@ async fn keep_touching(
     };
     let removed = tokio::select! {
         biased;
-        // The child may belong to another owner by now. Otherwise it expires with its TTL.
-        _error = fatal_error(&mut parent_status) => return cleanup.disarm(),
+        _error = fatal_error(&mut parent_status) => {
+            // A newer child may belong to another owner. If this task created it, it expires with its TTL.
+            let identity = ZnodeIncarnation::Known(first_czxid);
+            cleanup.retarget(ZnodeCleanupTarget::NonEphemeral { path: child.clone(), identity });
+            None
+        }
         removed = stop_rx => removed.ok(),
         () = touches => None,
     };
@@ -324,8 +331,8 @@ async fn fatal_error(status: &mut watch::Receiver<PersistentNodeStatus>) -> Erro
     }
 }
 
-/// Writes the `touch` child to restart its TTL, and creates it if it is missing. Idempotent.
-async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<(), Error> {
+/// Writes the `touch` child to restart its TTL, and creates it if it is missing. Returns its czxid. Idempotent.
+async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<Zxid, Error> {
     let mut backoff = Backoff::new();
     loop {
         match client.set_data(child, "", Version::Any).await {
@@ -334,13 +341,13 @@ async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<(), Error>
                 backoff.pause().await;
                 continue;
             }
-            written => return Ok(written.map(drop)?),
+            written => return Ok(written?.czxid),
         }
         match client.create(child, "", CreateOptions::new(CreateMode::Persistent).ttl(ttl)).await {
             Err(error) if error.is_node_exists() => {}
             // `NONODE` means that the parent is missing. The caller stops waiting if it cannot be recreated.
             Err(error) if error.is_no_node() || error.is_retryable() => backoff.pause().await,
-            created => return Ok(created.map(drop)?),
+            created => return Ok(created?.stat.czxid),
         }
     }
 }

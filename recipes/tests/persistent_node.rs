@@ -374,6 +374,18 @@ async fn handle_that_cannot_write_a_replacement_keeps_it() -> TestResult {
     Ok(())
 }
 
+#[tokio::test]
+async fn ended_ttl_handle_deletes_its_own_touch_child() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (path, touch) = (service.path("kept"), service.path("kept/touch"));
+    let kind = PersistentNodeKind::Ttl(Duration::from_hours(1));
+    let _node = PersistentNode::start(&path, kind, "here").on(&client.bind_session()).await?;
+    expire_and_wait(&service, &client).await?;
+    let other = service.client().await?;
+    eventually("the child is deleted", async || Ok(other.exists(&touch).await?), Option::is_none).await?;
+    Ok(())
+}
+
 /// Regression test: if a TTL znode was deleted before its `touch` child existed, and could not be recreated, the start
 /// retried the create of the child forever.
 #[tokio::test]
