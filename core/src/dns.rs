@@ -12,7 +12,7 @@ use tokio::sync::{Semaphore, oneshot};
 /// leave room for other names.
 const MAX_LOOKUPS: usize = 512;
 
-/// The pool for all lookups except those for connecting to a listed member.
+/// The default pool. Connections to listed members use a pool of their own.
 static SHARED_POOL: DnsLookupPool = DnsLookupPool::new();
 
 /// Runs a bounded number of lookups, each on a detached thread.
