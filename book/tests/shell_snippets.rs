@@ -56,12 +56,12 @@ fn offline_tool_examples_match_the_golden_files() -> Result {
 struct ShellSnippetStep {
     /// The 1-based line number on the page.
     line: usize,
-    action: CliTranscriptStep,
+    action: ShellSnippetPromptLine,
     expected: Vec<String>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
-enum CliTranscriptStep {
+enum ShellSnippetPromptLine {
     /// `$ menagerie cli COMMAND`: runs one command in a new session.
     OneShot(String),
     /// `NAME> COMMAND`: runs a command in the named shell, which stays open.
@@ -84,18 +84,18 @@ fn steps(page: &str) -> Result<Vec<ShellSnippetStep>> {
     Ok(steps)
 }
 
-fn action(line: &str) -> Result<Option<CliTranscriptStep>> {
+fn action(line: &str) -> Result<Option<ShellSnippetPromptLine>> {
     if let Some(command) = line.strip_prefix("$ ") {
         let command = command.strip_prefix("menagerie cli ").ok_or_else(|| format!("cannot run `{line}`"))?;
-        return Ok(Some(CliTranscriptStep::OneShot(command.to_owned())));
+        return Ok(Some(ShellSnippetPromptLine::OneShot(command.to_owned())));
     }
     let Some((name, command)) = line.split_once('>') else { return Ok(None) };
     if name.is_empty() || !name.chars().all(|character| character.is_ascii_lowercase() || character.is_ascii_digit()) {
         return Ok(None);
     }
     Ok(Some(match command.trim() {
-        "" => CliTranscriptStep::AwaitOutput(name.to_owned()),
-        command => CliTranscriptStep::Run(name.to_owned(), command.to_owned()),
+        "" => ShellSnippetPromptLine::AwaitOutput(name.to_owned()),
+        command => ShellSnippetPromptLine::Run(name.to_owned(), command.to_owned()),
     }))
 }
 
@@ -107,20 +107,20 @@ async fn run_steps(steps: &[ShellSnippetStep]) -> Result<Vec<String>> {
     let mut failures = Vec::new();
     for step in steps {
         let printed = match &step.action {
-            CliTranscriptStep::OneShot(command) => {
+            ShellSnippetPromptLine::OneShot(command) => {
                 let mut test_shell = TestShell::open(&hosts).await?;
                 let printed = test_shell.run_command(command).await;
                 test_shell.shell.close().await;
                 printed
             }
-            CliTranscriptStep::Run(name, command) => {
+            ShellSnippetPromptLine::Run(name, command) => {
                 if !shells.contains_key(name.as_str()) {
                     shells.insert(name, TestShell::open(&hosts).await?);
                 }
                 let test_shell = shells.get_mut(name.as_str()).ok_or("no window")?;
                 test_shell.run_command(command).await
             }
-            CliTranscriptStep::AwaitOutput(name) => {
+            ShellSnippetPromptLine::AwaitOutput(name) => {
                 let test_shell = shells.get_mut(name.as_str()).ok_or("waiting on a shell that is not open")?;
                 test_shell.take_async_output(step.expected.len()).await
             }
@@ -229,9 +229,9 @@ fn page_is_parsed_into_commands_and_expected_output() -> Result {
                 ```sh\n$ x\n```\n";
     let step = |line, action, expected: &str| ShellSnippetStep { line, action, expected: vec![expected.to_owned()] };
     let expected = [
-        step(3, CliTranscriptStep::OneShot("ls /".into()), "[a]"),
-        step(5, CliTranscriptStep::Run("alice".into(), "get -w /a".into()), "1"),
-        step(8, CliTranscriptStep::AwaitOutput("alice".into()), "changed"),
+        step(3, ShellSnippetPromptLine::OneShot("ls /".into()), "[a]"),
+        step(5, ShellSnippetPromptLine::Run("alice".into(), "get -w /a".into()), "1"),
+        step(8, ShellSnippetPromptLine::AwaitOutput("alice".into()), "changed"),
     ];
     assert_eq!(steps(page)?, expected);
     assert!(steps("```console\n$ rm -rf /\n```").is_err());

@@ -2,6 +2,9 @@
 //!
 //! A lookup cannot be cancelled, and can hang for a minute while DNS is down. In the blocking pool, lookups that their
 //! callers have given up would queue without limit, ahead of snapshot transfers, and delay the runtime's shutdown.
+//!
+//! The client's `HostResolver` limits the lookups of each name. A server must limit their total instead, because its
+//! peers can supply any number of names.
 
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs};
 use std::{io, thread, vec};

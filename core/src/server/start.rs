@@ -627,15 +627,12 @@ mod tests {
     async fn write_budget_share_follows_a_reconfiguration() {
         let directory = tempfile::tempdir().unwrap();
         let config = ServerConfig {
-            data_dir: directory.path().to_owned(),
-            data_log_dir: directory.path().to_owned(),
-            client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
             server_id: Some(1),
             ensemble: Some(ensemble(3)),
             init_limit_ticks: Some(10),
             sync_limit_ticks: Some(5),
             reconfig_enabled: true,
-            ..ServerConfig::default()
+            ..loopback_config(directory.path())
         };
         let server = Server::start(config).await.unwrap();
         let mut waiter = server.context.write_throttle.waiter();
@@ -673,14 +670,11 @@ mod tests {
         // Another test in this process uses the ports of `ensemble`.
         let own: EnsembleConfig = ensemble(5).to_string().replace(":21888:22888", ":21887:22887").parse().unwrap();
         let config = ServerConfig {
-            data_dir: directory.path().to_owned(),
-            data_log_dir: directory.path().to_owned(),
-            client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
             server_id: Some(1),
             ensemble: Some(own.clone()),
             init_limit_ticks: Some(10),
             sync_limit_ticks: Some(5),
-            ..ServerConfig::default()
+            ..loopback_config(directory.path())
         };
         let server = Server::start(config).await.unwrap();
         let (context, version, mut tree) = (&server.context, Zxid::new(1, 0), DataTree::new());
@@ -699,13 +693,7 @@ mod tests {
     #[tokio::test]
     async fn data_directory_stays_locked_until_the_snapshot_has_ended() {
         let directory = tempfile::tempdir().unwrap();
-        let config = ServerConfig {
-            data_dir: directory.path().to_owned(),
-            data_log_dir: directory.path().to_owned(),
-            client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
-            ..ServerConfig::default()
-        };
-        let server = Server::start(config).await.unwrap();
+        let server = Server::start(loopback_config(directory.path())).await.unwrap();
         let snapshotter = Arc::clone(&server.context.snapshotter);
         // The empty tree is at zxid 0, so this makes the snapshot wait for the log.
         snapshotter.set_durable(Zxid(-1));
@@ -718,6 +706,16 @@ mod tests {
             tokio::time::sleep(Duration::from_millis(10)).await;
         }
         assert!(!snapshotter.is_busy());
+    }
+
+    /// Returns the configuration of a server with its data in `directory`, on a free loopback port.
+    fn loopback_config(directory: &Path) -> ServerConfig {
+        ServerConfig {
+            data_dir: directory.to_owned(),
+            data_log_dir: directory.to_owned(),
+            client_address: Some(SocketAddr::from((Ipv4Addr::LOCALHOST, 0))),
+            ..ServerConfig::default()
+        }
     }
 
     /// Returns an ensemble of members 1 to `count`, on loopback addresses that no other test in this process uses.

@@ -18,8 +18,8 @@ use crate::wait_queue::builder::{AcquireOptions, options};
 use crate::wait_queue::contenders::list;
 use crate::wait_queue::ticket::WaitQueueTicket;
 
-/// A builder for acquiring a read-write lock with [`RwLockReadMarker`](super::RwLockReadMarker) or
-/// [`RwLockWriteMarker`](super::RwLockWriteMarker) access. Await it to wait for the lock and get a guard.
+/// A builder for acquiring a read-write lock for [reading](super::RwLockReadMarker) or
+/// [writing](super::RwLockWriteMarker). Await it to wait for the lock and get a guard.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {

@@ -452,7 +452,7 @@ mod tests {
         assert_eq!(table.drain().len(), 5);
     }
 
-    /// Regression test: each removal scanned all watches of the path, so this test took quadratic time.
+    /// Checks that tombstones never fire and are compacted. A removal that scans all watches only makes this test slow.
     #[test]
     fn many_watches_on_one_path_are_removed_in_any_order() {
         let (mut table, mut rng) = (ClientWatchTable::new(), fastrand::Rng::with_seed(1));

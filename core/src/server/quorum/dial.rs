@@ -18,7 +18,8 @@ use crate::wire::HostPort;
 /// How long to wait for a lookup before using the previous result. Shorter than a learner's time to join a leader.
 const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
 
-/// The pool for the names of listed members, so that names from certificates and greetings cannot delay an election.
+/// The pool for connecting to listed members. It is separate, so that lookups of names that peers supply, for example
+/// in certificates, cannot fill it.
 static MEMBER_POOL: DnsLookupPool = DnsLookupPool::new();
 
 /// The result of the last successful lookup of each member's host name.

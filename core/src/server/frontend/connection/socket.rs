@@ -91,7 +91,7 @@ impl ClientConnection {
                 unsent_reply = self.host.scheduler.leave_read_gate(&self.host.context, output_bytes);
                 release_at = Some(Instant::now() + PERMIT_RELEASE_INTERVAL);
                 // A session is kept alive while the server pauses reads on its connection. This client is not reading
-                // its replies, so clear that flag to let the session expire.
+                // its replies, so mark reads as not paused to let the session expire.
                 self.host.context.registry.set_read_paused(&self.host.handle, false);
             }
             let timeout = *deadline.get_or_insert_with(|| Instant::now() + UNSENT_REPLY_TIMEOUT);
