@@ -231,6 +231,8 @@ async fn cancelled_join_does_not_delete_an_earlier_member() -> TestResult {
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
     let cancelled = poll_once(group.join("a").into_future()).await;
     wait_for_fault(&proxy).await?;
+    // The proxy closes the connection only when the reply arrives. Until then, later requests would be lost too.
+    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
     drop(cancelled);
     proxy.heal();
     wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;

@@ -374,6 +374,8 @@ async fn cancelled_begin_is_kept_once_a_participant_has_voted() -> TestResult {
     let found = eventually("the transaction is created", begun, |found| found.len() == 1).await?;
     let participants = [transactions.participant(&found[0].id, "a").await?];
     assert_eq!(participants[0].vote(TwoPhaseVote::No, "").await?, TwoPhaseVoteOutcome::Counted);
+    // The proxy closes the connection only when the reply arrives. Until then, later requests would be lost too.
+    soon("the client is disconnected", client.states().wait_for(|state| !state.is_connected())).await?;
     beginning.abort();
     assert!(beginning.await.is_err());
     let sent = proxy.request_count(OpCode::Multi);
