@@ -33,21 +33,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, Version};
-use menagerie_core::wire::{CreateMode, Zxid, path};
+use menagerie_core::wire::{CreateMode, path};
 use tokio::sync::{oneshot, watch};
 use tracing::debug;
 
 use crate::common::error::Error;
 use crate::common::retry::Backoff;
 use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
-use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
-use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
+use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus, TOUCH};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
 
-/// The name of the child that is written periodically to keep a TTL znode alive.
-const TOUCH: &str = "touch";
 /// How many times the `touch` child is written per TTL period.
 const TOUCHES_PER_TTL: u32 = 2;
 
@@ -82,8 +79,8 @@ pub enum PersistentNodeKind {
     Ttl(Duration),
 }
 
-/// A sender that is dropped once the attempt to delete the `touch` child has ended, whether or not it succeeded.
-type TouchCleanupDoneSender = oneshot::Sender<()>;
+/// A sender that is dropped once the writes to the `touch` child have stopped.
+type TouchStoppedSender = oneshot::Sender<()>;
 
 /// A handle that keeps a znode in place. See [the module](self) for its guarantees.
 ///
@@ -106,8 +103,8 @@ type TouchCleanupDoneSender = oneshot::Sender<()>;
 pub struct PersistentNode {
     node: NodeKeeper,
     /// The stop signal for the task that refreshes a TTL znode, or `None` for other kinds of znode. Using or dropping
-    /// it stops the periodic writes and deletes the `touch` child.
-    touching: Option<oneshot::Sender<TouchCleanupDoneSender>>,
+    /// it stops the periodic writes.
+    touching: Option<oneshot::Sender<TouchStoppedSender>>,
 }
 
 impl PersistentNode {
@@ -152,9 +149,9 @@ impl PersistentNode {
     /// The delete starts at the first poll. Dropping the future after that does not cancel it.
     pub async fn remove(self) -> Result<(), Error> {
         if let Some(touching) = self.touching {
-            let (removed, done) = oneshot::channel();
-            if touching.send(removed).is_ok() {
-                // No value is ever sent. The sender is dropped once the attempt to delete the `touch` child has ended.
+            let (stopped, done) = oneshot::channel();
+            if touching.send(stopped).is_ok() {
+                // No value is ever sent. The sender is dropped once the writes have stopped.
                 drop(done.await);
             }
         }
@@ -255,42 +252,30 @@ impl IntoFuture for PersistentNodeBuilder {
 /// Creates the `touch` child, and spawns a task that writes it periodically until the returned sender is used or
 /// dropped, or a fatal error ends the maintenance of the parent.
 ///
-/// The task then deletes the child, or after a fatal error only the child that existed at the start. `keep_parent`
-/// delays the deletion of the parent by a dropped handle until that is done.
+/// The parent's [`NodeKeeper`] deletes both znodes. If the handle is dropped, `keep_parent` delays that until the task
+/// can no longer recreate the child.
 async fn start_touching(
     client: &Client,
     child: String,
     ttl: Duration,
     mut parent_status: watch::Receiver<PersistentNodeStatus>,
     keep_parent: NodeKeepAliveGuard,
-) -> Result<oneshot::Sender<TouchCleanupDoneSender>, Error> {
-    let target = ZnodeCleanupTarget::Unique(child.clone());
-    let cleanup =
-        ZnodeCleanupGuard::arm_for(&client.bind_session(), CreateMode::Persistent, target).retry_after_expiry();
-    let touched = tokio::select! {
+) -> Result<oneshot::Sender<TouchStoppedSender>, Error> {
+    tokio::select! {
         biased;
-        error = fatal_error(&mut parent_status) => Err(error),
-        touched = touch(client, &child, ttl) => touched,
-    };
-    let czxid = match touched {
-        Ok(czxid) => czxid,
-        Err(error) => {
-            // An existing child may belong to another owner. A child from an unconfirmed create expires with its TTL.
-            cleanup.disarm();
-            return Err(error);
-        }
-    };
+        error = fatal_error(&mut parent_status) => return Err(error),
+        touched = touch(client, &child, ttl) => touched?,
+    }
     let (stop_tx, stop_rx) = oneshot::channel();
-    client.spawn(keep_touching(client.clone(), (child, czxid), ttl, cleanup, stop_rx, parent_status, keep_parent));
+    client.spawn(keep_touching(client.clone(), child, ttl, stop_rx, parent_status, keep_parent));
     Ok(stop_tx)
 }
 
 async fn keep_touching(
     client: Client,
-    (child, first_czxid): (String, Zxid),
+    child: String,
     ttl: Duration,
-    mut cleanup: ZnodeCleanupGuard,
-    stop_rx: oneshot::Receiver<TouchCleanupDoneSender>,
+    stop_rx: oneshot::Receiver<TouchStoppedSender>,
     mut parent_status: watch::Receiver<PersistentNodeStatus>,
     keep_parent: NodeKeepAliveGuard,
 ) {
@@ -302,20 +287,13 @@ async fn keep_touching(
             }
         }
     };
-    let removed = tokio::select! {
+    let stopped = tokio::select! {
         biased;
-        _error = fatal_error(&mut parent_status) => {
-            // A newer child may belong to another owner. If this task created it, it expires with its TTL.
-            let identity = ZnodeIncarnation::Known(first_czxid);
-            cleanup.retarget(ZnodeCleanupTarget::NonEphemeral { path: child.clone(), identity });
-            None
-        }
-        removed = stop_rx => removed.ok(),
+        _error = fatal_error(&mut parent_status) => None,
+        stopped = stop_rx => stopped.ok(),
         () = touches => None,
     };
-    // Ignore the result: if the child remains, deleting the parent reports the error.
-    drop(cleanup.finish_or_expire().await);
-    drop((keep_parent, removed));
+    drop((keep_parent, stopped));
 }
 
 /// Waits until `status` is [`PersistentNodeStatus::Ended`], and returns its error.
@@ -331,8 +309,8 @@ async fn fatal_error(status: &mut watch::Receiver<PersistentNodeStatus>) -> Erro
     }
 }
 
-/// Writes the `touch` child to restart its TTL, and creates it if it is missing. Returns its czxid. Idempotent.
-async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<Zxid, Error> {
+/// Writes the `touch` child to restart its TTL, and creates it if it is missing. Idempotent.
+async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<(), Error> {
     let mut backoff = Backoff::new();
     loop {
         match client.set_data(child, "", Version::Any).await {
@@ -341,13 +319,13 @@ async fn touch(client: &Client, child: &str, ttl: Duration) -> Result<Zxid, Erro
                 backoff.pause().await;
                 continue;
             }
-            written => return Ok(written?.czxid),
+            written => return Ok(written.map(drop)?),
         }
         match client.create(child, "", CreateOptions::new(CreateMode::Persistent).ttl(ttl)).await {
             Err(error) if error.is_node_exists() => {}
             // `NONODE` means that the parent is missing. The caller stops waiting if it cannot be recreated.
             Err(error) if error.is_no_node() || error.is_retryable() => backoff.pause().await,
-            created => return Ok(created?.stat.czxid),
+            created => return Ok(created.map(drop)?),
         }
     }
 }

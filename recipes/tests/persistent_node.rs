@@ -374,15 +374,38 @@ async fn handle_that_cannot_write_a_replacement_keeps_it() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a removal began during a partition that outlasted the TTL. After the reconnect, it deleted the
+/// `touch` child of the next owner, whose znode the server could then reap.
 #[tokio::test]
-async fn ended_ttl_handle_deletes_its_own_touch_child() -> TestResult {
-    let (service, client) = start_with_client().await?;
-    let (path, touch) = (service.path("kept"), service.path("kept/touch"));
+async fn removal_during_a_partition_keeps_the_touch_child_of_the_next_owner() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (other, path) = (service.client().await?, service.path("kept"));
     let kind = PersistentNodeKind::Ttl(Duration::from_hours(1));
+    let first = PersistentNode::start(&path, kind, "first").on(&client).await?;
+    proxy.partition().await;
+    let mut removal = Box::pin(first.remove());
+    assert!((&mut removal).now_or_never().is_none());
+    other.sync(&path).await?;
+    other.delete_recursive(&path).await?;
+    let _next = PersistentNode::start(&path, kind, "next").on(&other).await?;
+    assert!((&mut removal).now_or_never().is_none());
+    proxy.heal();
+    soon("the removal returns", removal).await??;
+    other.sync(&path).await?;
+    assert_eq!(other.get_children(&path).await?, ["touch"]);
+    assert_eq!(other.get_data(&path).await?.1.version, 0);
+    Ok(())
+}
+
+/// Regression test: the deletes of the znode and its `touch` child ran concurrently, so the znode could stay behind.
+#[tokio::test]
+async fn ended_ttl_handle_deletes_its_znode_and_the_touch_child() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (path, kind) = (service.path("kept"), PersistentNodeKind::Ttl(Duration::from_hours(1)));
     let _node = PersistentNode::start(&path, kind, "here").on(&client.bind_session()).await?;
     expire_and_wait(&service, &client).await?;
     let other = service.client().await?;
-    eventually("the child is deleted", async || Ok(other.exists(&touch).await?), Option::is_none).await?;
+    eventually("both znodes are deleted", async || Ok(other.exists(&path).await?), Option::is_none).await?;
     Ok(())
 }
 

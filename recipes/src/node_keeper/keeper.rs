@@ -141,8 +141,8 @@ impl NodeKeeper {
         }
     }
 
-    /// Returns a guard that keeps the znode in place after this `NodeKeeper` is dropped, for a caller that must delete
-    /// a child znode first.
+    /// Returns a guard that keeps the znode in place after this `NodeKeeper` is dropped, for a caller that must first
+    /// stop writing a child znode.
     pub(crate) fn keep_alive(&self) -> NodeKeepAliveGuard {
         NodeKeepAliveGuard { _stop_tx: self.stop_tx.clone() }
     }

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::debug;
 
-use super::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
+use super::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus, TOUCH};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
 use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
@@ -238,7 +238,7 @@ impl NodeReconciler {
         if self.is_ephemeral() {
             ZnodeCleanupTarget::Ephemeral { path, identity }
         } else {
-            ZnodeCleanupTarget::NonEphemeral { path, identity }
+            ZnodeCleanupTarget::NonEphemeral { path, identity, child: self.spec.ttl.map(|_| TOUCH) }
         }
     }
 

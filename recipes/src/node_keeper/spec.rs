@@ -9,6 +9,9 @@ use menagerie_core::wire::CreateMode;
 use crate::common::error::Error;
 use crate::reliable_write::parents::ParentPolicy;
 
+/// The name of the child that is written periodically to keep a TTL znode alive.
+pub(crate) const TOUCH: &str = "touch";
+
 /// How to handle a znode that another session has already created at the same path.
 ///
 /// If neither the existing znode nor the requested one is ephemeral, there is no conflict: the existing znode is
@@ -82,7 +85,8 @@ pub(crate) struct NodeKeeperConfig {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) mode: CreateMode,
-    /// The znode's TTL: how long it survives without writes or children. `None` means no TTL.
+    /// The znode's TTL: how long it survives without writes or children. `None` means no TTL. A znode with a TTL is
+    /// deleted together with its [`TOUCH`] child.
     pub(crate) ttl: Option<Duration>,
     pub(crate) data: Bytes,
     pub(crate) parents: ParentPolicy,

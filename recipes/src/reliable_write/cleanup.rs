@@ -41,8 +41,9 @@ pub(crate) enum ZnodeCleanupTarget {
     Marked { path: String, mark: String },
     /// A path that other clients also use. Deleted only if this session owns the znode and it matches `identity`.
     Ephemeral { path: String, identity: ZnodeIncarnation },
-    /// A path that other clients also use. Deleted only if the znode is not ephemeral and matches `identity`.
-    NonEphemeral { path: String, identity: ZnodeIncarnation },
+    /// A path that other clients also use. Deleted only if the znode is not ephemeral and matches `identity`. In that
+    /// case, its child with the name `child` is deleted first.
+    NonEphemeral { path: String, identity: ZnodeIncarnation, child: Option<&'static str> },
     /// A unique path and its children. They are deleted in one multi, and only if none of them has been written since
     /// its creation.
     UnmodifiedTree { path: String, children: Vec<String> },
@@ -422,13 +423,14 @@ async fn remove(
             None => Ok(CleanupOutcome::Missing),
         },
         ZnodeCleanupTarget::Marked { path, mark } => {
-            delete_if(client, path, |data, stat| mark::has_mark(data, mark) && is_owner(client, stat)).await
+            delete_if(client, path, None, |data, stat| mark::has_mark(data, mark) && is_owner(client, stat)).await
         }
         ZnodeCleanupTarget::Ephemeral { path, identity } => {
-            delete_if(client, path, |data, stat| is_owner(client, stat) && identity.matches(data, stat)).await
+            delete_if(client, path, None, |data, stat| is_owner(client, stat) && identity.matches(data, stat)).await
         }
-        ZnodeCleanupTarget::NonEphemeral { path, identity } => {
-            delete_if(client, path, |data, stat| stat.ephemeral_owner == 0 && identity.matches(data, stat)).await
+        ZnodeCleanupTarget::NonEphemeral { path, identity, child } => {
+            delete_if(client, path, *child, |data, stat| stat.ephemeral_owner == 0 && identity.matches(data, stat))
+                .await
         }
         ZnodeCleanupTarget::UnmodifiedTree { path, children } => delete_unmodified(client, path, children).await,
         ZnodeCleanupTarget::WithLastSibling { path, sibling } => {
@@ -469,9 +471,11 @@ async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String])
     }
 }
 
+/// Deletes `path`, and first its child with the name `child`, if `should_delete` accepts the data and stat of `path`.
 async fn delete_if(
     client: &WeakClient,
     path: &str,
+    child: Option<&str>,
     should_delete: impl FnOnce(&Bytes, &Stat) -> bool,
 ) -> BackgroundDeleteResult {
     // Send both requests together, so that the read cannot see a znode that this session creates later.
@@ -480,7 +484,12 @@ async fn delete_if(
     };
     synced.await?;
     match read.await {
-        Ok((data, stat)) if should_delete(&data, &stat) => delete(client, path, Version::Is(stat.version)).await,
+        Ok((data, stat)) if should_delete(&data, &stat) => {
+            if let Some(child) = child.filter(|_| stat.num_children > 0) {
+                delete(client, &path::join(path, child), Version::Any).await?;
+            }
+            delete(client, path, Version::Is(stat.version)).await
+        }
         Err(error) if !error.is_no_node() => Err(error),
         _ => Ok(CleanupOutcome::Missing),
     }
@@ -519,7 +528,10 @@ mod tests {
         let set_perms = async |perms| client.set_acl("/names", vec![Acl::new(perms, "world", "anyone")], -1).await;
         let targets = [
             (CreateMode::Ephemeral, ZnodeCleanupTarget::Ephemeral { path: path.clone(), identity: sent() }),
-            (CreateMode::Persistent, ZnodeCleanupTarget::NonEphemeral { path: path.clone(), identity: sent() }),
+            (
+                CreateMode::Persistent,
+                ZnodeCleanupTarget::NonEphemeral { path: path.clone(), identity: sent(), child: None },
+            ),
         ];
         for (mode, mut target) in targets {
             client.create(&path, "left", mode).await?;
@@ -545,7 +557,7 @@ mod tests {
         let client = Client::connect(server.connect_string()).await?;
         client.create("/settings", "theirs", CreateMode::Persistent).await?;
         let identity = ZnodeIncarnation::Unanswered { sent: "ours".into(), after: Zxid::ZERO };
-        let mut target = ZnodeCleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity };
+        let mut target = ZnodeCleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity, child: None };
         assert_eq!(
             remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
             CleanupOutcome::Missing
