@@ -11,3 +11,4 @@ pub(crate) mod random;
 pub(crate) mod retry;
 pub(crate) mod server_clock;
 pub(crate) mod shutdown;
+pub(crate) mod weak_registry;

@@ -2,8 +2,8 @@
 //!
 //! The cache is loaded once and then updated by watches, so the cost of a take does not depend on the queue's length.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
+use std::collections::BTreeSet;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use super::item_index::QueueItemIndex;
 use super::item_name::QueueItemSortKey;
 use crate::common::error::Error;
 use crate::common::random;
+use crate::common::weak_registry::WeakRegistry;
 use crate::watch::child_tracker::{ChildChange, ChildTracker};
 
 /// Under contention, a consumer picks at random from this many of the first free items, so that consumers do not all
@@ -28,8 +29,7 @@ const CONTENDED_TAKES: usize = 64;
 
 /// A session's caches of queue items, stored with [`Client::extension`]. All handles for one queue share a cache, so
 /// that concurrent `take` calls do not compete for the same item.
-#[derive(Default)]
-struct BacklogCacheRegistry(Mutex<BTreeMap<BacklogCacheKey, Weak<QueueBacklogCache>>>);
+type BacklogCacheRegistry = WeakRegistry<BacklogCacheKey, QueueBacklogCache>;
 
 /// Keeps the backlog of a queue handle and its clones alive between a successful take and the next one. A take that
 /// finds nothing or is cancelled does not retain it, so it leaves no watch behind.
@@ -40,16 +40,8 @@ impl QueueBacklogKeepAlive {
     /// Returns the backlog for a new take, reusing the session's current one for the same paths.
     pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<QueueBacklogCache> {
         let _retained = self.slot().take();
-        let backlogs = client.extension(BacklogCacheRegistry::default);
-        let mut backlogs = backlogs.0.lock().unwrap_or_else(PoisonError::into_inner);
         let key = (client.complete_path("/"), config.items(), config.locks(), config.layout as usize);
-        if let Some(existing) = backlogs.get(&key).and_then(Weak::upgrade) {
-            return existing;
-        }
-        let backlog = Arc::new(QueueBacklogCache::default());
-        backlogs.retain(|_, backlog| backlog.strong_count() > 0);
-        backlogs.insert(key, Arc::downgrade(&backlog));
-        backlog
+        client.extension(BacklogCacheRegistry::new).get_or_create(key, QueueBacklogCache::default)
     }
 
     /// Keeps `backlog` and its watches alive for the next take.

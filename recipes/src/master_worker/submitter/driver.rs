@@ -1,7 +1,6 @@
 //! The background task that combines the requests of all callers that use one cluster through one client.
 
-use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, OneshotWatch, WatchedEventKind};
@@ -13,13 +12,13 @@ use super::creator::{TaskCreateRequest, TaskZnodeCreator};
 use super::receipt::ObsoleteReceiptZnodes;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{Backoff, until_answered};
+use crate::common::weak_registry::WeakRegistry;
 use crate::master_worker::batch::optional;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
 use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 
 /// A client's drivers, by the server path of the cluster's root.
-#[derive(Default)]
-struct TaskBatcherRegistry(Mutex<BTreeMap<String, Weak<TaskBatcherHandle>>>);
+type TaskBatcherRegistry = WeakRegistry<String, TaskBatcherHandle>;
 
 /// A handle to the background task that creates, reads and deletes tasks in batches. The background task ends when this
 /// handle is dropped or the client ends.
@@ -38,20 +37,11 @@ impl TaskBatcherHandle {
     /// Returns the driver for the cluster at `root`, and starts it if necessary.
     pub(super) fn get(client: &Client, root: &str) -> Arc<Self> {
         let drivers = if client.is_bound() {
-            client.extension(TaskBatcherRegistry::default)
+            client.extension(TaskBatcherRegistry::new)
         } else {
-            client.client_extension(TaskBatcherRegistry::default)
+            client.client_extension(TaskBatcherRegistry::new)
         };
-        // No code panics while holding this lock.
-        let mut drivers = drivers.0.lock().unwrap_or_else(PoisonError::into_inner);
-        let key = client.complete_path(root);
-        if let Some(driver) = drivers.get(&key).and_then(Weak::upgrade) {
-            return driver;
-        }
-        let driver = Arc::new(TaskBatcherHandle::start(client.clone(), MasterWorkerPaths::new(root)));
-        drivers.retain(|_, driver| driver.strong_count() > 0);
-        drivers.insert(key, Arc::downgrade(&driver));
-        driver
+        drivers.get_or_create(client.complete_path(root), || Self::start(client.clone(), MasterWorkerPaths::new(root)))
     }
 
     fn start(client: Client, paths: Arc<MasterWorkerPaths>) -> Self {

@@ -1,0 +1,53 @@
+//! A registry that lets the handles of a recipe share a value for as long as one of them uses it.
+
+use std::collections::BTreeMap;
+use std::sync::{Arc, Mutex, PoisonError, Weak};
+
+/// Shared values by key. The registry does not keep its values alive.
+pub(crate) struct WeakRegistry<K, V>(Mutex<WeakRegistryEntries<K, V>>);
+
+struct WeakRegistryEntries<K, V> {
+    values: BTreeMap<K, Weak<V>>,
+    /// The number of entries at which those of dropped values are removed. It is twice the number that the last sweep
+    /// left, so that the amortized cost of an insert does not grow linearly with the map.
+    sweep_at: usize,
+}
+
+impl<K: Ord, V> WeakRegistry<K, V> {
+    pub(crate) fn new() -> Self {
+        WeakRegistry(Mutex::new(WeakRegistryEntries { values: BTreeMap::new(), sweep_at: 0 }))
+    }
+
+    /// Returns the value for `key` if it is still in use, and otherwise calls `create` while the registry is locked.
+    pub(crate) fn get_or_create(&self, key: K, create: impl FnOnce() -> V) -> Arc<V> {
+        // Poisoning is ignored: the state is consistent after every statement.
+        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(value) = entries.values.get(&key).and_then(Weak::upgrade) {
+            return value;
+        }
+        if entries.values.len() >= entries.sweep_at {
+            entries.values.retain(|_, value| value.strong_count() > 0);
+            entries.sweep_at = 2 * entries.values.len();
+        }
+        let value = Arc::new(create());
+        entries.values.insert(key, Arc::downgrade(&value));
+        value
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn dropped_values_are_swept_in_batches() {
+        let registry = WeakRegistry::new();
+        let _used: Vec<_> = (0..100).map(|key| registry.get_or_create(key, || "first")).collect();
+        let lengths = (100..1000).map(|key| {
+            registry.get_or_create(key, || "first");
+            registry.0.lock().unwrap().values.len()
+        });
+        assert_eq!(lengths.max(), Some(200));
+        assert_eq!([99, 999].map(|key| *registry.get_or_create(key, || "second")), ["first", "second"]);
+    }
+}
