@@ -4,6 +4,7 @@
 //! This crate is not published, and it uses only the public API that is available to applications.
 
 use std::error::Error;
+use std::pin::Pin;
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
@@ -16,14 +17,24 @@ use menagerie_recipes::master_worker::Master;
 /// The result type of a snippet.
 pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 
+/// A running snippet. The functions below box their snippets, so that the runtime and the setup code are compiled once
+/// instead of once per snippet.
+type SnippetFuture<'a> = Pin<Box<dyn Future<Output = Result> + 'a>>;
+
+/// A snippet that takes an argument of type `T`.
+type BoxedSnippet<'a, T> = Box<dyn FnOnce(T) -> SnippetFuture<'a> + 'a>;
+
 /// Starts a fresh server and runs `snippet` with a connected client.
 pub fn with_client(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
-    with_server(async |hosts| {
-        let client = Client::connect(hosts).await?;
-        snippet(client.clone()).await?;
-        client.close().await?;
-        Ok(())
-    })
+    fn inner(snippet: BoxedSnippet<'_, Client>) -> Result {
+        with_server(async |hosts| {
+            let client = Client::connect(hosts).await?;
+            snippet(client.clone()).await?;
+            client.close().await?;
+            Ok(())
+        })
+    }
+    inner(Box::new(|client| Box::pin(snippet(client))))
 }
 
 /// Starts a fresh server and runs `snippet` while a master of the master-worker recipe is running. The client that
@@ -40,17 +51,21 @@ pub fn with_master(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
 
 /// Runs a snippet that starts its own servers.
 pub fn run(snippet: impl Future<Output = Result>) -> Result {
+    let snippet: SnippetFuture<'_> = Box::pin(snippet);
     tokio::runtime::Runtime::new()?.block_on(snippet)
 }
 
 /// Starts a fresh server and runs `snippet` with its connect string.
 pub fn with_server(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
-    run(async {
-        let server = Server::start().await?;
-        snippet(server.connect_string()).await?;
-        server.stop().await;
-        Ok(())
-    })
+    fn inner(snippet: BoxedSnippet<'_, String>) -> Result {
+        run(async {
+            let server = Server::start().await?;
+            snippet(server.connect_string()).await?;
+            server.stop().await;
+            Ok(())
+        })
+    }
+    inner(Box::new(|hosts| Box::pin(snippet(hosts))))
 }
 
 /// Starts a fresh server with the SASL users from the chapter *Authentication*, and runs `snippet` with its connect

@@ -50,6 +50,7 @@ mod wait;
 
 use std::time::Duration;
 
+use futures_util::future::LocalBoxFuture;
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
 
@@ -95,7 +96,14 @@ pub const LONG_SESSION_TIMEOUT: Duration = Duration::from_mins(1);
 /// # Panics
 /// Panics if the server cannot be started or the example fails.
 #[doc(hidden)]
-pub fn doc_example(example: impl AsyncFnOnce(Client) -> std::result::Result<(), Box<dyn std::error::Error>>) {
+pub fn doc_example(example: impl AsyncFnOnce(Client) -> DocExampleResult) {
+    run_doc_example(Box::new(|client| Box::pin(example(client))));
+}
+
+type DocExampleResult = std::result::Result<(), Box<dyn std::error::Error>>;
+
+/// The body of [`doc_example`]. It is not generic, so that the runtime's code is not compiled again for each example.
+fn run_doc_example<'a>(example: Box<dyn FnOnce(Client) -> LocalBoxFuture<'a, DocExampleResult> + 'a>) {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().expect("cannot start a runtime");
     runtime.block_on(async {
         let server = Server::start().await.expect("cannot start a server");
