@@ -7,7 +7,7 @@ use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry};
+use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistrationGuard, ServiceRegistry};
 use menagerie_recipes::{Client, Error};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
@@ -80,7 +80,7 @@ pub async fn call_with_retries(balancer: &BalancedGrpcChannel) -> Result<String,
 /// A gRPC server that is registered under `/services/health`.
 #[derive(Debug)]
 pub struct RegisteredGrpcServer {
-    registration: RegistrationGuard<()>,
+    registration: ServiceRegistrationGuard<()>,
     /// Dropping the sender starts the server's graceful shutdown.
     stop: oneshot::Sender<()>,
     server: JoinHandle<Result<(), tonic::transport::Error>>,

@@ -69,7 +69,7 @@ enum CliCommand {
     Log(offline::TxnLogSubcommand),
     /// Inspect, verify and compare snapshots, without a server
     #[command(subcommand)]
-    Snapshot(offline::SnapshotCommand),
+    Snapshot(offline::SnapshotSubcommand),
     /// Print the completion script for a shell
     Completions {
         /// Shell to generate the script for

@@ -25,7 +25,7 @@ use super::disk::history::{LearnerLogReaders, TxnLogReadSettings};
 use super::disk::missing::MissingFileCheck;
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::DiskSpaceReclaimer;
-use super::disk::recover::{RecoveredState, directories, recover, recover_options};
+use super::disk::recover::{RecoveredServerState, directories, recover, recover_options};
 use super::disk::scrubber::{DiskScrubber, ScrubberContext};
 use super::disk::snapshotter::Snapshotter;
 use super::disk::space::DiskSpaceMonitor;
@@ -34,8 +34,8 @@ use super::driver::event_loop::EventLoop;
 use super::driver::group_commit::GroupCommitPolicy;
 use super::driver::held_proposals::GroupCommitProposalBuffer;
 use super::driver::loop_task;
-use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigResources, ZabOutputExecutor};
-use super::frontend::client_port::ClientPorts;
+use super::driver::peers::{DiskReceivedSnapshotStore, LocalReconfigResources, ZabNetworkDriver};
+use super::frontend::client_port::ClientPortListeners;
 use super::frontend::listener;
 use super::mailbox::{self, EventLoopInput, EventLoopInputReceiver, EventLoopInputSender};
 use super::quorum::{PeerDiagnosticsExchange, PeerInputSink, QuorumTransport, ZabAndTransportSettings};
@@ -74,7 +74,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState
     let executor = ServerTaskExecutor::start().map_err(ServerError::Thread)?;
     let ports = {
         let _executor = executor.spawner().enter();
-        ClientPorts::open(&config, client_address_rx)?
+        ClientPortListeners::open(&config, client_address_rx)?
     };
     let (address, secure_address) = (ports.address(), ports.secure_address());
     let tls_config = config.clone();
@@ -133,7 +133,7 @@ pub(super) async fn start(mut config: ServerConfig, kept: ServerSelfRestartState
 fn recover_and_check_members(
     config: &ServerConfig,
     member: Option<&zab::ZabConfig>,
-) -> Result<RecoveredState, ServerError> {
+) -> Result<RecoveredServerState, ServerError> {
     let (marker, directory) = (MemberMarkerFile::EnsembleMember, version_dir(&config.data_dir));
     let has_other_voters = member.is_some_and(|member| member.ensemble.has_other_participant(member.server_id));
     // This comes before recovery, which may change the files. Recovery also reports a directory that cannot be read.
@@ -185,7 +185,11 @@ fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path
 ///
 /// Also fails if `reconfigEnabled` was added since the last start, and such a leftover list would replace the voters of
 /// an unversioned `own`. Ignoring that list is not enough, because the log and the leader's snapshots contain it too.
-fn check_reconfig(config: &ServerConfig, own: &EnsembleConfig, recovered: &RecoveredState) -> Result<(), ServerError> {
+fn check_reconfig(
+    config: &ServerConfig,
+    own: &EnsembleConfig,
+    recovered: &RecoveredServerState,
+) -> Result<(), ServerError> {
     let (marker, directory) = (MemberMarkerFile::DynamicMembership, version_dir(&config.data_dir));
     if config.reconfig_enabled {
         // ZooKeeper writes no marker. Its lists have a version, and are behind its data while a reconfig is pending.
@@ -285,7 +289,7 @@ async fn open_quorum(
     client_port: watch::Sender<Option<HostPort>>,
     write_throttle: WriteThrottle,
     executor: &TaskSpawner,
-) -> Result<ZabOutputExecutor, ServerError> {
+) -> Result<ZabNetworkDriver, ServerError> {
     let snapshots =
         DiskReceivedSnapshotStore::new(version_dir(&config.data_dir), recover_options(config), events.clone());
     let snapshots = Arc::new(snapshots);
@@ -305,15 +309,15 @@ async fn open_quorum(
     let readers = LearnerLogReaders::new(location, events);
     let history = (readers, config.quorum.snapshot_size_factor);
     let own = LocalReconfigResources { id: config.server_id, files, client_port, write_throttle };
-    Ok(ZabOutputExecutor::new(quorum, snapshots, history, own))
+    Ok(ZabNetworkDriver::new(quorum, snapshots, history, own))
 }
 
 fn assemble(
     config: ServerConfig,
     member: Option<ZabAndTransportSettings>,
     resources: ServerStartupResources,
-    recovered: RecoveredState,
-    peers: Option<ZabOutputExecutor>,
+    recovered: RecoveredServerState,
+    peers: Option<ZabNetworkDriver>,
     write_throttle: WriteThrottle,
 ) -> Result<Server, ServerError> {
     let ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
@@ -325,7 +329,7 @@ fn assemble(
     let (replica, shared, writer) = open_replica(&config, member, recovered, sink, clock, &metrics, &events)?;
     let restart_requested = writer.restart_requested.clone().unwrap_or_default();
     let ((role, roles), read_only) = (watch::channel(replica.role()), Arc::default());
-    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(ZabOutputExecutor::quorum);
+    let quorum = peers.as_ref().inspect(|peers| peers.set_state(&shared)).map(ZabNetworkDriver::quorum);
     let (snapshotter, (scrubbing, stop_scrubbing)) = (Arc::clone(&writer.snapshotter), mpsc::channel());
     let event_loop = EventLoop {
         replica,
@@ -392,13 +396,13 @@ fn assemble(
 fn open_replica(
     config: &ServerConfig,
     member: Option<ZabAndTransportSettings>,
-    recovered: RecoveredState,
+    recovered: RecoveredServerState,
     sink: ReplyAndWatchEventRouter,
     clock: UptimeClock,
     metrics: &Arc<ServerMetrics>,
     events: &EventLoopInputSender,
 ) -> Result<(Replica, Arc<SharedReplicaState>, DiskWriter), ServerError> {
-    let RecoveredState { tree, sessions, needs_snapshot, history, locks, store, purge, commits, .. } = recovered;
+    let RecoveredServerState { tree, sessions, needs_snapshot, history, locks, store, purge, commits, .. } = recovered;
     let restart_requested = member.is_some().then(Arc::default);
     let shared = build_shared_state(config, tree, sessions, sink);
     let replica = make_replica(config, member.zip(history), &shared, clock.now())?;

@@ -126,32 +126,32 @@ impl fmt::Display for Quota {
 ///
 /// For example, `/zookeeper/quota/a/zookeeper_limits` applies to `/a`. `/zookeeper/quota/zookeeper_limits` applies to
 /// the root, which is returned as an empty path.
-pub fn subject(path: &str) -> Option<(&str, QuotaNode)> {
+pub fn subject(path: &str) -> Option<(&str, QuotaNodeKind)> {
     let (parent, name) = path.strip_prefix(QUOTA_ROOT)?.rsplit_once('/')?;
     // Exclude paths that merely share the prefix, such as `/zookeeper/quotas`.
     let is_below = parent.is_empty() || parent.starts_with('/');
     match name {
-        LIMITS_NODE if is_below => Some((parent, QuotaNode::Limits)),
-        STATS_NODE if is_below => Some((parent, QuotaNode::Stats)),
+        LIMITS_NODE if is_below => Some((parent, QuotaNodeKind::Limits)),
+        STATS_NODE if is_below => Some((parent, QuotaNodeKind::Stats)),
         _ => None,
     }
 }
 
 /// One of the two znodes that make up a quota.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum QuotaNode {
+pub enum QuotaNodeKind {
     /// The znode with the limits, named [`LIMITS_NODE`].
     Limits,
     /// The znode with the current usage, named [`STATS_NODE`].
     Stats,
 }
 
-impl QuotaNode {
+impl QuotaNodeKind {
     /// Returns the full path of this quota znode for the quota on `subject`. Pass an empty path for the root.
     pub fn path(self, subject: &str) -> String {
         let name = match self {
-            QuotaNode::Limits => LIMITS_NODE,
-            QuotaNode::Stats => STATS_NODE,
+            QuotaNodeKind::Limits => LIMITS_NODE,
+            QuotaNodeKind::Stats => STATS_NODE,
         };
         format!("{QUOTA_ROOT}{subject}/{name}")
     }
@@ -196,14 +196,14 @@ mod tests {
 
     #[test]
     fn quota_znode_path_maps_to_its_subject() {
-        assert_eq!(subject("/zookeeper/quota/a/b/zookeeper_limits"), Some(("/a/b", QuotaNode::Limits)));
-        assert_eq!(subject("/zookeeper/quota/a/zookeeper_stats"), Some(("/a", QuotaNode::Stats)));
-        assert_eq!(subject("/zookeeper/quota/zookeeper_limits"), Some(("", QuotaNode::Limits)));
+        assert_eq!(subject("/zookeeper/quota/a/b/zookeeper_limits"), Some(("/a/b", QuotaNodeKind::Limits)));
+        assert_eq!(subject("/zookeeper/quota/a/zookeeper_stats"), Some(("/a", QuotaNodeKind::Stats)));
+        assert_eq!(subject("/zookeeper/quota/zookeeper_limits"), Some(("", QuotaNodeKind::Limits)));
         for other in
             ["/zookeeper/quota", "/zookeeper/quota/a", "/zookeeper/quotas/zookeeper_limits", "/a/zookeeper_stats"]
         {
             assert_eq!(subject(other), None, "{other}");
         }
-        assert_eq!(QuotaNode::Stats.path("/a"), "/zookeeper/quota/a/zookeeper_stats");
+        assert_eq!(QuotaNodeKind::Stats.path("/a"), "/zookeeper/quota/a/zookeeper_stats");
     }
 }

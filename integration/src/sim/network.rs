@@ -12,7 +12,7 @@ pub type SimMemberIndex = usize;
 
 /// A connection between two members. Each array has one element per end.
 #[derive(Debug)]
-struct SimLink {
+struct SimQuorumLink {
     ends: [SimMemberIndex; 2],
     /// For each end, true until that end closes the link.
     open: [bool; 2],
@@ -43,7 +43,7 @@ impl DialFailure {
 /// The links between members, and the directions that partitions block.
 #[derive(Debug, Default)]
 pub struct SimNetwork {
-    links: BTreeMap<LinkId, SimLink>,
+    links: BTreeMap<LinkId, SimQuorumLink>,
     next: LinkId,
     cut: BTreeSet<(SimMemberIndex, SimMemberIndex)>,
     blocked_votes: BTreeSet<(SimMemberIndex, SimMemberIndex)>,
@@ -57,7 +57,7 @@ impl SimNetwork {
     /// Opens a link from `from` to `to`.
     pub fn open_link(&mut self, from: SimMemberIndex, to: SimMemberIndex) -> LinkId {
         self.next += 1;
-        let link = SimLink { ends: [from, to], open: [true; 2], arrives_ms: [0; 2], has_lost_data: [false; 2] };
+        let link = SimQuorumLink { ends: [from, to], open: [true; 2], arrives_ms: [0; 2], has_lost_data: [false; 2] };
         self.links.insert(self.next, link);
         self.next
     }
@@ -99,7 +99,7 @@ impl SimNetwork {
 
     /// Returns the links that member `at` has open.
     pub fn links_of(&self, at: SimMemberIndex) -> Vec<LinkId> {
-        let is_open = |link: &SimLink| link.end(at).is_some_and(|end| link.open[end]);
+        let is_open = |link: &SimQuorumLink| link.end(at).is_some_and(|end| link.open[end]);
         self.links.iter().filter(|(_, link)| is_open(link)).map(|(id, _)| *id).collect()
     }
 
@@ -170,7 +170,7 @@ impl SimNetwork {
     }
 }
 
-impl SimLink {
+impl SimQuorumLink {
     fn end(&self, member: SimMemberIndex) -> Option<usize> {
         self.ends.iter().position(|end| *end == member)
     }

@@ -111,7 +111,7 @@ enum LongRunningSubcommand {
     #[command(after_help = WATCH_HELP)]
     Watch(watch::WatchCliOptions),
     /// Assign tasks to workers; one of the running masters is active
-    Master(tasks::JobQueueCliOptions),
+    Master(tasks::MasterWorkerRootOptions),
     /// Run a command for each task of one kind
     #[command(after_help = WORKER_HELP)]
     Worker(worker::WorkerCliOptions),

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use menagerie_core::wire::path;
-use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry};
+use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistrationGuard, ServiceRegistry};
 use menagerie_recipes::{Error, NodeConflictPolicy};
 use tokio::net::{TcpStream, lookup_host};
 use tokio::time::{Instant, sleep, timeout};
@@ -59,7 +59,7 @@ pub(crate) struct RegisterServiceOptions {
 }
 
 impl RegisterServiceOptions {
-    async fn register(&self, session: &RunCliSession) -> Result<RegistrationGuard<()>, Error> {
+    async fn register(&self, session: &RunCliSession) -> Result<ServiceRegistrationGuard<()>, Error> {
         let address = self.address.clone().unwrap_or_else(values::host_name);
         if !self.no_probe && timeout(PROBE_NOTICE_DELAY, wait_for_port(&address, self.port)).await.is_err() {
             note!("not registered yet: {address}:{} accepts no connection; check --address and --port", self.port);

@@ -17,13 +17,13 @@ const NOTICE_DELAY: Duration = Duration::from_secs(3);
 
 /// The option that selects a master-worker cluster.
 #[derive(Debug, clap::Args)]
-pub(crate) struct JobQueueCliOptions {
+pub(crate) struct MasterWorkerRootOptions {
     /// The root znode of the job queue; masters, workers and clients must use the same one
     #[arg(long, value_name = "PATH", default_value = "/", value_parser = values::znode_path)]
     pub(crate) root: String,
 }
 
-impl JobQueueCliOptions {
+impl MasterWorkerRootOptions {
     fn tasks(&self, client: &Client) -> TaskClient {
         TaskClient::new().on(client).root(&self.root)
     }
@@ -64,7 +64,7 @@ pub(crate) struct SubmitCliOptions {
     delay: Option<Duration>,
 
     #[command(flatten)]
-    cluster: JobQueueCliOptions,
+    cluster: MasterWorkerRootOptions,
 }
 
 /// The options of `tasks`.
@@ -75,7 +75,7 @@ pub(crate) struct ListTasksCliOptions {
     dead: bool,
 
     #[command(flatten)]
-    cluster: JobQueueCliOptions,
+    cluster: MasterWorkerRootOptions,
 }
 
 /// The options of the subcommands that act on existing tasks.
@@ -86,7 +86,7 @@ pub(crate) struct TaskSelectionCliOptions {
     names: Vec<String>,
 
     #[command(flatten)]
-    cluster: JobQueueCliOptions,
+    cluster: MasterWorkerRootOptions,
 }
 
 pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> SubcommandResult {

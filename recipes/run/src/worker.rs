@@ -19,7 +19,7 @@ use crate::error::{RunCliError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, OUTPUT_TIMEOUT, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
 use crate::session::RunCliSession;
 use crate::signals::ForwardedSignals;
-use crate::tasks::JobQueueCliOptions;
+use crate::tasks::MasterWorkerRootOptions;
 use crate::values;
 
 /// The maximum size of a command's output, which is about the default size limit of a znode. The worker also rejects a
@@ -47,14 +47,14 @@ pub(crate) struct WorkerCliOptions {
     grace_period: Duration,
 
     #[command(flatten)]
-    cluster: JobQueueCliOptions,
+    cluster: MasterWorkerRootOptions,
 
     #[command(flatten)]
     pub(crate) command: ChildCommandLine,
 }
 
 pub(crate) async fn master(
-    cluster: &JobQueueCliOptions,
+    cluster: &MasterWorkerRootOptions,
     session: &RunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {

@@ -19,7 +19,7 @@
 //!
 //! # Guarantees
 //!
-//! An instance is registered exactly once for as long as its [`RegistrationGuard`] is alive, including across
+//! An instance is registered exactly once for as long as its [`ServiceRegistrationGuard`] is alive, including across
 //! reconnects. Within a session, the znode is updated in place, and recreated only if another client deletes it, so
 //! resolvers do not see the instance disappear and reappear. A [`ServiceResolver`] caches all instances of a service
 //! and tracks every change.
@@ -65,7 +65,7 @@ mod uri_spec;
 pub use discover::ServiceDiscover;
 pub use down::DownInstancePolicy;
 pub use instance::{ServiceInstance, ServiceType};
-pub use registry::{RegistrationGuard, ServiceRegistry};
+pub use registry::{ServiceRegistrationGuard, ServiceRegistry};
 pub use resolver::{PickedInstance, ServiceResolver, ServiceResolverBuilder};
 pub use strategy::{InstancePicker, RandomPicker, RoundRobinPicker, StickyPicker, WeightedPicker};
 pub use uri_spec::{UriSpec, UriSpecPart};

@@ -69,7 +69,7 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
 
     /// Registers an instance and waits until its znode exists.
     ///
-    /// The instance stays registered until the [`RegistrationGuard`] is dropped. Reconnects do not affect it, and its
+    /// The instance stays registered until the [`ServiceRegistrationGuard`] is dropped. Reconnects do not affect it, and its
     /// znode is recreated after a session expiry or if another client deletes it.
     ///
     /// # Cancel safety
@@ -95,7 +95,7 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
     /// - [`Error::Payload`] if the instance cannot be serialized.
     /// - [`Error::NoClient`] if no client was set and the ambient client cannot connect.
     /// - [`Error::Client`] if the server rejects the request, for example with `NOAUTH`.
-    pub async fn register(&self, instance: ServiceInstance<T>) -> Result<RegistrationGuard<T>, Error> {
+    pub async fn register(&self, instance: ServiceInstance<T>) -> Result<ServiceRegistrationGuard<T>, Error> {
         check_name(&instance.name)?;
         check_name(&instance.id)?;
         let mode = match instance.service_type {
@@ -118,7 +118,7 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
         let span = debug_span!("discovery.register", path = spec.path);
         let mut node = NodeKeeper::start(spec);
         node.wait_until_created().instrument(span).await?;
-        Ok(RegistrationGuard { node, instance: Mutex::new(instance) })
+        Ok(ServiceRegistrationGuard { node, instance: Mutex::new(instance) })
     }
 }
 
@@ -138,12 +138,12 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping the registration unregisters the instance"]
-pub struct RegistrationGuard<T> {
+pub struct ServiceRegistrationGuard<T> {
     node: NodeKeeper,
     instance: Mutex<ServiceInstance<T>>,
 }
 
-impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
+impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
     /// Returns a copy of the instance record, including updates that are still being written.
     pub fn instance(&self) -> ServiceInstance<T> {
         self.lock_instance().clone()
@@ -198,7 +198,7 @@ impl<T: Serialize + DeserializeOwned + Clone> RegistrationGuard<T> {
     /// instance is not listed, so disabling it returns without a write. It stays disabled if it gets the ID back.
     ///
     /// # Errors
-    /// Same as [`RegistrationGuard::update`].
+    /// Same as [`ServiceRegistrationGuard::update`].
     pub async fn set_enabled(&self, enabled: bool) -> Result<(), Error> {
         tokio::select! {
             // The update must be polled first, which queues it.

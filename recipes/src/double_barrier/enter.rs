@@ -15,7 +15,7 @@ use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::guard::held::{HeldResource, HeldResourceOptions};
-use crate::guard::monitor::{NodeLossFuture, OwnedZnode, watch_node};
+use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
@@ -130,7 +130,7 @@ struct WaitingBarrierMember {
     client: Client,
     directory: String,
     size: usize,
-    node: OwnedZnode,
+    node: CreatedZnodeId,
     node_loss: NodeLossFuture,
 }
 
@@ -182,10 +182,10 @@ async fn join(
     directory: &str,
     member_path: String,
     parents: ParentPolicy,
-) -> Result<OwnedZnode, Error> {
+) -> Result<CreatedZnodeId, Error> {
     loop {
         let error = match client.create(&member_path, "", CreateMode::Ephemeral).await {
-            Ok(created) => return Ok(OwnedZnode { path: member_path, czxid: created.stat.czxid }),
+            Ok(created) => return Ok(CreatedZnodeId { path: member_path, czxid: created.stat.czxid }),
             Err(error) => error,
         };
         if !error.may_have_applied() && !error.is_node_exists() {
@@ -194,7 +194,7 @@ async fn join(
         }
         until_answered(|| client.sync(&member_path)).await?;
         if let Some(stat) = until_answered(|| client.exists(&member_path)).await? {
-            return Ok(OwnedZnode { path: member_path, czxid: stat.czxid });
+            return Ok(CreatedZnodeId { path: member_path, czxid: stat.czxid });
         }
     }
 }

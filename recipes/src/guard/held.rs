@@ -15,14 +15,18 @@ use tokio::time::Instant;
 use tracing::{Span, debug, debug_span};
 
 use super::fence::{FencedMulti, FencingToken};
-use super::monitor::{GuardLossMonitor, LossPolicy, LossSignal, NodeLossFuture, OwnedZnode, valid_until, watch_node};
+use super::monitor::{
+    CreatedZnodeId, GuardLossMonitor, LossPolicy, LossSignal, NodeLossFuture, valid_until, watch_node,
+};
 use super::reentry;
 use super::revocation::{self, AutoReleaseTaskHandle};
 use super::revocation_request::RevocationRequest;
 use crate::common::error::{Error, GuardedWorkError, LossReason};
 use crate::common::metrics::HoldDurationRecorder;
 use crate::common::retry::until_answered;
-use crate::reliable_write::cleanup::{BackgroundDeleteResult, CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget};
+use crate::reliable_write::cleanup::{
+    BackgroundDeleteResult, ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget,
+};
 use crate::session::outage::ShutdownOutageTimeout;
 
 /// Options that decide when a hold ends without being released.
@@ -99,13 +103,13 @@ pub struct HeldResource {
     /// The end of the lease, and the task that releases the hold at that time.
     lease: Option<(Instant, AutoReleaseTaskHandle)>,
     _hold_timer: HoldDurationRecorder,
-    _registration: Option<reentry::LockReentryRegistration>,
+    _registration: Option<reentry::HeldLockRegistration>,
 }
 
 impl HeldResource {
     pub(crate) fn new(
         client: Client,
-        node: OwnedZnode,
+        node: CreatedZnodeId,
         node_loss: NodeLossFuture,
         cleanup: ZnodeCleanupGuard,
         hold_options: HeldResourceOptions,
@@ -117,7 +121,7 @@ impl HeldResource {
     /// `cleanup` covers only `node`.
     pub(crate) fn with_others(
         client: Client,
-        (node, others): (OwnedZnode, Vec<String>),
+        (node, others): (CreatedZnodeId, Vec<String>),
         node_loss: NodeLossFuture,
         cleanup: ZnodeCleanupGuard,
         hold_options: HeldResourceOptions,
@@ -134,7 +138,7 @@ impl HeldResource {
             span,
         );
         let (path, token) = (node.path, node.czxid.into());
-        let registration = reentry::LockReentryRegistration::register(&client, hold_options.recipe, &path);
+        let registration = reentry::HeldLockRegistration::register(&client, hold_options.recipe, &path);
         let mut held = HeldResource {
             client,
             path,
@@ -298,7 +302,7 @@ impl HeldResource {
         }
         // Sync first: a lagging server may still show the znode although another client already holds the resource.
         until_answered(|| self.client.sync(&self.path)).await?;
-        let node = OwnedZnode { path: self.path.clone(), czxid: Zxid(self.token.number()) };
+        let node = CreatedZnodeId { path: self.path.clone(), czxid: Zxid(self.token.number()) };
         match until_answered(|| self.client.get_data_and_watch(&self.path)).await {
             Ok((_, stat, _watch)) if stat.czxid == node.czxid => {
                 // Set the new watch while `_watch` is still registered, so that both share one watch on the server.
@@ -343,10 +347,10 @@ impl HeldResource {
         async move {
             let began = Instant::now();
             match removed.await? {
-                CleanupOutcome::Removed => Ok(()),
-                CleanupOutcome::Missing => Err(Error::lost(path, reason_if_missing)),
-                CleanupOutcome::Unconfirmed if is_ephemeral => Err(Error::lost(path, LossReason::DeadlinePassed)),
-                CleanupOutcome::Unconfirmed => {
+                ZnodeCleanupOutcome::Removed => Ok(()),
+                ZnodeCleanupOutcome::Missing => Err(Error::lost(path, reason_if_missing)),
+                ZnodeCleanupOutcome::Unconfirmed if is_ephemeral => Err(Error::lost(path, LossReason::DeadlinePassed)),
+                ZnodeCleanupOutcome::Unconfirmed => {
                     Err(ShutdownOutageTimeout::new(&client).timeout_error(&path, began.elapsed()))
                 }
             }
@@ -370,7 +374,7 @@ impl HeldResource {
 }
 
 /// Creates the `tracing` span that covers the lifetime of a hold.
-fn hold_span(node: &OwnedZnode) -> Span {
+fn hold_span(node: &CreatedZnodeId) -> Span {
     let span = debug_span!(parent: None, "lock.held", path = node.path, token = node.czxid.0);
     // The hold outlives the current span, so link to that span instead of nesting under it.
     span.follows_from(Span::current());

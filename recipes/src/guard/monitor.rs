@@ -111,7 +111,7 @@ impl std::fmt::Debug for LossSignal {
 
 /// A znode that this client created. The czxid distinguishes it from a later znode at the same path.
 #[derive(Clone)]
-pub(crate) struct OwnedZnode {
+pub(crate) struct CreatedZnodeId {
     pub(crate) path: String,
     pub(crate) czxid: Zxid,
 }
@@ -120,7 +120,7 @@ pub(crate) struct OwnedZnode {
 pub(crate) type PendingOwnedNodeRead = Call<(Bytes, Stat, OneshotWatch)>;
 
 /// Resolves when `node` is deleted, the session ends, or the server refuses to let the client watch the znode.
-pub(crate) async fn node_loss(client: WeakClient, node: OwnedZnode, read_call: PendingOwnedNodeRead) -> LossReason {
+pub(crate) async fn node_loss(client: WeakClient, node: CreatedZnodeId, read_call: PendingOwnedNodeRead) -> LossReason {
     let read = read_call.await;
     node_loss_after_read(client, node, read).await
 }
@@ -128,7 +128,7 @@ pub(crate) async fn node_loss(client: WeakClient, node: OwnedZnode, read_call: P
 /// Resolves when `node` is lost, as [`node_loss`] does. `read` is the result of the `getData` that set the first watch.
 async fn node_loss_after_read(
     client: WeakClient,
-    node: OwnedZnode,
+    node: CreatedZnodeId,
     mut read: <PendingOwnedNodeRead as Future>::Output,
 ) -> LossReason {
     loop {
@@ -157,13 +157,13 @@ async fn node_loss_after_read(
 }
 
 /// Returns a future that resolves when `node` is lost. Sends the read that sets the watch immediately.
-pub(crate) fn watch_node(client: &Client, node: &OwnedZnode) -> NodeLossFuture {
+pub(crate) fn watch_node(client: &Client, node: &CreatedZnodeId) -> NodeLossFuture {
     let read_call = client.get_data_and_watch(&node.path);
     Box::pin(node_loss(client.downgrade(), node.clone(), read_call))
 }
 
 /// Like [`watch_node`], but sets the watch only when first polled. A short-lived queue entry then needs no watch.
-pub(crate) fn watch_node_lazily(client: &Client, node: &OwnedZnode) -> NodeLossFuture {
+pub(crate) fn watch_node_lazily(client: &Client, node: &CreatedZnodeId) -> NodeLossFuture {
     let (client, node) = (client.downgrade(), node.clone());
     Box::pin(async move {
         let read_call = client.upgrade().map(|client| client.get_data_and_watch(&node.path));
@@ -179,12 +179,15 @@ pub(crate) fn watch_node_lazily(client: &Client, node: &OwnedZnode) -> NodeLossF
 ///
 /// # Errors
 /// [`Error::Lost`] if the znode has already been deleted.
-pub(crate) async fn read_and_watch_node(client: &Client, path: String) -> Result<(OwnedZnode, NodeLossFuture), Error> {
+pub(crate) async fn read_and_watch_node(
+    client: &Client,
+    path: String,
+) -> Result<(CreatedZnodeId, NodeLossFuture), Error> {
     let read = match until_answered(|| client.get_data_and_watch(&path)).await {
         Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
         read => read?,
     };
-    let node = OwnedZnode { path, czxid: read.1.czxid };
+    let node = CreatedZnodeId { path, czxid: read.1.czxid };
     let node_loss = Box::pin(node_loss_after_read(client.downgrade(), node.clone(), Ok(read)));
     Ok((node, node_loss))
 }

@@ -32,12 +32,12 @@ impl TaskOrThreadId {
 
 /// Keeps a lock registered in `HeldLocks` until this value is dropped.
 #[derive(Debug)]
-pub(crate) struct LockReentryRegistration {
+pub(crate) struct HeldLockRegistration {
     held_locks: Arc<HeldLocks>,
     key: (String, TaskOrThreadId),
 }
 
-impl LockReentryRegistration {
+impl HeldLockRegistration {
     /// Registers the lock znode `node` as held by the current task. Returns `None` for other recipes.
     pub(crate) fn register(client: &Client, recipe: &str, node: &str) -> Option<Self> {
         if recipe != RECIPE {
@@ -46,11 +46,11 @@ impl LockReentryRegistration {
         let held_locks = client.extension(HeldLocks::default);
         let key = (client.complete_path(path::parent(node)), TaskOrThreadId::current());
         held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).insert(key.clone());
-        Some(LockReentryRegistration { held_locks, key })
+        Some(HeldLockRegistration { held_locks, key })
     }
 }
 
-impl Drop for LockReentryRegistration {
+impl Drop for HeldLockRegistration {
     fn drop(&mut self) {
         self.held_locks.0.lock().unwrap_or_else(PoisonError::into_inner).remove(&self.key);
     }

@@ -72,7 +72,7 @@ fn add_ops(multi: MultiBuilder, ops: &[MasterWorkerMultiOp]) -> MultiBuilder {
 
 /// The result of one multi. Unless it is `Committed` or `Unknown`, nothing was applied.
 #[derive(Debug)]
-pub(super) enum TaskBatchOutcome {
+pub(super) enum MasterWorkerMultiOutcome {
     Committed(Vec<MultiOpOutcome>),
     /// The server rejected operation `op` of the prefix, the operations that precede the items.
     PrefixRejected {
@@ -146,7 +146,7 @@ impl SizeLimitedMultiWriter {
         client: &Client,
         prefix: &[MasterWorkerMultiOp],
         items: &[&[MasterWorkerMultiOp]],
-    ) -> Result<TaskBatchOutcome, Error> {
+    ) -> Result<MasterWorkerMultiOutcome, Error> {
         let bytes = size_of_ops(prefix) + items.iter().copied().map(size_of_ops).sum::<usize>();
         if let [item] = items
             && self.losses > 0
@@ -154,7 +154,7 @@ impl SizeLimitedMultiWriter {
             && exceeds_server_limit(client, prefix, item).await
         {
             self.losses = 0;
-            return Ok(TaskBatchOutcome::TooLarge(format!(
+            return Ok(MasterWorkerMultiOutcome::TooLarge(format!(
                 "the server closed the connection {SIZE_PROBES} times, probably because of its jute.maxbuffer"
             )));
         }
@@ -167,13 +167,13 @@ impl SizeLimitedMultiWriter {
             Ok(outcomes) => {
                 self.max_items = (self.max_items * 2).min(MAX_WRITE_ITEMS);
                 self.largest_accepted = self.largest_accepted.max(bytes);
-                return Ok(TaskBatchOutcome::Committed(outcomes));
+                return Ok(MasterWorkerMultiOutcome::Committed(outcomes));
             }
             Err(error) => error,
         };
         if error.may_have_applied() {
             self.record_loss(bytes, items.len());
-            return Ok(TaskBatchOutcome::Unknown(error));
+            return Ok(MasterWorkerMultiOutcome::Unknown(error));
         }
         if is_session_over(&error) && !error.is_retryable() {
             return Err(error);
@@ -183,15 +183,15 @@ impl SizeLimitedMultiWriter {
         }
         if error.is_retryable() {
             pause_after(&error).await;
-            return Ok(TaskBatchOutcome::Retry);
+            return Ok(MasterWorkerMultiOutcome::Retry);
         }
         match items.len() {
             0 => Err(error),
-            1 if is_too_large(&error) => Ok(TaskBatchOutcome::TooLarge(error.reason().to_string())),
-            1 => Ok(TaskBatchOutcome::Rejected { item: 0, op: 0, error }),
+            1 if is_too_large(&error) => Ok(MasterWorkerMultiOutcome::TooLarge(error.reason().to_string())),
+            1 => Ok(MasterWorkerMultiOutcome::Rejected { item: 0, op: 0, error }),
             count => {
                 self.max_items = count / 2;
-                Ok(TaskBatchOutcome::Retry)
+                Ok(MasterWorkerMultiOutcome::Retry)
             }
         }
     }
@@ -212,9 +212,9 @@ impl SizeLimitedMultiWriter {
         prefix: usize,
         items: &[&[MasterWorkerMultiOp]],
         error: Error,
-    ) -> TaskBatchOutcome {
+    ) -> MasterWorkerMultiOutcome {
         let Some(mut op) = index.checked_sub(prefix) else {
-            return TaskBatchOutcome::PrefixRejected { op: index, error };
+            return MasterWorkerMultiOutcome::PrefixRejected { op: index, error };
         };
         self.max_items = (items.len() / 2).max(1);
         let mut item = 0;
@@ -222,7 +222,7 @@ impl SizeLimitedMultiWriter {
             op -= items[item].len();
             item += 1;
         }
-        TaskBatchOutcome::Rejected { item, op, error }
+        MasterWorkerMultiOutcome::Rejected { item, op, error }
     }
 }
 

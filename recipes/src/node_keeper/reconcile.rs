@@ -16,7 +16,7 @@ use tracing::debug;
 use super::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus, TOUCH};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::{ResettingBackoff, until_answered};
-use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::parents;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -166,7 +166,7 @@ impl NodeReconciler {
         let Some(cleanup) = self.cleanup.take() else { return Ok(()) };
         let began = Instant::now();
         match cleanup.finish_or_expire().await {
-            Ok(CleanupOutcome::Unconfirmed) if !is_ephemeral => {
+            Ok(ZnodeCleanupOutcome::Unconfirmed) if !is_ephemeral => {
                 Err(ShutdownOutageTimeout::new(&self.spec.client).timeout_error(&self.spec.path, began.elapsed()))
             }
             Err(error) if !is_ephemeral || !is_session_over(&error) => Err(error.into()),

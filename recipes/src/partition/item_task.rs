@@ -36,7 +36,7 @@ pub(super) struct PartitionMemberOptions {
 pub(super) type PartitionShareOfferSender = mpsc::Sender<Result<PartitionShareOffer, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
-pub(super) struct PartitionItemTask {
+pub(super) struct PartitionItemLockTask {
     pub(super) client: Client,
     pub(super) item: String,
     pub(super) options: Arc<PartitionMemberOptions>,
@@ -61,7 +61,7 @@ impl Drop for PartitionItemLockGuard {
     }
 }
 
-impl PartitionItemTask {
+impl PartitionItemLockTask {
     /// Acquires the item, offers it as a share, and ensures that it is released after a recall.
     ///
     /// Also returns if the application releases the share without a recall. Dropping the future ends any outstanding

@@ -12,7 +12,7 @@ use tracing::{Instrument, debug_span};
 use super::PartitionShareStream;
 use super::assignment::MemberPartitionAssignment;
 use super::item_task::PartitionMemberOptions;
-use super::member_task::{PartitionItemTasks, PartitionMemberTask};
+use super::member_task::{PartitionItemSupervisor, PartitionMemberTask};
 use super::membership::{PartitionGroupMembers, watch_members};
 use super::shares::check_items;
 use crate::common::error::Error;
@@ -157,7 +157,7 @@ impl PartitionJoinBuilder {
         let (item_sender, items) = watch::channel(Arc::new(items));
         let (assignment, assignment_receiver) = watch::channel(MemberPartitionAssignment::default());
         let membership_stream = watch_members(client.clone(), members, rebalance_delay);
-        let (options, item_tasks) = (Arc::new(options), PartitionItemTasks::new(offer_sender));
+        let (options, item_tasks) = (Arc::new(options), PartitionItemSupervisor::new(offer_sender));
         let membership = PartitionGroupMembers { client: client.bind_session(), members: Vec::new() };
         client.spawn(
             PartitionMemberTask { node, membership_stream, membership, options, items, item_tasks, assignment }

@@ -1,4 +1,4 @@
-//! A member's background task, which tracks the membership, computes the assignment and runs one `PartitionItemTask`
+//! A member's background task, which tracks the membership, computes the assignment and runs one `PartitionItemLockTask`
 //! per item assigned to this member.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,8 +12,8 @@ use tokio::sync::{mpsc, oneshot, watch};
 use tracing::debug;
 
 use super::assignment::{MemberPartitionAssignment, assign_items};
-use super::item_task::{PartitionItemTask, PartitionMemberOptions, PartitionShareOfferSender};
-use super::membership::{MembershipStream, PartitionGroupMembers};
+use super::item_task::{PartitionItemLockTask, PartitionMemberOptions, PartitionShareOfferSender};
+use super::membership::{PartitionGroupMembers, PartitionMembershipStream};
 use super::share::PartitionShareRecallSignal;
 use crate::common::error::{Error, LossReason};
 use crate::node_keeper::keeper::NodeKeeper;
@@ -22,36 +22,36 @@ use crate::node_keeper::spec::PersistentNodeStatus;
 /// A request to leave the partition. The member's task sends the outcome on this channel.
 pub(super) type PartitionLeaveRequest = oneshot::Sender<Result<(), Error>>;
 
-/// The future of a `PartitionItemTask`. Resolves to the item's name and the task's outcome.
-type PartitionItemTaskFuture = Pin<Box<dyn Future<Output = (String, Result<(), Error>)> + Send>>;
+/// The future of a `PartitionItemLockTask`. Resolves to the item's name and the task's outcome.
+type PartitionItemLockTaskFuture = Pin<Box<dyn Future<Output = (String, Result<(), Error>)> + Send>>;
 
 pub(super) struct PartitionMemberTask {
     /// This member's znode in the `members` directory.
     pub(super) node: NodeKeeper,
-    pub(super) membership_stream: MembershipStream,
+    pub(super) membership_stream: PartitionMembershipStream,
     /// The latest value from the membership stream.
     pub(super) membership: PartitionGroupMembers,
     pub(super) options: Arc<PartitionMemberOptions>,
     /// All items of the partition, including the items assigned to other members. Only the latest set is kept.
     pub(super) items: watch::Receiver<Arc<BTreeSet<String>>>,
-    pub(super) item_tasks: PartitionItemTasks,
+    pub(super) item_tasks: PartitionItemSupervisor,
     pub(super) assignment: watch::Sender<MemberPartitionAssignment>,
 }
 
-/// The running `PartitionItemTask`s of one member.
-pub(super) struct PartitionItemTasks {
+/// The running `PartitionItemLockTask`s of one member.
+pub(super) struct PartitionItemSupervisor {
     /// The channel that delivers shares to the application.
     pub(super) offers: PartitionShareOfferSender,
     /// The items currently assigned to this member.
     assigned_items: BTreeSet<String>,
-    running: FuturesUnordered<PartitionItemTaskFuture>,
+    running: FuturesUnordered<PartitionItemLockTaskFuture>,
     /// The recall signal of each running task, keyed by item.
     recalls: BTreeMap<String, watch::Sender<bool>>,
 }
 
-impl PartitionItemTasks {
+impl PartitionItemSupervisor {
     pub(super) fn new(offers: PartitionShareOfferSender) -> Self {
-        PartitionItemTasks {
+        PartitionItemSupervisor {
             offers,
             assigned_items: BTreeSet::new(),
             running: FuturesUnordered::new(),
@@ -76,7 +76,8 @@ impl PartitionItemTasks {
         let (recall, recalled) = watch::channel(false);
         self.recalls.insert(item.clone(), recall);
         let (client, options, offers) = (client.clone(), Arc::clone(options), self.offers.clone());
-        let task = PartitionItemTask { client, item, options, recall: PartitionShareRecallSignal(recalled), offers };
+        let task =
+            PartitionItemLockTask { client, item, options, recall: PartitionShareRecallSignal(recalled), offers };
         self.running.push(Box::pin(async move {
             let outcome = task.run().await;
             (task.item, outcome)

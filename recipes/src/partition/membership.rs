@@ -22,11 +22,11 @@ pub(super) struct PartitionGroupMembers {
 /// A stream that yields the member list whenever the membership or the session changes.
 ///
 /// It ends after an error. Session expiry is not an error: the stream continues in a new session.
-pub(super) type MembershipStream = Pin<Box<dyn Stream<Item = Result<PartitionGroupMembers, Error>> + Send>>;
+pub(super) type PartitionMembershipStream = Pin<Box<dyn Stream<Item = Result<PartitionGroupMembers, Error>> + Send>>;
 
 /// Watches the directory `members`. Waits for `rebalance_delay` before each read, including the first, so that further
 /// changes are batched.
-pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Duration) -> MembershipStream {
+pub(super) fn watch_members(client: Client, members: String, rebalance_delay: Duration) -> PartitionMembershipStream {
     let children = ChildrenCache::new(client.bind_session(), members);
     let watcher = PartitionMembershipWatcher { client, children, rebalance_delay, last_yielded: None };
     Box::pin(stream::try_unfold(watcher, async |mut watcher| Ok(Some((watcher.next().await?, watcher)))))

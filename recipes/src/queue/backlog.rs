@@ -69,7 +69,7 @@ struct QueueBacklogState {
     /// The cached items and locks. `None` before the first listing, after an invalidation, and while a take is
     /// refreshing the view. Other takes then build their own view instead of waiting, because the refreshing future may
     /// not be polled for a long time.
-    view: Option<Box<TrackedQueueContents>>,
+    view: Option<Box<CachedQueueView>>,
     /// The items that takes in this process are currently claiming.
     claimed: BTreeSet<String>,
     /// The items that are too large to be claimed.
@@ -82,7 +82,7 @@ struct QueueBacklogState {
 }
 
 #[derive(Debug)]
-struct TrackedQueueContents {
+struct CachedQueueView {
     items: ChildTracker,
     locks: ChildTracker,
     index: QueueItemIndex,
@@ -130,7 +130,7 @@ impl Drop for LocalItemReservation {
 
 /// The input that must be fetched from the server before an item can be picked.
 enum QueueStateToFetch {
-    Lists(Box<TrackedQueueContents>),
+    Lists(Box<CachedQueueView>),
     Time,
 }
 
@@ -178,7 +178,7 @@ impl QueueBacklogCache {
         now_ms: Option<u64>,
     ) -> Result<Result<FreeQueueItemSearchResult, QueueStateToFetch>, Error> {
         let mut state = self.state();
-        let mut view = state.view.take().unwrap_or_else(|| Box::new(TrackedQueueContents::new(config)));
+        let mut view = state.view.take().unwrap_or_else(|| Box::new(CachedQueueView::new(config)));
         let waker = Waker::from(Arc::clone(&self.notifier));
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
@@ -217,7 +217,7 @@ impl QueueBacklogCache {
 /// A guard that returns a view to its backlog after a refresh, even if the refresh is cancelled.
 struct QueueViewRefreshGuard<'a> {
     backlog: &'a QueueBacklogCache,
-    view: Option<Box<TrackedQueueContents>>,
+    view: Option<Box<CachedQueueView>>,
 }
 
 impl Drop for QueueViewRefreshGuard<'_> {
@@ -253,10 +253,10 @@ fn pick_random<'a>(
     all.swap_remove(random::below(all.len() as u64) as usize)
 }
 
-impl TrackedQueueContents {
+impl CachedQueueView {
     fn new(config: &QueueConfig) -> Self {
         let (items, locks) = (ChildTracker::new(config.items()), ChildTracker::new(config.locks()));
-        TrackedQueueContents {
+        CachedQueueView {
             items,
             locks,
             index: QueueItemIndex::new(config.layout),

@@ -9,7 +9,7 @@ use super::config::QueueConfig;
 use crate::common::error::Error;
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::{HeldResource, HeldResourceOptions};
-use crate::guard::monitor::{OwnedZnode, watch_node};
+use crate::guard::monitor::{CreatedZnodeId, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
 use crate::reliable_write::protected::is_owner;
@@ -68,7 +68,7 @@ impl ItemClaimAttempt<'_> {
             cleanup.disarm();
             return Ok(None);
         };
-        let node = OwnedZnode { path: lock, czxid };
+        let node = CreatedZnodeId { path: lock, czxid };
         // Identify the lock by czxid from now on: a revocation request may overwrite the GUID in its data.
         cleanup.retarget(ZnodeCleanupTarget::Ephemeral {
             path: node.path.clone(),

@@ -16,7 +16,7 @@ use tracing::{Instrument, debug, debug_span, warn};
 
 use super::delivery::Delivery;
 use super::prefetch::QueueItemPrefetcher;
-use super::take::QueueConsumer;
+use super::take::QueueItemTaker;
 use crate::common::error::Error;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::run_attempt;
@@ -51,7 +51,7 @@ type ItemHandler<T> = Arc<dyn Fn(T, QueueHandlerContext) -> BoxFuture<'static, R
 /// ```
 #[must_use = "nothing is consumed until `run` or `run_until` is awaited"]
 pub struct QueueConsumerBuilder<T> {
-    consumer: QueueConsumer<T>,
+    consumer: QueueItemTaker<T>,
     handler: ItemHandler<T>,
     concurrency: u16,
     timeout: Option<Duration>,
@@ -94,7 +94,7 @@ impl QueueHandlerContext {
 }
 
 impl<T: Send + Sync + 'static> QueueConsumerBuilder<T> {
-    pub(super) fn new<F, Fut>(mut consumer: QueueConsumer<T>, concurrency: usize, handler: F) -> Self
+    pub(super) fn new<F, Fut>(mut consumer: QueueItemTaker<T>, concurrency: usize, handler: F) -> Self
     where
         F: FnOnce(T, QueueHandlerContext) -> Fut + Clone + Send + Sync + 'static,
         Fut: Future<Output = Result<(), HandlerError>> + Send + 'static,

@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use super::backlog::QueueBacklogKeepAlive;
 use super::config::{QueueClock, QueueConfig};
 use super::prefetch::QueueItemPrefetcher;
-use super::take::QueueConsumer;
+use super::take::QueueItemTaker;
 use super::{
     DeadLetter, Delivery, QueueConsumerBuilder, QueueHandlerContext, QueueLayout, QueuePutBuilder, dead_letter,
 };
@@ -57,7 +57,7 @@ use crate::session::binding::across_sessions;
 /// # Ok(()) });
 /// ```
 pub struct Queue<T> {
-    consumer: QueueConsumer<T>,
+    consumer: QueueItemTaker<T>,
 }
 
 #[cfg(feature = "json")]
@@ -73,7 +73,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     pub fn with_codec(codec: impl Codec<T> + Send + Sync + 'static, path: impl Into<String>) -> Self {
         let config = Arc::new(QueueConfig::new(None, path.into()));
         Queue {
-            consumer: QueueConsumer {
+            consumer: QueueItemTaker {
                 config,
                 codec: Arc::new(codec),
                 shared_backlog: QueueBacklogKeepAlive::default(),

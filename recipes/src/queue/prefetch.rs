@@ -10,7 +10,7 @@ use tokio::sync::oneshot;
 
 use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache};
 use super::delivery::Delivery;
-use super::take::{QueueConsumer, TakeOutcome};
+use super::take::{QueueItemTaker, TakeOutcome};
 use crate::common::error::Error;
 use crate::common::shutdown::ShutdownSignal;
 use crate::session::binding::next_session;
@@ -21,13 +21,13 @@ type PendingQueueItemClaim<T> = oneshot::Receiver<Result<TakeOutcome<T>, Error>>
 
 /// The prefetch state of one delivery stream.
 pub(super) struct QueueItemPrefetcher<T> {
-    consumer: QueueConsumer<T>,
+    consumer: QueueItemTaker<T>,
     /// The pending claims, in queue order.
     claims: VecDeque<PendingQueueItemClaim<T>>,
 }
 
 impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
-    pub(super) fn new(consumer: QueueConsumer<T>) -> Self {
+    pub(super) fn new(consumer: QueueItemTaker<T>) -> Self {
         QueueItemPrefetcher { consumer, claims: VecDeque::new() }
     }
 
@@ -100,7 +100,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
 /// Claims an item in a background task, which continues while the consumer works. Dropping the receiver releases the
 /// item.
 fn spawn_claim<T: Send + Sync + 'static>(
-    consumer: QueueConsumer<T>,
+    consumer: QueueItemTaker<T>,
     client: &Client,
     reserved: LocalItemReservation,
     is_prefetch: bool,

@@ -29,7 +29,7 @@ use crate::session::timeout::wait_label;
 const MAX_WAIT: Duration = Duration::from_mins(1);
 
 /// The consumer state of a queue handle. Clones share one backlog.
-pub(super) struct QueueConsumer<T> {
+pub(super) struct QueueItemTaker<T> {
     pub(super) config: Arc<QueueConfig>,
     pub(super) codec: DynCodec<T>,
     pub(super) shared_backlog: QueueBacklogKeepAlive,
@@ -51,7 +51,7 @@ enum QueueScanOutcome<T> {
     Nothing(Option<Duration>),
 }
 
-impl<T> QueueConsumer<T> {
+impl<T> QueueItemTaker<T> {
     /// Waits for an item and claims it. Dropping the future leaves the item to other consumers.
     pub(super) async fn take(&self) -> Result<Delivery<T>, Error> {
         across_sessions(&self.config.client().await?, |session| self.take_in_session(session)).await
@@ -201,9 +201,9 @@ impl<T> QueueConsumer<T> {
     }
 }
 
-impl<T> Clone for QueueConsumer<T> {
+impl<T> Clone for QueueItemTaker<T> {
     fn clone(&self) -> Self {
-        let QueueConsumer { config, codec, shared_backlog } = self;
-        QueueConsumer { config: Arc::clone(config), codec: Arc::clone(codec), shared_backlog: shared_backlog.clone() }
+        let QueueItemTaker { config, codec, shared_backlog } = self;
+        QueueItemTaker { config: Arc::clone(config), codec: Arc::clone(codec), shared_backlog: shared_backlog.clone() }
     }
 }

@@ -85,7 +85,7 @@ impl ZnodeIncarnation {
 
 /// The result of a cleanup that did not fail.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum CleanupOutcome {
+pub(crate) enum ZnodeCleanupOutcome {
     /// The znode was deleted, most likely by this cleanup.
     Removed,
     /// Nothing was deleted: the znode did not exist, did not match the target, or the client had been dropped.
@@ -106,7 +106,7 @@ pub(crate) struct ZnodeCleanupGuard {
 }
 
 /// The outcome of a background delete, or the error that the server refused it with.
-pub(crate) type BackgroundDeleteResult = Result<CleanupOutcome, client::Error>;
+pub(crate) type BackgroundDeleteResult = Result<ZnodeCleanupOutcome, client::Error>;
 
 impl ZnodeCleanupGuard {
     /// Arms a cleanup for `target`. Call this before sending the create, so that cancellation cannot leak the znode.
@@ -172,12 +172,12 @@ impl ZnodeCleanupGuard {
         self.outcome()
     }
 
-    /// Like [`ZnodeCleanupGuard::finish`], but returns [`CleanupOutcome::Unconfirmed`] once no server has responded for
+    /// Like [`ZnodeCleanupGuard::finish`], but returns [`ZnodeCleanupOutcome::Unconfirmed`] once no server has responded for
     /// a session timeout. See [`ShutdownOutageTimeout`].
     pub(crate) fn finish_or_expire(self) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         let outage_limit = self.outage_limit.clone();
         let removed = self.finish();
-        async move { outage_limit.run(removed).await.unwrap_or(Ok(CleanupOutcome::Unconfirmed)) }
+        async move { outage_limit.run(removed).await.unwrap_or(Ok(ZnodeCleanupOutcome::Unconfirmed)) }
     }
 
     /// Returns `true` if the end of the session deletes the znode too.
@@ -192,7 +192,7 @@ impl ZnodeCleanupGuard {
             let known = outcome.wait_for(Option::is_some).await.ok().and_then(|known| known.clone());
             // The channel closes without a result only if the cleanup was disarmed or the session's runtime has shut
             // down.
-            known.unwrap_or(Ok(CleanupOutcome::Missing))
+            known.unwrap_or(Ok(ZnodeCleanupOutcome::Missing))
         }
     }
 
@@ -330,7 +330,7 @@ async fn run_cleanup(
     // A prefixed target means that the creator never saw the reply to its create.
     let is_orphan = matches!(request.target, ZnodeCleanupTarget::Prefixed { .. });
     if !request.resolve_create().await {
-        request.done.send_replace(Some(Ok(CleanupOutcome::Missing)));
+        request.done.send_replace(Some(Ok(ZnodeCleanupOutcome::Missing)));
         return;
     }
     let mut backoff = Backoff::new();
@@ -343,7 +343,7 @@ async fn run_cleanup(
         request.first_attempt = None;
         match removal {
             // An earlier attempt whose reply was lost may have deleted the znode.
-            Ok(CleanupOutcome::Missing) if may_have_deleted => break Ok(CleanupOutcome::Removed),
+            Ok(ZnodeCleanupOutcome::Missing) if may_have_deleted => break Ok(ZnodeCleanupOutcome::Removed),
             Err(error) if error.is_retryable() || error.is_bad_version() => {
                 may_have_deleted |= error.may_have_applied();
                 debug!(target = ?request.target, %error, "cleanup failed; retrying");
@@ -356,7 +356,7 @@ async fn run_cleanup(
             outcome => break outcome,
         }
     };
-    if is_orphan && matches!(outcome, Ok(CleanupOutcome::Removed)) {
+    if is_orphan && matches!(outcome, Ok(ZnodeCleanupOutcome::Removed)) {
         metrics::orphan_removed();
     }
     match &outcome {
@@ -420,7 +420,7 @@ async fn remove(
         ZnodeCleanupTarget::Unique(path) => delete(client, path, Version::Any).await,
         ZnodeCleanupTarget::Prefixed { directory, prefix } => match listings.find(client, directory, prefix).await? {
             Some(name) => delete(client, &path::join(directory, &name), Version::Any).await,
-            None => Ok(CleanupOutcome::Missing),
+            None => Ok(ZnodeCleanupOutcome::Missing),
         },
         ZnodeCleanupTarget::Marked { path, mark } => {
             delete_if(client, path, None, |data, stat| mark::has_mark(data, mark) && is_owner(client, stat)).await
@@ -457,7 +457,7 @@ async fn delete_last(client: &WeakClient, last: &str) -> Result<(), client::Erro
     }
 }
 
-/// Deletes `path` and `children` if all have version 0. Returns `CleanupOutcome::Missing` if any of them is missing or
+/// Deletes `path` and `children` if all have version 0. Returns `ZnodeCleanupOutcome::Missing` if any of them is missing or
 /// has been written.
 async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String]) -> BackgroundDeleteResult {
     let delete = |client: &Client| {
@@ -465,9 +465,9 @@ async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String])
         multi.delete(path, 0).commit()
     };
     match call_weak(client, delete).await {
-        Some(Ok(_)) => Ok(CleanupOutcome::Removed),
+        Some(Ok(_)) => Ok(ZnodeCleanupOutcome::Removed),
         Some(Err(error)) if !error.is_no_node() && !error.is_bad_version() => Err(error),
-        _ => Ok(CleanupOutcome::Missing),
+        _ => Ok(ZnodeCleanupOutcome::Missing),
     }
 }
 
@@ -480,7 +480,7 @@ async fn delete_if(
 ) -> BackgroundDeleteResult {
     // Send both requests together, so that the read cannot see a znode that this session creates later.
     let Some((synced, read)) = client.upgrade().map(|client| (client.sync(path), client.get_data(path))) else {
-        return Ok(CleanupOutcome::Missing);
+        return Ok(ZnodeCleanupOutcome::Missing);
     };
     synced.await?;
     match read.await {
@@ -491,7 +491,7 @@ async fn delete_if(
             delete(client, path, Version::Is(stat.version)).await
         }
         Err(error) if !error.is_no_node() => Err(error),
-        _ => Ok(CleanupOutcome::Missing),
+        _ => Ok(ZnodeCleanupOutcome::Missing),
     }
 }
 
@@ -501,9 +501,9 @@ async fn delete(client: &WeakClient, path: &str, version: Version) -> Background
 
 fn removal(deleted: Option<Result<(), client::Error>>) -> BackgroundDeleteResult {
     match deleted {
-        Some(Ok(())) => Ok(CleanupOutcome::Removed),
+        Some(Ok(())) => Ok(ZnodeCleanupOutcome::Removed),
         Some(Err(error)) if !error.is_no_node() => Err(error),
-        _ => Ok(CleanupOutcome::Missing),
+        _ => Ok(ZnodeCleanupOutcome::Missing),
     }
 }
 
@@ -541,7 +541,7 @@ mod tests {
             client.multi().delete(&path, -1).create(&path, "next", mode).commit().await?;
             assert_eq!(
                 remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
-                CleanupOutcome::Missing
+                ZnodeCleanupOutcome::Missing
             );
             assert_eq!(client.get_data(&path).await?.0, "next");
             client.delete(&path, -1).await?;
@@ -560,7 +560,7 @@ mod tests {
         let mut target = ZnodeCleanupTarget::NonEphemeral { path: "/settings".to_owned(), identity, child: None };
         assert_eq!(
             remove(&client.downgrade(), &SharedChildListings::default(), &mut target).await?,
-            CleanupOutcome::Missing
+            ZnodeCleanupOutcome::Missing
         );
         assert_eq!(client.get_data("/settings").await?.0, "theirs");
         Ok(())

@@ -22,7 +22,7 @@ pub(crate) struct ZnodeCasRegister<'a> {
 }
 
 /// The outcome of a write whose reply was lost.
-enum LostWriteOutcome {
+enum UnconfirmedWriteOutcome {
     /// The write was not applied, and can be retried.
     NotApplied,
     /// The write was not applied, and cannot be retried because another client wrote first.
@@ -151,7 +151,7 @@ impl<'a> ZnodeCasRegister<'a> {
             let client = self.client.unbound();
             let found =
                 ZnodeCasRegister::new(&client, self.path, true, self.parents).check_lost_write(seen, data).await;
-            if matches!(found, Ok(LostWriteOutcome::NotApplied | LostWriteOutcome::Conflict)) {
+            if matches!(found, Ok(UnconfirmedWriteOutcome::NotApplied | UnconfirmedWriteOutcome::Conflict)) {
                 return Err(Error::SessionExpired);
             }
         }
@@ -187,8 +187,10 @@ impl<'a> ZnodeCasRegister<'a> {
                 Ok(_) => return Ok(true),
                 Err(error) if is_conflict(&error) => return Ok(false),
                 Err(source) if source.may_have_applied() => match self.check_lost_write(seen, data).await {
-                    Ok(LostWriteOutcome::NotApplied) => debug!(path = self.path, "write was not applied; retrying"),
-                    Ok(LostWriteOutcome::Conflict) => return Ok(false),
+                    Ok(UnconfirmedWriteOutcome::NotApplied) => {
+                        debug!(path = self.path, "write was not applied; retrying")
+                    }
+                    Ok(UnconfirmedWriteOutcome::Conflict) => return Ok(false),
                     unknown => {
                         // If the check itself failed, report its error, which shows whether the session has ended.
                         let source = unknown.err().unwrap_or(source);
@@ -204,15 +206,15 @@ impl<'a> ZnodeCasRegister<'a> {
 
     /// Reads the znode to determine the outcome of a write whose reply was lost. Matching data proves nothing, because
     /// another client may have written the same value.
-    async fn check_lost_write(&self, seen: &Stat, data: &Bytes) -> Result<LostWriteOutcome, client::Error> {
+    async fn check_lost_write(&self, seen: &Stat, data: &Bytes) -> Result<UnconfirmedWriteOutcome, client::Error> {
         Ok(match self.read_latest().await? {
             Some((found, stat)) if stat.czxid == seen.czxid => match stat.version.wrapping_sub(seen.version) {
-                0 => LostWriteOutcome::NotApplied,
+                0 => UnconfirmedWriteOutcome::NotApplied,
                 // The only write since `seen` has different data, so it came from another client.
-                1 if found != *data => LostWriteOutcome::Conflict,
-                _ => LostWriteOutcome::Unknown,
+                1 if found != *data => UnconfirmedWriteOutcome::Conflict,
+                _ => UnconfirmedWriteOutcome::Unknown,
             },
-            _ => LostWriteOutcome::Unknown,
+            _ => UnconfirmedWriteOutcome::Unknown,
         })
     }
 }

@@ -8,8 +8,8 @@ use menagerie_core::client::Client;
 use crate::common::error::{Error, LossReason};
 use crate::guard::fence::FencedMulti;
 use crate::guard::held::{HeldResource, HeldResourceOptions};
-use crate::guard::monitor::{NodeLossFuture, OwnedZnode};
-use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard};
+use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome};
 
 /// A guard that holds one or more permits of a [`Semaphore`](super::Semaphore).
 ///
@@ -40,7 +40,7 @@ impl SemaphorePermit {
     /// Creates the guard from three parallel vectors with one element per permit. Returns `None` if they are empty.
     pub(super) fn new(
         client: Client,
-        nodes: Vec<OwnedZnode>,
+        nodes: Vec<CreatedZnodeId>,
         node_losses: Vec<NodeLossFuture>,
         cleanups: Vec<ZnodeCleanupGuard>,
         hold_options: HeldResourceOptions,
@@ -76,9 +76,9 @@ impl SemaphorePermit {
             let mut outcome = first.await;
             for other in others {
                 let removed = match other.await {
-                    Ok(CleanupOutcome::Removed) => Ok(()),
-                    Ok(CleanupOutcome::Missing) => Err(Error::lost(&path, LossReason::NodeDeleted)),
-                    Ok(CleanupOutcome::Unconfirmed) => Err(Error::lost(&path, LossReason::DeadlinePassed)),
+                    Ok(ZnodeCleanupOutcome::Removed) => Ok(()),
+                    Ok(ZnodeCleanupOutcome::Missing) => Err(Error::lost(&path, LossReason::NodeDeleted)),
+                    Ok(ZnodeCleanupOutcome::Unconfirmed) => Err(Error::lost(&path, LossReason::DeadlinePassed)),
                     Err(error) => Err(error.into()),
                 };
                 outcome = outcome.and(removed);

@@ -11,7 +11,7 @@ use crate::common::error::Error;
 use crate::common::metrics;
 use crate::common::retry::until_answered;
 use crate::guard::held::{HeldResource, HeldResourceOptions};
-use crate::guard::monitor::{OwnedZnode, watch_node};
+use crate::guard::monitor::{CreatedZnodeId, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
 use crate::reliable_write::parents::{self, ParentPolicy};
@@ -64,7 +64,7 @@ impl EphemeralNodeClaimParams {
             path: self.path.clone(),
             identity: ZnodeIncarnation::Known(czxid),
         });
-        let node = OwnedZnode { path: self.path.clone(), czxid };
+        let node = CreatedZnodeId { path: self.path.clone(), czxid };
         let node_loss = watch_node(&self.client, &node);
         metrics::record_wait(hold_options.recipe, since.elapsed());
         Ok(AcquiredEphemeralNode {

@@ -14,9 +14,9 @@ use crate::common::paths::check_name;
 use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
 use crate::common::{metrics, random};
 use crate::guard::held::{HeldResource, HeldResourceOptions};
-use crate::guard::monitor::{NodeLossFuture, OwnedZnode, watch_node_lazily};
+use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
-use crate::reliable_write::cleanup::{CleanupOutcome, ZnodeCleanupGuard, ZnodeCleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::{self, ContenderNamingScheme, LockNaming, WaitQueueChildKind, find, is_owner};
 use crate::session::outage::ShutdownOutageTimeout;
@@ -43,7 +43,7 @@ pub(crate) struct WaitQueueEntry {
     client: Client,
     directory: String,
     naming: Box<dyn ContenderNamingScheme>,
-    node: OwnedZnode,
+    node: CreatedZnodeId,
     /// Resolves when the znode is lost. Polled while waiting, and then passed on to the hold.
     node_loss: NodeLossFuture,
     /// The guard that deletes the znode on drop. `None` for a reclaimed durable entry, which must stay in the queue if
@@ -109,7 +109,7 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
                 {
                     let cleanup = ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Unique(path.clone()));
                     debug!(path, czxid = stat.czxid.0, "resumed");
-                    return Ok(Some(self.new_entry(OwnedZnode { path, czxid: stat.czxid }, cleanup)));
+                    return Ok(Some(self.new_entry(CreatedZnodeId { path, czxid: stat.czxid }, cleanup)));
                 }
                 Err(error) if !error.is_no_node() => return Err(error.into()),
                 _ => {}
@@ -118,7 +118,7 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         Ok(None)
     }
 
-    fn new_entry(&self, node: OwnedZnode, cleanup: ZnodeCleanupGuard) -> WaitQueueEntry {
+    fn new_entry(&self, node: CreatedZnodeId, cleanup: ZnodeCleanupGuard) -> WaitQueueEntry {
         let node_loss = watch_node_lazily(&self.client, &node);
         WaitQueueEntry::new(self.client.clone(), self.naming.clone(), (node, node_loss, Some(cleanup)), self.recipe)
     }
@@ -128,7 +128,7 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
         prefix: &str,
         mode: CreateMode,
         cleanup: &mut ZnodeCleanupGuard,
-    ) -> Result<OwnedZnode, Error> {
+    ) -> Result<CreatedZnodeId, Error> {
         let path_prefix = path::join(&self.directory, prefix);
         let mut may_exist = false;
         loop {
@@ -136,7 +136,7 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
                 // Do not create again until the outcome of the last create is known, however often the connection
                 // drops.
                 match find(&self.client.downgrade(), &self.directory, prefix).await {
-                    Ok(Some((path, stat))) => return Ok(OwnedZnode { path, czxid: stat.czxid }),
+                    Ok(Some((path, stat))) => return Ok(CreatedZnodeId { path, czxid: stat.czxid }),
                     Ok(None) => may_exist = false,
                     Err(error) if error.is_retryable() => {
                         retry::pause_after(&error).await;
@@ -146,7 +146,7 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
                 }
             }
             match cleanup.track_create(self.client.create(&path_prefix, self.payload.clone(), mode)).await {
-                Ok(created) => return Ok(OwnedZnode { path: created.path, czxid: created.stat.czxid }),
+                Ok(created) => return Ok(CreatedZnodeId { path: created.path, czxid: created.stat.czxid }),
                 Err(error) if error.may_have_applied() => may_exist = true,
                 Err(error) => parents::prepare_create_retry(&self.client, &self.directory, self.parents, error).await?,
             }
@@ -160,7 +160,7 @@ impl WaitQueueEntry {
     pub(crate) fn new(
         client: Client,
         naming: impl ContenderNamingScheme,
-        (node, node_loss, cleanup): (OwnedZnode, NodeLossFuture, Option<ZnodeCleanupGuard>),
+        (node, node_loss, cleanup): (CreatedZnodeId, NodeLossFuture, Option<ZnodeCleanupGuard>),
         recipe: &'static str,
     ) -> Self {
         let directory = path::parent(&node.path).to_owned();
@@ -256,7 +256,7 @@ impl WaitQueueEntry {
         let removal = cleanup.finish_or_expire().await;
         // Drop the watch only now. The delete has fired it, which saves a `removeWatches` request.
         drop(node_loss);
-        if removal? == CleanupOutcome::Unconfirmed && !is_ephemeral {
+        if removal? == ZnodeCleanupOutcome::Unconfirmed && !is_ephemeral {
             return Err(ShutdownOutageTimeout::new(&client).timeout_error(&node.path, began.elapsed()));
         }
         Ok(())
@@ -321,7 +321,7 @@ async fn reject_semaphore(client: &Client, directory: &str) -> Result<(), Error>
 }
 
 /// Arms the cleanup for a durable znode, once it is held or is leaving the queue.
-fn durable_cleanup(client: &Client, node: &OwnedZnode) -> ZnodeCleanupGuard {
+fn durable_cleanup(client: &Client, node: &CreatedZnodeId) -> ZnodeCleanupGuard {
     ZnodeCleanupGuard::arm_for(client, CreateMode::Persistent, ZnodeCleanupTarget::Unique(node.path.clone()))
 }
 

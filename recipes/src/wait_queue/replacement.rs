@@ -10,7 +10,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
-use crate::guard::monitor::{NodeLossFuture, OwnedZnode, read_and_watch_node};
+use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, read_and_watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 
 /// A znode that is about to replace another one in a wait queue.
@@ -63,7 +63,7 @@ impl WaitQueueReplacementNode {
     }
 
     /// Starts watching the replacement znode, which must have been created.
-    pub(crate) async fn watch(self) -> Result<(OwnedZnode, NodeLossFuture), Error> {
+    pub(crate) async fn watch(self) -> Result<(CreatedZnodeId, NodeLossFuture), Error> {
         read_and_watch_node(&self.client, self.path).await
     }
 }

@@ -17,7 +17,9 @@ use menagerie_core::wire::{HostPort, is_wildcard_host};
 use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
-use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, LocalMemberMigrationSurvey, MemberStatus, is_wildcard_for};
+use super::survey::{
+    DataDirAccessAndSpace, EnsembleSurvey, LocalMemberMigrationSurvey, SurveyedMember, is_wildcard_for,
+};
 use crate::owner::DirectoryOwner;
 
 /// The configuration files and addresses to survey, from the command line.
@@ -63,7 +65,7 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
             }
             (None, _) => (None, FourLetterQueryResult::Unreachable("its client port is unknown".to_owned())),
         };
-        members.insert(*id, MemberStatus { role: member.role, address, state });
+        members.insert(*id, SurveyedMember { role: member.role, address, state });
     }
     EnsembleSurvey { ensemble, members, unidentified: responses, local, invalid_files }
 }

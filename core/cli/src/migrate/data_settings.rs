@@ -4,7 +4,7 @@
 use menagerie_core::server::ServerConfig;
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::wire::path;
-use menagerie_core::wire::quota::{Quota, QuotaNode};
+use menagerie_core::wire::quota::{Quota, QuotaNodeKind};
 
 use super::finding::{FindingSeverity, MigrationFinding};
 
@@ -38,7 +38,7 @@ pub(super) fn find(id: i64, config: &ServerConfig, tree: &DataTree) -> Vec<Migra
 }
 
 fn has_hard_limit(tree: &DataTree, path: &str) -> bool {
-    let limits = tree.node(&QuotaNode::Limits.path(path)).and_then(|node| Quota::from_data(node.data()).ok());
+    let limits = tree.node(&QuotaNodeKind::Limits.path(path)).and_then(|node| Quota::from_data(node.data()).ok());
     limits.is_some_and(|limits| limits.count_hard_limit() >= 0 || limits.bytes_hard_limit() >= 0)
 }
 

@@ -40,7 +40,7 @@ use menagerie_core::server::FourLetterClient;
 use reporter::MigrationReporter;
 use server_info::ServerImplementation;
 
-use survey::{EnsembleSurvey, MemberStatus};
+use survey::{EnsembleSurvey, SurveyedMember};
 
 pub use commands::MemberStartStopCommands;
 pub use options::MigrateOptions;
@@ -121,7 +121,7 @@ fn is_unreachable(survey: &EnsembleSurvey) -> bool {
     let answers = |state: &server_info::FourLetterQueryResult| {
         !matches!(state, server_info::FourLetterQueryResult::Unreachable(_))
     };
-    let members = survey.members.values().map(|member: &MemberStatus| &member.state);
+    let members = survey.members.values().map(|member: &SurveyedMember| &member.state);
     let unidentified = survey.unidentified.iter().map(|(_, state)| state);
     !members.chain(unidentified).any(answers)
 }

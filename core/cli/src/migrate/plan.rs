@@ -8,7 +8,7 @@ use menagerie_core::wire::ensemble::MemberVotingRole;
 
 use super::commands::MemberStartStopCommands;
 use super::server_info::ServerImplementation;
-use super::survey::{EnsembleSurvey, MemberStatus};
+use super::survey::{EnsembleSurvey, SurveyedMember};
 
 /// The ordered steps of a rolling migration.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -67,7 +67,7 @@ pub(super) fn plan(
 pub(super) fn step(
     survey: &EnsembleSurvey,
     id: i64,
-    member: &MemberStatus,
+    member: &SurveyedMember,
     goal: ServerImplementation,
     commands: &MemberStartStopCommands,
 ) -> MemberMigrationPlan {

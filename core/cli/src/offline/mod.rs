@@ -43,7 +43,7 @@ use read_only_disk::ReadOnlyDisk;
 
 use crate::pipe::IgnoreBrokenPipe;
 
-pub use options::{SnapshotCommand, TxnLogSubcommand};
+pub use options::{SnapshotSubcommand, TxnLogSubcommand};
 
 /// The exit codes of the offline tools.
 pub mod exit_code {
@@ -82,13 +82,13 @@ pub fn run_log(command: &TxnLogSubcommand) -> u8 {
 }
 
 /// Runs `menagerie snapshot …`. Output and exit codes are as for [`run_log`].
-pub fn run_snapshot(command: &SnapshotCommand) -> u8 {
-    run(matches!(command, SnapshotCommand::Dump(_) | SnapshotCommand::ToJson(_)), |tool| match command {
-        SnapshotCommand::Dump(options) => snapshot_dump::run(tool, options),
-        SnapshotCommand::Verify(options) => snapshot_verify::run(tool, options),
-        SnapshotCommand::Compare(options) => snapshot_compare::run(tool, options),
-        SnapshotCommand::ToJson(options) => snapshot_json::run(tool, options),
-        SnapshotCommand::Summary(options) => snapshot_summary::run(tool, options),
+pub fn run_snapshot(command: &SnapshotSubcommand) -> u8 {
+    run(matches!(command, SnapshotSubcommand::Dump(_) | SnapshotSubcommand::ToJson(_)), |tool| match command {
+        SnapshotSubcommand::Dump(options) => snapshot_dump::run(tool, options),
+        SnapshotSubcommand::Verify(options) => snapshot_verify::run(tool, options),
+        SnapshotSubcommand::Compare(options) => snapshot_compare::run(tool, options),
+        SnapshotSubcommand::ToJson(options) => snapshot_json::run(tool, options),
+        SnapshotSubcommand::Summary(options) => snapshot_summary::run(tool, options),
     })
 }
 

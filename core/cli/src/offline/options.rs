@@ -27,7 +27,7 @@ pub enum TxnLogSubcommand {
 
 /// The subcommands of `menagerie snapshot`.
 #[derive(Debug, Clone, clap::Subcommand)]
-pub enum SnapshotCommand {
+pub enum SnapshotSubcommand {
     /// Print a snapshot's znodes and sessions in the same format as ZooKeeper's tool
     #[command(after_long_help = SNAPSHOT_DUMP_HELP)]
     Dump(SnapshotDumpOptions),

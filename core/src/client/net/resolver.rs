@@ -25,11 +25,11 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
 #[derive(Debug, Default)]
 pub(crate) struct HostResolver {
     /// Each channel notifies its receivers only when a lookup completes.
-    names: Mutex<BTreeMap<String, watch::Sender<NameState>>>,
+    names: Mutex<BTreeMap<String, watch::Sender<HostLookupState>>>,
 }
 
 #[derive(Debug, Default)]
-struct NameState {
+struct HostLookupState {
     /// Number of lookups in progress.
     running: usize,
     /// The result of the last successful lookup.
@@ -109,13 +109,13 @@ impl HostResolver {
         false
     }
 
-    fn channel(&self, name: &str) -> watch::Sender<NameState> {
+    fn channel(&self, name: &str) -> watch::Sender<HostLookupState> {
         self.names.lock().unwrap_or_else(PoisonError::into_inner).entry(name.to_owned()).or_default().clone()
     }
 }
 
 /// Starts a lookup of `name`, and returns the result of the next one that completes.
-async fn look_up(name: &str, channel: watch::Sender<NameState>) -> io::Result<Vec<SocketAddr>> {
+async fn look_up(name: &str, channel: watch::Sender<HostLookupState>) -> io::Result<Vec<SocketAddr>> {
     let mut completed = channel.subscribe();
     start_lookup(name, &channel);
     // This cannot fail, because `channel` is a sender.
@@ -129,7 +129,7 @@ async fn look_up(name: &str, channel: watch::Sender<NameState>) -> io::Result<Ve
 }
 
 /// Starts a lookup of `name`, unless too many are in progress.
-fn start_lookup(name: &str, channel: &watch::Sender<NameState>) {
+fn start_lookup(name: &str, channel: &watch::Sender<HostLookupState>) {
     let mut may_start = false;
     channel.send_if_modified(|state| {
         may_start = state.running < MAX_LOOKUPS_PER_NAME;
@@ -145,11 +145,13 @@ fn start_lookup(name: &str, channel: &watch::Sender<NameState>) {
     }
 }
 
-fn finish_lookup(channel: &watch::Sender<NameState>, result: io::Result<Vec<SocketAddr>>) {
+fn finish_lookup(channel: &watch::Sender<HostLookupState>, result: io::Result<Vec<SocketAddr>>) {
     channel.send_modify(|state| {
         state.running -= 1;
         match result {
-            Ok(addresses) => *state = NameState { running: state.running, addresses, ..NameState::default() },
+            Ok(addresses) => {
+                *state = HostLookupState { running: state.running, addresses, ..HostLookupState::default() }
+            }
             Err(error) => state.error = Some(error.to_string()),
         }
     });

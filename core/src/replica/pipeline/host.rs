@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
-use super::pending::UnansweredIncomingRequest;
+use super::pending::PipelineRequest;
 use crate::replica::read::ReadRequestCaller;
 use crate::state::tree::DataTree;
 use crate::wire::{ErrorCode, Id, OpCode, Zxid};
@@ -121,7 +121,7 @@ pub trait RequestPipelineHost {
     fn on_event(&mut self, _frame: &[u8]) {}
 
     /// Called after the replica's reply to `request` is added to the output.
-    fn on_reply(&mut self, _request: UnansweredIncomingRequest<Self::Tag>, _frame: &[u8]) {}
+    fn on_reply(&mut self, _request: PipelineRequest<Self::Tag>, _frame: &[u8]) {}
 
     /// Called after the last [`RequestPipelineHost::on_reply`] of a batch.
     fn on_replies_end(&mut self, _session_ended: bool) {}

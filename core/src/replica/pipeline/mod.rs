@@ -33,7 +33,7 @@ use std::sync::{Arc, RwLockReadGuard};
 use bytes::{Buf, Bytes, BytesMut};
 
 pub use host::{InjectedPipelineBug, ReplicaToConnectionMessage, RequestPipelineHost, WriteThrottleDecision};
-pub use pending::UnansweredIncomingRequest;
+pub use pending::PipelineRequest;
 
 use super::read::{self, CostLimitedReadOutcome, ReadRequest};
 use super::reply::put_reply;
@@ -43,7 +43,7 @@ use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
 use crate::wire::proto::{MemberReportRequest, MemberReportResponse, RequestHeader};
 use crate::wire::{ErrorCode, Id, OpCode, Zxid, frame};
-use pending::{PipelineRequestStage, ServerPendingRequestQueue};
+use pending::{PipelineRequestQueue, PipelineRequestStage};
 
 /// Output size at which an iteration stops producing replies. A few small requests can ask for a lot of data.
 const MAX_OUTPUT_BYTES: usize = 256 * 1024;
@@ -101,7 +101,7 @@ pub enum PipelineSubmitOutcome {
 /// `T` is the host's [`RequestPipelineHost::Tag`].
 #[derive(Debug)]
 pub struct RequestPipeline<T> {
-    pending: ServerPendingRequestQueue<T>,
+    pending: PipelineRequestQueue<T>,
     /// Framed replies and events that are ready for the client.
     output: BytesMut,
     /// Requests that are ready for the replica.
@@ -121,7 +121,7 @@ impl<T> RequestPipeline<T> {
     /// Creates an empty pipeline. It adds its pending requests, except pings, to the server-wide `outstanding` count.
     pub fn new(outstanding: Arc<AtomicUsize>) -> Self {
         RequestPipeline {
-            pending: ServerPendingRequestQueue::new(outstanding),
+            pending: PipelineRequestQueue::new(outstanding),
             output: BytesMut::new(),
             dispatched: Vec::new(),
             is_closing: false,
@@ -181,7 +181,7 @@ impl<T> RequestPipeline<T> {
         };
         let tag = host.tag(op.filter(|_| route == RequestRoute::Replica), &mut body);
         let (ids, bytes) = (Arc::clone(host.ids()), frame_bytes + host.ids_bytes());
-        self.pending.push(UnansweredIncomingRequest { xid, op, tag, ids, bytes, body, state });
+        self.pending.push(PipelineRequest { xid, op, tag, ids, bytes, body, state });
         if self.dispatch_ready(host, view) || self.expensive_read.is_some() {
             self.serve_pending(host, view);
         }
@@ -239,7 +239,7 @@ impl<T> RequestPipeline<T> {
         frames: &[u8],
     ) {
         for frame in frame::split(frames) {
-            while let Some(UnansweredIncomingRequest { xid, op: Some(op), body, .. }) =
+            while let Some(PipelineRequest { xid, op: Some(op), body, .. }) =
                 self.pending.pop_if(|request| request.state.is_dispatched_read())
             {
                 self.serve_read(host, view, ReadRequest { xid, op, body: &body }, usize::MAX, None);
@@ -348,7 +348,7 @@ impl<T> RequestPipeline<T> {
         view: &mut LazyTreeGuard<'_>,
         request: ReadRequest<'_>,
         max_cost: usize,
-        queued: Option<&UnansweredIncomingRequest<T>>,
+        queued: Option<&PipelineRequest<T>>,
     ) -> bool {
         let (shared, start) = (view.shared, self.output.len());
         let (tree, ReadRequest { xid, op, body }) = (view.tree(), request);

@@ -21,7 +21,7 @@ const LARGE_REQUEST_BYTES: usize = 12 << 10;
 
 /// A request that has been received and not yet answered.
 #[derive(Debug)]
-pub struct UnansweredIncomingRequest<T> {
+pub struct PipelineRequest<T> {
     /// The client's request id.
     pub xid: i32,
     /// The opcode, or `None` if the protocol does not define it.
@@ -37,7 +37,7 @@ pub struct UnansweredIncomingRequest<T> {
     pub(super) state: PipelineRequestStage,
 }
 
-impl<T> UnansweredIncomingRequest<T> {
+impl<T> PipelineRequest<T> {
     /// Returns this request's contribution to the server-wide outstanding count. Pings are only heartbeats and count 0.
     fn weight(&self) -> usize {
         usize::from(self.op != Some(OpCode::Ping))
@@ -81,8 +81,8 @@ impl PipelineRequestStage {
 
 /// One connection's unanswered requests, oldest first. The dispatched requests always form a prefix of the queue.
 #[derive(Debug)]
-pub(super) struct ServerPendingRequestQueue<T> {
-    entries: VecDeque<UnansweredIncomingRequest<T>>,
+pub(super) struct PipelineRequestQueue<T> {
+    entries: VecDeque<PipelineRequest<T>>,
     bytes: usize,
     /// Length of the dispatched prefix.
     dispatched: usize,
@@ -95,9 +95,9 @@ pub(super) struct ServerPendingRequestQueue<T> {
     outstanding: Arc<AtomicUsize>,
 }
 
-impl<T> ServerPendingRequestQueue<T> {
+impl<T> PipelineRequestQueue<T> {
     pub(super) fn new(outstanding: Arc<AtomicUsize>) -> Self {
-        ServerPendingRequestQueue {
+        PipelineRequestQueue {
             entries: VecDeque::new(),
             bytes: 0,
             dispatched: 0,
@@ -109,18 +109,18 @@ impl<T> ServerPendingRequestQueue<T> {
     }
 
     /// Appends a request that has not been dispatched.
-    pub(super) fn push(&mut self, request: UnansweredIncomingRequest<T>) {
+    pub(super) fn push(&mut self, request: PipelineRequest<T>) {
         self.count(&request);
         self.entries.push_back(request);
     }
 
     /// Puts back the request that [`Self::pop_if`] has just returned, which must not have been dispatched.
-    pub(super) fn push_front(&mut self, request: UnansweredIncomingRequest<T>) {
+    pub(super) fn push_front(&mut self, request: PipelineRequest<T>) {
         self.count(&request);
         self.entries.push_front(request);
     }
 
-    fn count(&mut self, request: &UnansweredIncomingRequest<T>) {
+    fn count(&mut self, request: &PipelineRequest<T>) {
         debug_assert!(!request.state.is_dispatched());
         self.bytes += request.bytes;
         self.queued_writes += usize::from(request.state == PipelineRequestStage::QueuedWrite);
@@ -129,10 +129,7 @@ impl<T> ServerPendingRequestQueue<T> {
     }
 
     /// Removes the oldest request if it matches `predicate`.
-    pub(super) fn pop_if(
-        &mut self,
-        predicate: impl FnOnce(&UnansweredIncomingRequest<T>) -> bool,
-    ) -> Option<UnansweredIncomingRequest<T>> {
+    pub(super) fn pop_if(&mut self, predicate: impl FnOnce(&PipelineRequest<T>) -> bool) -> Option<PipelineRequest<T>> {
         let request = self.entries.pop_front_if(|request| predicate(request))?;
         self.bytes -= request.bytes;
         self.large_requests -= usize::from(request.bytes > LARGE_REQUEST_BYTES);
@@ -151,12 +148,12 @@ impl<T> ServerPendingRequestQueue<T> {
     }
 
     /// Returns the oldest request that has not been dispatched, or `None` if no write is waiting to be dispatched.
-    pub(super) fn next_to_dispatch(&mut self) -> Option<&mut UnansweredIncomingRequest<T>> {
+    pub(super) fn next_to_dispatch(&mut self) -> Option<&mut PipelineRequest<T>> {
         if self.queued_writes == 0 { None } else { self.entries.get_mut(self.dispatched) }
     }
 
     /// Changes the state of the request that [`Self::next_to_dispatch`] returned, and returns that request.
-    pub(super) fn set_next_state(&mut self, state: PipelineRequestStage) -> Option<&mut UnansweredIncomingRequest<T>> {
+    pub(super) fn set_next_state(&mut self, state: PipelineRequestStage) -> Option<&mut PipelineRequest<T>> {
         let request = self.entries.get_mut(self.dispatched)?;
         self.queued_writes -= usize::from(request.state == PipelineRequestStage::QueuedWrite);
         self.dispatched += usize::from(state.is_dispatched());
@@ -176,7 +173,7 @@ impl<T> ServerPendingRequestQueue<T> {
     }
 
     /// Returns the dispatched requests, oldest first.
-    pub(super) fn in_flight(&self) -> impl Iterator<Item = &UnansweredIncomingRequest<T>> {
+    pub(super) fn in_flight(&self) -> impl Iterator<Item = &PipelineRequest<T>> {
         self.entries.iter().take(self.dispatched)
     }
 
@@ -206,9 +203,9 @@ impl<T> ServerPendingRequestQueue<T> {
     }
 }
 
-impl<T> Drop for ServerPendingRequestQueue<T> {
+impl<T> Drop for PipelineRequestQueue<T> {
     fn drop(&mut self) {
-        self.outstanding.fetch_sub(self.entries.iter().map(UnansweredIncomingRequest::weight).sum(), Ordering::Relaxed);
+        self.outstanding.fetch_sub(self.entries.iter().map(PipelineRequest::weight).sum(), Ordering::Relaxed);
     }
 }
 
@@ -218,8 +215,8 @@ mod tests {
     use super::PipelineRequestStage::{DispatchedRead, DispatchedWrite, QueuedRead, QueuedWrite};
     use super::*;
 
-    fn request(xid: i32, bytes: usize, state: PipelineRequestStage) -> UnansweredIncomingRequest<()> {
-        UnansweredIncomingRequest {
+    fn request(xid: i32, bytes: usize, state: PipelineRequestStage) -> PipelineRequest<()> {
+        PipelineRequest {
             xid,
             op: Some(OpCode::SetData),
             tag: (),
@@ -230,7 +227,7 @@ mod tests {
         }
     }
 
-    fn push_dispatched(pending: &mut ServerPendingRequestQueue<()>, bytes: usize, state: PipelineRequestStage) {
+    fn push_dispatched(pending: &mut PipelineRequestQueue<()>, bytes: usize, state: PipelineRequestStage) {
         pending.push(request(0, bytes, QueuedWrite));
         pending.set_next_state(state).unwrap();
     }
@@ -238,7 +235,7 @@ mod tests {
     #[test]
     fn queue_is_limited_by_count_and_by_bytes() {
         let outstanding = Arc::new(AtomicUsize::new(0));
-        let mut pending = ServerPendingRequestQueue::new(Arc::clone(&outstanding));
+        let mut pending = PipelineRequestQueue::new(Arc::clone(&outstanding));
         for xid in 0..4 {
             assert!(!pending.is_full());
             pending.push(request(xid, 1 << 20, QueuedRead));
@@ -258,10 +255,10 @@ mod tests {
     #[test]
     fn pings_do_not_count_as_outstanding() {
         let outstanding = Arc::new(AtomicUsize::new(0));
-        let mut pending = ServerPendingRequestQueue::new(Arc::clone(&outstanding));
+        let mut pending = PipelineRequestQueue::new(Arc::clone(&outstanding));
         pending.push(request(1, 0, QueuedWrite));
         for _ in 0..2 {
-            pending.push(UnansweredIncomingRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
+            pending.push(PipelineRequest { op: Some(OpCode::Ping), ..request(-2, 0, QueuedRead) });
         }
         assert_eq!((pending.len(), outstanding.load(Ordering::Relaxed)), (3, 1));
         pending.pop_if(|_| true).unwrap();
@@ -272,7 +269,7 @@ mod tests {
 
     #[test]
     fn requests_are_dispatched_in_order_up_to_the_last_queued_write() {
-        let mut pending = ServerPendingRequestQueue::new(Arc::default());
+        let mut pending = PipelineRequestQueue::new(Arc::default());
         push_dispatched(&mut pending, 0, DispatchedWrite);
         pending.push(request(2, 0, QueuedRead));
         assert!(pending.next_to_dispatch().is_none(), "a read with no write behind it stays local");
@@ -288,7 +285,7 @@ mod tests {
 
     #[test]
     fn reads_are_dispatched_only_within_budget_and_without_large_requests() {
-        let mut pending = ServerPendingRequestQueue::new(Arc::default());
+        let mut pending = PipelineRequestQueue::new(Arc::default());
         assert!(pending.dispatched_read_state(1).is_none(), "a read at the head stays local");
         push_dispatched(&mut pending, 0, DispatchedRead { charge_bytes: READ_BUDGET_BYTES - 100 });
         assert!(pending.dispatched_read_state(100).is_some() && pending.dispatched_read_state(101).is_none());

@@ -25,7 +25,7 @@ pub(crate) enum DiskTask {
     Operation {
         /// The write sequence number of the operation.
         seq: DiskWriteSeq,
-        operation: DiskWriterOperation,
+        operation: NonAppendDiskOperation,
         /// Whether to reload the tree and sessions after the operation.
         reload: bool,
     },
@@ -45,7 +45,7 @@ pub(crate) struct TxnLogBatch {
 
 /// A disk operation other than a log append.
 #[derive(Debug)]
-pub(crate) enum DiskWriterOperation {
+pub(crate) enum NonAppendDiskOperation {
     AcceptedEpoch(u32),
     CurrentEpoch(u32),
     HistoryLost { reason: String },

@@ -17,7 +17,7 @@ use crate::storage::{
 use crate::zab::{self, Epochs, InMemoryTxnLogTail, LogEntry};
 
 /// The state recovered from disk at startup.
-pub(crate) struct RecoveredState {
+pub(crate) struct RecoveredServerState {
     pub(crate) tree: DataTree,
     pub(crate) sessions: BTreeMap<i64, i32>,
     /// Transactions replayed after the snapshot. They and their bytes count toward the next snapshot.
@@ -42,14 +42,17 @@ pub(crate) struct RecoveredState {
 /// # Errors
 /// Fails if the data directories are missing, locked, unreadable or read-only, or if a standalone server's files are
 /// damaged.
-pub(crate) fn recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Result<RecoveredState, ServerError> {
+pub(crate) fn recover(
+    config: &ServerConfig,
+    member: Option<&zab::ZabConfig>,
+) -> Result<RecoveredServerState, ServerError> {
     try_to_recover(config, member).map_err(|error| match error {
         ServerError::Storage(error) if error.is_damage() => ServerError::Damaged { error },
         other => other,
     })
 }
 
-fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Result<RecoveredState, ServerError> {
+fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Result<RecoveredServerState, ServerError> {
     let (snapshot_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
     if !config.datadir_autocreate {
         require_directories(config)?;
@@ -92,7 +95,7 @@ fn try_to_recover(config: &ServerConfig, member: Option<&zab::ZabConfig>) -> Res
         && storage::snapshot_files(disk().as_ref(), &snapshot_dir)?.is_empty()
         && storage::log_files(disk().as_ref(), &log_dir)?.is_empty();
     let purge = purge::schedule(config, is_new);
-    Ok(RecoveredState {
+    Ok(RecoveredServerState {
         tree,
         sessions: recovered.sessions,
         txns_replayed: recovered.report.txns_replayed,

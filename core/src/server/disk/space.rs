@@ -20,7 +20,7 @@ const ALERT_FREE_PERCENT: u64 = 20;
 /// How long a free-space measurement stays valid. Other programs may write to the same disk.
 pub(super) const MEASUREMENT_TTL: Duration = Duration::from_millis(50);
 
-type StatsFn = fn(&Path) -> Option<[u64; 3]>;
+type FileSystemStatsFn = fn(&Path) -> Option<[u64; 3]>;
 
 /// The disk thread's cached view of the free disk space.
 pub(crate) struct DiskSpaceMonitor {
@@ -41,7 +41,7 @@ pub(super) struct FreeDiskSpaceProbe {
     /// The directories whose reported number of free inodes is ignored.
     without_inode_count: Vec<PathBuf>,
     /// Always `file_system_stats`, except in tests.
-    stats: StatsFn,
+    stats: FileSystemStatsFn,
     /// The expected size in bytes of a snapshot that is being written to free space, or 0. Logs must leave room for it.
     pub(super) urgent_snapshot_bytes: Arc<AtomicU64>,
     /// The size in bytes of the log entries that are waiting for space, or 0.
@@ -166,7 +166,7 @@ impl FreeDiskSpaceProbe {
         Self::with_stats(config, file_system_stats)
     }
 
-    fn with_stats(config: &ServerConfig, stats: StatsFn) -> Self {
+    fn with_stats(config: &ServerConfig, stats: FileSystemStatsFn) -> Self {
         let (snapshot_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
         let mut without_inode_count = vec![snapshot_dir.clone(), log_dir.clone()];
         without_inode_count.retain(|directory| lacks_inode_count(directory, stats));
@@ -212,7 +212,7 @@ fn file_system_stats(directory: &Path) -> Option<[u64; 3]> {
 
 /// Returns whether a file can be created in `directory` although its file system reports no free inodes. Some file
 /// systems allocate inodes on demand, and always report 0.
-fn lacks_inode_count(directory: &Path, stats: StatsFn) -> bool {
+fn lacks_inode_count(directory: &Path, stats: FileSystemStatsFn) -> bool {
     if !matches!(stats(directory), Some([_, _, 0])) {
         return false;
     }
@@ -254,7 +254,7 @@ mod tests {
     use super::*;
 
     /// Returns a monitor for a server in `home`, on a file system that reports `stats`.
-    fn monitor(home: &Path, stats: StatsFn) -> DiskSpaceMonitor {
+    fn monitor(home: &Path, stats: FileSystemStatsFn) -> DiskSpaceMonitor {
         let (data_dir, data_log_dir) = (home.to_owned(), home.to_owned());
         let config = ServerConfig { data_dir, data_log_dir, ..ServerConfig::default() };
         let gauge = FreeDiskSpaceProbe::with_stats(&config, stats);

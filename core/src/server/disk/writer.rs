@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
 use super::missing::MissingFileCheck;
-use super::queue::{DiskQueue, DiskTask, DiskWriterOperation, TxnLogBatch};
+use super::queue::{DiskQueue, DiskTask, NonAppendDiskOperation, TxnLogBatch};
 use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
@@ -362,23 +362,27 @@ impl DiskWriter {
 
     /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
     /// would keep the leader waiting.
-    fn perform(&mut self, operation: DiskWriterOperation) -> Result<Option<TreeAndSessions>, Error> {
+    fn perform(&mut self, operation: NonAppendDiskOperation) -> Result<Option<TreeAndSessions>, Error> {
         self.check_files()?;
         self.prepare_for(&operation);
         match operation {
-            DiskWriterOperation::AcceptedEpoch(epoch) => self.timed(|writer| writer.store.set_accepted_epoch(epoch))?,
-            DiskWriterOperation::CurrentEpoch(epoch) => self.timed(|writer| writer.store.set_current_epoch(epoch))?,
-            DiskWriterOperation::HistoryLost { reason } => {
+            NonAppendDiskOperation::AcceptedEpoch(epoch) => {
+                self.timed(|writer| writer.store.set_accepted_epoch(epoch))?
+            }
+            NonAppendDiskOperation::CurrentEpoch(epoch) => {
+                self.timed(|writer| writer.store.set_current_epoch(epoch))?
+            }
+            NonAppendDiskOperation::HistoryLost { reason } => {
                 self.timed(|writer| writer.store.mark_history_lost(&reason))?;
             }
-            DiskWriterOperation::Truncate { to } => {
+            NonAppendDiskOperation::Truncate { to } => {
                 tracing::info!(%to, "truncating the transaction log to match the leader");
                 let snapshotter = Arc::clone(&self.snapshotter);
                 // Update the durable zxid under the lock, so that the scrub thread sees it together with the files.
                 snapshotter
                     .with_exclusive_files(|| self.store.truncate(to).inspect(|()| snapshotter.set_durable(to)))?;
             }
-            DiskWriterOperation::Install(mut snapshot, _) => {
+            NonAppendDiskOperation::Install(mut snapshot, _) => {
                 tracing::info!(zxid = %snapshot.zxid(), "installing the leader's snapshot");
                 let snapshotter = Arc::clone(&self.snapshotter);
                 snapshotter.with_exclusive_files(|| {
@@ -392,12 +396,12 @@ impl DiskWriter {
 
     /// Sets how long the data that `operation` removes is kept, and notifies `self.commits` if the operation loses,
     /// restores or replaces this member's history.
-    fn prepare_for(&mut self, operation: &DiskWriterOperation) {
+    fn prepare_for(&mut self, operation: &NonAppendDiskOperation) {
         let is_superseded = self.commits.knows_committed_end()
             && matches!(
                 operation,
-                DiskWriterOperation::Truncate { .. }
-                    | DiskWriterOperation::Install(_, SnapshotLineageCheckResult::Descendant)
+                NonAppendDiskOperation::Truncate { .. }
+                    | NonAppendDiskOperation::Install(_, SnapshotLineageCheckResult::Descendant)
             );
         let may_purge = is_superseded && self.snapshotter.retained_snapshots().is_some();
         self.store.set_retention(if may_purge {
@@ -406,9 +410,9 @@ impl DiskWriter {
             DiscardedHistoryRetention::Permanent
         });
         match operation {
-            DiskWriterOperation::CurrentEpoch(_) => self.commits.has_history = true,
-            DiskWriterOperation::HistoryLost { .. } => self.commits.has_history = false,
-            DiskWriterOperation::Install(..) => self.commits.on_install(),
+            NonAppendDiskOperation::CurrentEpoch(_) => self.commits.has_history = true,
+            NonAppendDiskOperation::HistoryLost { .. } => self.commits.has_history = false,
+            NonAppendDiskOperation::Install(..) => self.commits.on_install(),
             _ => {}
         }
     }

@@ -11,7 +11,7 @@ use tokio::sync::{oneshot, watch};
 use super::event_queues::EventLoopInputQueues;
 use super::group_commit::{GroupCommitPolicy, UncommittedProposalCounts};
 use super::held_proposals::GroupCommitProposalBuffer;
-use super::peers::ZabOutputExecutor;
+use super::peers::ZabNetworkDriver;
 use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
 use crate::server::context::damage::DataLossReporter;
 use crate::server::context::registry::{ConnectionOutboxMessage, ConnectionRegistry};
@@ -34,7 +34,7 @@ pub(crate) struct EventLoop {
     pub(crate) snapshotter: Arc<Snapshotter>,
     pub(crate) damage: DataLossReporter,
     /// Access to the other members. `None` for a standalone server.
-    pub(crate) peers: Option<ZabOutputExecutor>,
+    pub(crate) peers: Option<ZabNetworkDriver>,
     /// Publishes this member's current role.
     pub(crate) role: watch::Sender<ZabRole>,
     pub(crate) disk: DiskTaskSender,

@@ -15,7 +15,7 @@ use crate::server::context::stored_membership;
 use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
 use crate::server::disk::missing::MissingFileCheckState;
-use crate::server::disk::queue::DiskWriterOperation;
+use crate::server::disk::queue::NonAppendDiskOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
 use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineageCheckResult};
@@ -37,25 +37,25 @@ pub(crate) struct LocalReconfigResources {
 }
 
 /// Executes Zab's network and reconfiguration outputs, and holds received snapshots until they are installed.
-pub(crate) struct ZabOutputExecutor {
+pub(crate) struct ZabNetworkDriver {
     quorum: Arc<QuorumTransport>,
     received: Arc<DiskReceivedSnapshotStore>,
     history: LearnerLogReaders,
     /// `snapshotSizeFactor`: the maximum size of a sync from the log, as a fraction of the snapshot size.
     snapshot_size_factor: f64,
     own: LocalReconfigResources,
-    /// Closed links that wait for [`ZabOutputExecutor::release_closed_links`].
+    /// Closed links that wait for [`ZabNetworkDriver::release_closed_links`].
     closed_links: Vec<LinkId>,
 }
 
-impl ZabOutputExecutor {
+impl ZabNetworkDriver {
     pub(crate) fn new(
         quorum: Arc<QuorumTransport>,
         received: Arc<DiskReceivedSnapshotStore>,
         (history, snapshot_size_factor): (LearnerLogReaders, f64),
         own: LocalReconfigResources,
     ) -> Self {
-        ZabOutputExecutor { quorum, received, history, snapshot_size_factor, own, closed_links: Vec::new() }
+        ZabNetworkDriver { quorum, received, history, snapshot_size_factor, own, closed_links: Vec::new() }
     }
 
     /// Returns the quorum transport.
@@ -68,7 +68,7 @@ impl ZabOutputExecutor {
         self.received.shared.get_or_init(|| Arc::clone(shared));
     }
 
-    /// Wakes the tasks that send the packets queued by [`ZabOutputExecutor::execute`].
+    /// Wakes the tasks that send the packets queued by [`ZabNetworkDriver::execute`].
     pub(crate) fn wake(&self) {
         self.quorum.wake();
     }
@@ -204,16 +204,21 @@ impl ZabOutputExecutor {
     }
 
     /// Converts a Zab write, other than a log append, into a disk operation.
-    pub(crate) fn to_disk_operation(&self, write: &ZabDiskWrite) -> Result<DiskWriterOperation, EventLoopStoppedError> {
+    pub(crate) fn to_disk_operation(
+        &self,
+        write: &ZabDiskWrite,
+    ) -> Result<NonAppendDiskOperation, EventLoopStoppedError> {
         match *write {
-            ZabDiskWrite::AcceptedEpoch(epoch) => Ok(DiskWriterOperation::AcceptedEpoch(epoch)),
-            ZabDiskWrite::CurrentEpoch(epoch) => Ok(DiskWriterOperation::CurrentEpoch(epoch)),
-            ZabDiskWrite::HistoryLost { ref reason } => Ok(DiskWriterOperation::HistoryLost { reason: reason.clone() }),
-            ZabDiskWrite::Truncate { to } => Ok(DiskWriterOperation::Truncate { to }),
+            ZabDiskWrite::AcceptedEpoch(epoch) => Ok(NonAppendDiskOperation::AcceptedEpoch(epoch)),
+            ZabDiskWrite::CurrentEpoch(epoch) => Ok(NonAppendDiskOperation::CurrentEpoch(epoch)),
+            ZabDiskWrite::HistoryLost { ref reason } => {
+                Ok(NonAppendDiskOperation::HistoryLost { reason: reason.clone() })
+            }
+            ZabDiskWrite::Truncate { to } => Ok(NonAppendDiskOperation::Truncate { to }),
             ZabDiskWrite::InstallSnapshot { link, zxid } => {
                 let received = self.received.take(link).filter(|(snapshot, _)| snapshot.zxid() == zxid);
                 received
-                    .map(|(snapshot, lineage)| DiskWriterOperation::Install(Box::new(snapshot), lineage))
+                    .map(|(snapshot, lineage)| NonAppendDiskOperation::Install(Box::new(snapshot), lineage))
                     .ok_or_else(|| {
                         tracing::error!(
                             link,
@@ -384,7 +389,7 @@ mod tests {
     }
 
     /// Returns a driver whose member list is empty, so that it opens no ports.
-    async fn driver(directory: &Path) -> ZabOutputExecutor {
+    async fn driver(directory: &Path) -> ZabNetworkDriver {
         let (events, _) = crate::server::mailbox::open();
         let received =
             DiskReceivedSnapshotStore::new(directory.to_owned(), StorageRecoveryOptions::default(), events.clone());
@@ -415,7 +420,7 @@ mod tests {
         let write_throttle = WriteThrottle::new(&ServerConfig::default().throttle);
         let own =
             LocalReconfigResources { id: Some(1), files: None, client_port: watch::Sender::new(None), write_throttle };
-        ZabOutputExecutor::new(Arc::new(quorum), received, (LearnerLogReaders::new(location, events), 0.0), own)
+        ZabNetworkDriver::new(Arc::new(quorum), received, (LearnerLogReaders::new(location, events), 0.0), own)
     }
 
     /// Regression test: the replica delays `InstallSnapshot` until it has applied its backlog. If the link closed in

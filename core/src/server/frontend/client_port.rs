@@ -13,7 +13,7 @@ use tokio::time::sleep;
 use crate::dns::lookup_host;
 use crate::server::ServerError;
 use crate::server::config::{ConfigError, ServerConfig, bind};
-use crate::server::context::client_tls::TlsMode;
+use crate::server::context::client_tls::ClientPortTlsMode;
 use crate::wire::HostPort;
 
 /// Default listen backlog.
@@ -28,7 +28,7 @@ const MAX_RETRY_DELAY: Duration = Duration::from_mins(1);
 /// This server's client address in the ensemble configuration, or `None` until a configuration specifies one.
 pub(crate) type ClientAddressReceiver = watch::Receiver<Option<HostPort>>;
 
-pub(crate) struct ClientPort {
+pub(crate) struct ClientPortListener {
     /// The listening socket. `None` if a rebind failed and the old address could not be bound again.
     listener: Option<TcpListener>,
     address: watch::Sender<SocketAddr>,
@@ -48,7 +48,7 @@ struct PendingRebind {
     resolved: Pin<Box<dyn Future<Output = io::Result<SocketAddr>> + Send>>,
 }
 
-impl ClientPort {
+impl ClientPortListener {
     pub(crate) fn open(
         address: SocketAddr,
         backlog: Option<u32>,
@@ -58,7 +58,13 @@ impl ClientPort {
         let backlog = backlog.unwrap_or(BACKLOG);
         let listener = bind::listen(address, backlog).map_err(failed)?;
         let (address, _) = watch::channel(bound_address(address, &listener).map_err(failed)?);
-        Ok(ClientPort { listener: Some(listener), address, configured: Some(configured), rebind: None, backlog })
+        Ok(ClientPortListener {
+            listener: Some(listener),
+            address,
+            configured: Some(configured),
+            rebind: None,
+            backlog,
+        })
     }
 
     /// Returns a receiver that tracks the bound address.
@@ -156,31 +162,34 @@ fn bound_address(requested: SocketAddr, listener: &TcpListener) -> io::Result<So
     Ok(SocketAddr::new(requested.ip(), listener.local_addr()?.port()))
 }
 
-pub(crate) struct ClientPorts {
-    plain: Option<ClientPort>,
-    secure: Option<ClientPort>,
+pub(crate) struct ClientPortListeners {
+    plain: Option<ClientPortListener>,
+    secure: Option<ClientPortListener>,
     /// The protocols accepted on the `plain` port: `Unified` if `client.portUnification` is set, otherwise `Plain`.
-    tls_mode: TlsMode,
+    tls_mode: ClientPortTlsMode,
 }
 
-impl ClientPorts {
+impl ClientPortListeners {
     /// Binds the configured client ports. `configured` delivers later address changes for the plaintext port.
     pub(crate) fn open(config: &ServerConfig, configured: ClientAddressReceiver) -> Result<Self, ServerError> {
         let backlog = config.client_port_listen_backlog;
-        let plain = config.client_address.map(|address| ClientPort::open(address, backlog, configured)).transpose()?;
+        let plain =
+            config.client_address.map(|address| ClientPortListener::open(address, backlog, configured)).transpose()?;
         // Reconfiguration never moves the TLS port.
         let (_, fixed) = watch::channel(None);
-        let secure = config.tls.client_address.map(|address| ClientPort::open(address, backlog, fixed)).transpose()?;
+        let secure =
+            config.tls.client_address.map(|address| ClientPortListener::open(address, backlog, fixed)).transpose()?;
         if plain.is_none() && secure.is_none() {
             return Err(ConfigError::NoClientPort.into());
         }
-        let tls_mode = if config.tls.client_port_unification { TlsMode::Unified } else { TlsMode::Plain };
-        Ok(ClientPorts { plain, secure, tls_mode })
+        let tls_mode =
+            if config.tls.client_port_unification { ClientPortTlsMode::Unified } else { ClientPortTlsMode::Plain };
+        Ok(ClientPortListeners { plain, secure, tls_mode })
     }
 
     /// Returns a receiver that tracks the address of the plaintext port, if there is one.
     pub(crate) fn address(&self) -> Option<watch::Receiver<SocketAddr>> {
-        self.plain.as_ref().map(ClientPort::address)
+        self.plain.as_ref().map(ClientPortListener::address)
     }
 
     /// Returns the address of the TLS port, if there is one.
@@ -189,11 +198,11 @@ impl ClientPorts {
     }
 
     /// Accepts the next connection on either port and returns it with that port's TLS mode. Cancel safe.
-    pub(crate) async fn accept(&mut self) -> (io::Result<(TcpStream, SocketAddr)>, TlsMode) {
+    pub(crate) async fn accept(&mut self) -> (io::Result<(TcpStream, SocketAddr)>, ClientPortTlsMode) {
         let (plain, secure) = (self.plain.as_mut(), self.secure.as_mut());
         tokio::select! {
             Some(accepted) = async { Some(plain?.accept().await) } => (accepted, self.tls_mode),
-            Some(accepted) = async { Some(secure?.accept().await) } => (accepted, TlsMode::Tls),
+            Some(accepted) = async { Some(secure?.accept().await) } => (accepted, ClientPortTlsMode::Tls),
             // Unreachable: `open` guarantees at least one port.
             else => std::future::pending().await,
         }
@@ -218,7 +227,7 @@ mod tests {
     }
 
     /// Makes one attempt to rebind `port` to `target`.
-    async fn rebind_once(port: &mut ClientPort, target: HostPort) {
+    async fn rebind_once(port: &mut ClientPortListener, target: HostPort) {
         let resolved = resolve(target.clone()).await;
         port.rebind = Some(PendingRebind::to(target));
         port.attempt_rebind(resolved);
@@ -231,7 +240,7 @@ mod tests {
     #[tokio::test]
     async fn rebinds_on_reconfiguration_and_keeps_connections() {
         let (members, configured) = watch::channel(None);
-        let mut port = ClientPort::open(unused_address(), None, configured).unwrap();
+        let mut port = ClientPortListener::open(unused_address(), None, configured).unwrap();
         let mut address = port.address();
         let old = *address.borrow();
         let mut before = TcpStream::connect(old).await.unwrap();
@@ -263,7 +272,7 @@ mod tests {
     #[tokio::test]
     async fn keeps_the_old_address_if_rebinding_fails() {
         let (_members, configured) = watch::channel(None);
-        let mut port = ClientPort::open(unused_address(), None, configured).unwrap();
+        let mut port = ClientPortListener::open(unused_address(), None, configured).unwrap();
         let old = *port.address().borrow();
         let occupied = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
         let _neighbour = std::net::TcpListener::bind(("127.0.0.2", old.port())).unwrap();
@@ -283,7 +292,7 @@ mod tests {
     #[tokio::test]
     async fn retries_until_the_new_address_is_free() {
         let (members, configured) = watch::channel(None);
-        let mut port = ClientPort::open(unused_address(), None, configured).unwrap();
+        let mut port = ClientPortListener::open(unused_address(), None, configured).unwrap();
         let mut address = port.address();
         let old = *address.borrow();
         let occupied = std::net::TcpListener::bind("127.0.0.1:0").unwrap();

@@ -15,7 +15,7 @@ use socket2::SockRef;
 use tokio::net::TcpStream;
 
 use super::admission::{ConnectionLimitError, ConnectionLimiter, ConnectionPermit};
-use super::client_port::ClientPorts;
+use super::client_port::ClientPortListeners;
 use super::connection::{
     ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES, ResumeIdentityDecision,
     catch_up_for_resume, check_resume, describe_frame_error, take_word,
@@ -24,7 +24,7 @@ use crate::replica::ConnId;
 use crate::server::ServerContext;
 use crate::server::capacity::descriptors::FileDescriptorBudget;
 use crate::server::capacity::slots::{ConnectionSlot, ConnectionSlots};
-use crate::server::context::client_tls::{AcceptedConnection, TlsMode};
+use crate::server::context::client_tls::{AcceptedConnection, ClientPortTlsMode};
 use crate::server::context::connection_stats::{CompletedRequestStats, OP_SESSION};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::context::socket::AcceptedClientSocket;
@@ -40,7 +40,7 @@ use crate::wire::proto::{ConnectRequest, ConnectResponse};
 const SESSION_RETRY_INTERVAL: Duration = Duration::from_millis(500);
 
 /// Accepts connections until the server stops.
-pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPorts) {
+pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPortListeners) {
     let config = &context.config;
     let limiter = ConnectionLimiter::new(config.max_cnxns, config.max_client_cnxns, config.max_session_timeout_ms);
     let slots = ConnectionSlots::new("client", FileDescriptorBudget::current().client_connections(config));
@@ -77,7 +77,9 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPorts) {
                 };
                 let shared = Arc::clone(&context);
                 match tls_mode {
-                    TlsMode::Plain => context.spawn_client(serve(shared, next, plain(stream), remote, permit, slot)),
+                    ClientPortTlsMode::Plain => {
+                        context.spawn_client(serve(shared, next, plain(stream), remote, permit, slot))
+                    }
                     // The TLS handshake runs in a separate task, which keeps the future of a plaintext connection
                     // small.
                     _ => context.spawn_client(handshake_and_serve(
@@ -108,7 +110,7 @@ async fn handshake_and_serve(
     context: Arc<ServerContext>,
     conn: ConnId,
     stream: TcpStream,
-    (remote, tls_mode): (SocketAddr, TlsMode),
+    (remote, tls_mode): (SocketAddr, ClientPortTlsMode),
     permit: ConnectionPermit,
     slot: ConnectionSlot,
 ) {

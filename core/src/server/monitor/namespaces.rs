@@ -10,7 +10,7 @@ use crate::server::telemetry::metrics::{
 use crate::state::auth;
 use crate::state::tree::DataTree;
 use crate::wire::Perms;
-use crate::wire::quota::{Quota, QuotaNode};
+use crate::wire::quota::{Quota, QuotaNodeKind};
 
 /// The names of the quota gauges, in the order of the values of [`quotas`].
 pub(crate) const QUOTA_GAUGES: [&str; 4] = [
@@ -49,9 +49,9 @@ pub(crate) fn quotas(context: &ServerContext) -> BTreeMap<String, [i64; 4]> {
     }
     for path in tree.quota_paths().take(MAX_QUOTAS) {
         let (Some(name), Ok(Some(quota))) = (namespace_of(path), tree.quota(path)) else { continue };
-        let is_readable = |node: QuotaNode| is_world_readable(context, &tree, &node.path(path));
+        let is_readable = |node: QuotaNodeKind| is_world_readable(context, &tree, &node.path(path));
         if !(context.config.tracking.name_all_namespaces
-            || (is_readable(QuotaNode::Limits) && is_readable(QuotaNode::Stats)))
+            || (is_readable(QuotaNodeKind::Limits) && is_readable(QuotaNodeKind::Stats)))
         {
             continue;
         }

@@ -17,7 +17,7 @@ pub enum SessionTouchError {
 }
 
 #[derive(Debug, Clone)]
-struct TrackedSession {
+struct SessionExpiryEntry {
     timeout_ms: u64,
     bucket_ms: u64,
     /// The session's index in its bucket, or `None` if the session is closing.
@@ -28,7 +28,7 @@ struct TrackedSession {
 #[derive(Debug)]
 pub struct SessionTracker {
     tick_ms: u64,
-    sessions: DeterministicIdMap<i64, TrackedSession>,
+    sessions: DeterministicIdMap<i64, SessionExpiryEntry>,
     /// Session ids by expiry time. The number of buckets is bounded by the longest timeout in ticks, not by the number
     /// of sessions.
     buckets: BTreeMap<u64, Vec<i64>>,
@@ -45,7 +45,7 @@ impl SessionTracker {
         self.remove(id);
         let bucket_ms = bucket(self.tick_ms, now_ms, timeout_ms);
         let index = Some(add_to_bucket(&mut self.buckets, bucket_ms, id));
-        self.sessions.insert(id, TrackedSession { timeout_ms, bucket_ms, index });
+        self.sessions.insert(id, SessionExpiryEntry { timeout_ms, bucket_ms, index });
     }
 
     /// Records activity on a session at `at_ms`. A touch older than the latest one has no effect.

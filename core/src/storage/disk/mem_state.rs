@@ -16,17 +16,17 @@ pub(super) struct SparseFileContent {
 pub(super) struct MemFile {
     pub(super) live: SparseFileContent,
     durable: SparseFileContent,
-    unsynced: Vec<MemFileChange>,
+    unsynced: Vec<UnsyncedFileOp>,
 }
 
 #[derive(Debug, Clone)]
-enum MemFileChange {
+enum UnsyncedFileOp {
     Write { offset: u64, bytes: Vec<u8> },
     SetLen(u64),
 }
 
 #[derive(Debug, Clone)]
-enum DirChange {
+enum UnsyncedDirEntryOp {
     Link(PathBuf, u64),
     Rename(PathBuf, PathBuf),
     Unlink(PathBuf),
@@ -38,7 +38,7 @@ pub(super) struct MemDiskState {
     files: BTreeMap<u64, MemFile>,
     names: BTreeMap<PathBuf, u64>,
     durable_names: BTreeMap<PathBuf, u64>,
-    unsynced_names: Vec<DirChange>,
+    unsynced_names: Vec<UnsyncedDirEntryOp>,
     dirs: BTreeSet<PathBuf>,
     next_inode: u64,
     pub(super) boot: u64,
@@ -71,9 +71,9 @@ impl SparseFileContent {
         if offset < self.bytes.len() as u64 { offset } else { self.len.max(offset) }
     }
 
-    fn apply(&mut self, change: &MemFileChange) {
+    fn apply(&mut self, change: &UnsyncedFileOp) {
         match change {
-            MemFileChange::Write { offset, bytes } => {
+            UnsyncedFileOp::Write { offset, bytes } => {
                 let (start, end) = (*offset as usize, *offset as usize + bytes.len());
                 if self.bytes.len() < end {
                     self.bytes.resize(end, 0);
@@ -81,7 +81,7 @@ impl SparseFileContent {
                 self.bytes[start..end].copy_from_slice(bytes);
                 self.len = self.len.max(end as u64);
             }
-            MemFileChange::SetLen(len) => {
+            UnsyncedFileOp::SetLen(len) => {
                 self.bytes.truncate(*len as usize);
                 self.len = *len;
             }
@@ -90,7 +90,7 @@ impl SparseFileContent {
 }
 
 impl MemFile {
-    fn change(&mut self, change: MemFileChange) {
+    fn change(&mut self, change: UnsyncedFileOp) {
         self.live.apply(&change);
         self.unsynced.push(change);
     }
@@ -119,11 +119,11 @@ impl MemDiskState {
             return Err(io::ErrorKind::NotFound.into());
         }
         if let Ok(inode) = self.inode(path) {
-            self.file_mut(inode)?.change(MemFileChange::SetLen(0));
+            self.file_mut(inode)?.change(UnsyncedFileOp::SetLen(0));
             return Ok(inode);
         }
         let inode = self.new_file(MemFile::default());
-        self.change_names(DirChange::Link(path.to_owned(), inode));
+        self.change_names(UnsyncedDirEntryOp::Link(path.to_owned(), inode));
         Ok(inode)
     }
 
@@ -132,20 +132,20 @@ impl MemDiskState {
         // A failed write may still have written part of the data.
         let written = if result.is_ok() { bytes.len() } else { bytes.len() / 2 };
         let bytes = bytes[..written].to_vec();
-        self.file_mut(inode)?.change(MemFileChange::Write { offset, bytes });
+        self.file_mut(inode)?.change(UnsyncedFileOp::Write { offset, bytes });
         result
     }
 
     /// Writes a few bytes within one page. Unlike with `write`, an injected fault leaves the file unchanged.
     pub(super) fn overwrite(&mut self, inode: u64, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.check_fault()?;
-        self.file_mut(inode)?.change(MemFileChange::Write { offset, bytes: bytes.to_vec() });
+        self.file_mut(inode)?.change(UnsyncedFileOp::Write { offset, bytes: bytes.to_vec() });
         Ok(())
     }
 
     pub(super) fn set_len(&mut self, inode: u64, len: u64) -> io::Result<()> {
         self.check_fault()?;
-        self.file_mut(inode)?.change(MemFileChange::SetLen(len));
+        self.file_mut(inode)?.change(UnsyncedFileOp::SetLen(len));
         Ok(())
     }
 
@@ -162,14 +162,14 @@ impl MemDiskState {
     pub(super) fn rename(&mut self, from: &Path, to: &Path) -> io::Result<()> {
         self.check_fault()?;
         self.inode(from)?;
-        self.change_names(DirChange::Rename(from.to_owned(), to.to_owned()));
+        self.change_names(UnsyncedDirEntryOp::Rename(from.to_owned(), to.to_owned()));
         Ok(())
     }
 
     pub(super) fn remove(&mut self, path: &Path) -> io::Result<()> {
         self.check_fault()?;
         self.inode(path)?;
-        self.change_names(DirChange::Unlink(path.to_owned()));
+        self.change_names(UnsyncedDirEntryOp::Unlink(path.to_owned()));
         Ok(())
     }
 
@@ -179,7 +179,7 @@ impl MemDiskState {
         let (here, elsewhere) =
             std::mem::take(&mut self.unsynced_names).into_iter().partition(|change| change.dir() == Some(dir));
         self.unsynced_names = elsewhere;
-        let here: Vec<DirChange> = here;
+        let here: Vec<UnsyncedDirEntryOp> = here;
         for change in &here {
             change.apply(&mut self.durable_names);
         }
@@ -235,7 +235,7 @@ impl MemDiskState {
         self.files.get_mut(&inode).ok_or_else(|| io::ErrorKind::NotFound.into())
     }
 
-    fn change_names(&mut self, change: DirChange) {
+    fn change_names(&mut self, change: UnsyncedDirEntryOp) {
         change.apply(&mut self.names);
         self.unsynced_names.push(change);
     }
@@ -260,32 +260,34 @@ impl MemFile {
             for change in changes.iter().take(kept) {
                 self.durable.apply(change);
             }
-            if let Some(MemFileChange::Write { offset, bytes }) = changes.get(kept) {
+            if let Some(UnsyncedFileOp::Write { offset, bytes }) = changes.get(kept) {
                 let torn = choose(bytes.len() as u64) as usize;
                 self.durable
-                    .apply(&MemFileChange::Write { offset: *offset, bytes: bytes[..torn.min(bytes.len())].to_vec() });
+                    .apply(&UnsyncedFileOp::Write { offset: *offset, bytes: bytes[..torn.min(bytes.len())].to_vec() });
             }
         }
         self.live = self.durable.clone();
     }
 }
 
-impl DirChange {
+impl UnsyncedDirEntryOp {
     fn dir(&self) -> Option<&Path> {
         match self {
-            DirChange::Link(path, _) | DirChange::Unlink(path) | DirChange::Rename(_, path) => path.parent(),
+            UnsyncedDirEntryOp::Link(path, _)
+            | UnsyncedDirEntryOp::Unlink(path)
+            | UnsyncedDirEntryOp::Rename(_, path) => path.parent(),
         }
     }
 
     fn apply(&self, names: &mut BTreeMap<PathBuf, u64>) {
         match self {
-            DirChange::Link(path, inode) => {
+            UnsyncedDirEntryOp::Link(path, inode) => {
                 names.insert(path.clone(), *inode);
             }
-            DirChange::Unlink(path) => {
+            UnsyncedDirEntryOp::Unlink(path) => {
                 names.remove(path);
             }
-            DirChange::Rename(from, to) => {
+            UnsyncedDirEntryOp::Rename(from, to) => {
                 if let Some(inode) = names.remove(from) {
                     names.insert(to.clone(), inode);
                 }

@@ -5,7 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use menagerie_core::wire::txn::Txn;
-use menagerie_recipes::discovery::{RegistrationGuard, ServiceInstance, ServiceRegistry, ServiceResolver, ServiceType};
+use menagerie_recipes::discovery::{
+    ServiceInstance, ServiceRegistrationGuard, ServiceRegistry, ServiceResolver, ServiceType,
+};
 
 use super::prelude::*;
 use crate::scenarios::failure::require_unless_timed_out;
@@ -113,7 +115,7 @@ async fn resolver(actor: &RecipeActor) -> ScenarioResult<Arc<ServiceResolver<i64
 }
 
 /// Returns the stashed registration, or registers a new instance.
-async fn register(actor: &RecipeActor) -> ScenarioResult<RegistrationGuard<i64>> {
+async fn register(actor: &RecipeActor) -> ScenarioResult<ServiceRegistrationGuard<i64>> {
     if let Some(registration) = actor.unstash() {
         return Ok(registration);
     }
@@ -134,7 +136,7 @@ async fn register(actor: &RecipeActor) -> ScenarioResult<RegistrationGuard<i64>>
     actor.maybe_cancel(300, actor.record_call(NAME, (payload, 0), registry.register(instance), |_| Some(0))).await
 }
 
-async fn update(actor: &RecipeActor, registration: &RegistrationGuard<i64>, payload: i64) -> ScenarioResult {
+async fn update(actor: &RecipeActor, registration: &ServiceRegistrationGuard<i64>, payload: i64) -> ScenarioResult {
     actor.journal.record_fact(&format!("{NAME}/{}", registration.instance().id), payload);
     let update =
         async { require_unless_timed_out(registration.update(|instance| instance.payload = Some(payload)).await) };

@@ -7,7 +7,7 @@
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{QuorumVerifier, ZabInput};
 
-use super::file_damage::FileDamage;
+use super::file_damage::FileDamageKind;
 use super::member::ServerSimMember;
 use super::txns::last_config;
 use super::{ServerSimEvent, ServerSimWorld, SimViolation};
@@ -69,13 +69,13 @@ impl ServerSimWorld {
         }
         self.model.damages += 1;
         let kind = match self.rng.u8(..16) {
-            0..3 => FileDamage::LostFile,
-            3..6 => FileDamage::LostTail,
-            6..8 => FileDamage::ZeroedBlock,
-            8..10 => FileDamage::FlippedBit,
-            10 => FileDamage::FlippedBitInLastRecord,
-            11..14 if self.may_wipe(at) => FileDamage::EmptyDataDirectory,
-            11..15 => FileDamage::EmptyLogDirectory,
+            0..3 => FileDamageKind::LostFile,
+            3..6 => FileDamageKind::LostTail,
+            6..8 => FileDamageKind::ZeroedBlock,
+            8..10 => FileDamageKind::FlippedBit,
+            10 => FileDamageKind::FlippedBitInLastRecord,
+            11..14 if self.may_wipe(at) => FileDamageKind::EmptyDataDirectory,
+            11..15 => FileDamageKind::EmptyLogDirectory,
             _ => return self.zab_input(at, ZabInput::Damaged { reason: "a simulated digest mismatch".to_owned() }),
         };
         self.record_trace(&("damage", at, kind));

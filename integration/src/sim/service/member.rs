@@ -10,7 +10,7 @@ use menagerie_core::state::auth::AuthConfig;
 use menagerie_core::zab::{self, DiskWriteSeq, LinkId, ZabDiskWrite, ZabRole};
 
 use super::ServerSimState;
-use super::file_damage::FileDamage;
+use super::file_damage::FileDamageKind;
 use super::host::{SimConnection, SimReplicaOutbox};
 use super::options::{ServerSimBug, ServerSimOptions};
 use super::storage::{CrashRecoveryOutcome, SimMemberDataDir};
@@ -32,7 +32,7 @@ pub struct SimMemberPersistentState {
     /// The inconsistency that the last crash left in the files, if any.
     storage_error: Option<String>,
     /// The damage that the next crash does to the files.
-    pub(super) next_damage: Option<FileDamage>,
+    pub(super) next_damage: Option<FileDamageKind>,
     /// The virtual time at which the member's monotonic clock started.
     started_ms: u64,
     /// The replica's work budget per iteration. It is usually tiny, so that operations are often interrupted.

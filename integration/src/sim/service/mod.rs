@@ -46,7 +46,7 @@ use crate::sim::world::{self, SimulationModel};
 use clients::SimClients;
 use damage::StorageFaultStep;
 use member::{ServerSimMember, SimMemberPersistentState, SimMemberVolatileState};
-use operator::SimOperator;
+use operator::SimReconfigClient;
 use oracle::{ServerSimOracle, violated};
 
 /// Runs the service simulation once.
@@ -122,7 +122,7 @@ pub enum ServerSimEvent {
 #[derive(Debug, Default)]
 pub struct ServerSimState {
     pub(super) clients: SimClients,
-    pub(super) operator: SimOperator,
+    pub(super) operator: SimReconfigClient,
     pub(super) trees: trees::SimSnapshotTransfers,
     /// Number of expired sessions.
     pub(super) expired: usize,

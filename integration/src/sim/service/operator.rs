@@ -15,7 +15,7 @@ const CONN_ID_BASE: ConnId = 1 << 40;
 
 /// The state of the simulated operator: its connection (member, incarnation and id), and its session once that is open.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct SimOperator {
+pub struct SimReconfigClient {
     connections: u64,
     connection: Option<(SimMemberIndex, u64, ConnId)>,
     session: Option<i64>,
@@ -37,7 +37,7 @@ impl ServerSimWorld {
         let Some(leader) = (0..self.members.len()).find(is_active_leader) else { return Ok(()) };
         let incarnation = self.members[leader].incarnation;
         match self.model.operator {
-            SimOperator { connection: Some((at, conn_incarnation, conn)), session: Some(session), .. }
+            SimReconfigClient { connection: Some((at, conn_incarnation, conn)), session: Some(session), .. }
                 if (at, conn_incarnation) == (leader, incarnation) =>
             {
                 self.model.operator.xid += 1;

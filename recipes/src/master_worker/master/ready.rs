@@ -49,11 +49,11 @@ pub(super) struct ReadyTaskSortKey {
 }
 
 /// Maps each task to the time since which it has been ready.
-type UnassignedTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
+type ReadyTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
 /// One queue for each kind and each [`TaskCrashRisk`].
 #[derive(Debug, Default)]
-pub(super) struct ReadyTaskQueues(BTreeMap<TaskKindName, [UnassignedTaskQueue; 3]>);
+pub(super) struct ReadyTaskQueues(BTreeMap<TaskKindName, [ReadyTaskQueue; 3]>);
 
 impl ReadyTaskQueues {
     pub(super) fn insert(&mut self, kind: &TaskKindName, risk: TaskCrashRisk, rank: ReadyTaskSortKey, since: Instant) {
@@ -108,7 +108,7 @@ impl Drop for ReadyTaskQueues {
 }
 
 /// Returns the earliest ready time among the first tasks of each priority.
-fn oldest_head(queue: &UnassignedTaskQueue) -> Option<Instant> {
+fn oldest_head(queue: &ReadyTaskQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
         let priority = Reverse(rank.priority.0.checked_sub(1)?);
         queue.range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: TaskName::default() }..).next()

@@ -25,8 +25,8 @@ use super::unhandled::TaskKindsWithoutWorker;
 use crate::common::error::is_session_over;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    MAX_READ_ITEMS, MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult,
-    is_conflict, optional,
+    MAX_READ_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader,
+    ZnodeReadResult, is_conflict, optional,
 };
 use crate::master_worker::event::{MasterEvent, MasterWorkerEventCallback};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
@@ -360,7 +360,7 @@ impl<'a> MasterTaskScheduler<'a> {
         }));
         let sent = batch.len();
         let outcome = self.writer.commit(&self.term.client, &self.term.fence(), &batch).await?;
-        let committed = if matches!(outcome, TaskBatchOutcome::Committed(_)) { sent } else { 0 };
+        let committed = if matches!(outcome, MasterWorkerMultiOutcome::Committed(_)) { sent } else { 0 };
         for (index, change) in changes.iter().enumerate() {
             match change {
                 PlannedMasterWrite::Repair(task) if index < committed => {
@@ -371,7 +371,7 @@ impl<'a> MasterTaskScheduler<'a> {
                 PlannedMasterWrite::Assign { worker, task, .. } if index >= committed => {
                     self.cluster.remove_assignment(worker, task);
                     self.cluster.make_ready(task);
-                    if matches!(outcome, TaskBatchOutcome::Unknown(_)) {
+                    if matches!(outcome, MasterWorkerMultiOutcome::Unknown(_)) {
                         // The worker may even have finished the task by now.
                         self.cluster.mark_stale(Arc::clone(task));
                     }
@@ -383,11 +383,13 @@ impl<'a> MasterTaskScheduler<'a> {
             }
         }
         match outcome {
-            TaskBatchOutcome::Committed(_) | TaskBatchOutcome::Retry => {}
-            TaskBatchOutcome::PrefixRejected { .. } => return Ok(Some(MasterDeposed)),
-            TaskBatchOutcome::Unknown(_) => self.needs_listing = true,
-            TaskBatchOutcome::Rejected { item, op, error } => self.on_rejection(&changes[item], op, &error).await,
-            TaskBatchOutcome::TooLarge(limit) => {
+            MasterWorkerMultiOutcome::Committed(_) | MasterWorkerMultiOutcome::Retry => {}
+            MasterWorkerMultiOutcome::PrefixRejected { .. } => return Ok(Some(MasterDeposed)),
+            MasterWorkerMultiOutcome::Unknown(_) => self.needs_listing = true,
+            MasterWorkerMultiOutcome::Rejected { item, op, error } => {
+                self.on_rejection(&changes[item], op, &error).await
+            }
+            MasterWorkerMultiOutcome::TooLarge(limit) => {
                 if let PlannedMasterWrite::Repair(task) = &changes[0]
                     && let Some(TaskCleanupWrite::EndAssignment(transition)) = self.cluster.repairs.get_mut(task)
                 {

@@ -9,7 +9,9 @@ use tracing::{info, warn};
 
 use super::term::MasterTerm;
 use crate::common::retry::{children_or_empty, until_answered};
-use crate::master_worker::batch::{MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader};
+use crate::master_worker::batch::{
+    MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader,
+};
 use crate::master_worker::transition::dead_letter_znodes;
 
 const SWEEPS_PER_TTL: u32 = 10;
@@ -65,8 +67,8 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         let batch = writer.fit(rest.iter().rev().map(Vec::as_slice));
         let count = batch.len();
         match writer.commit(&term.client, &prefix, &batch).await? {
-            TaskBatchOutcome::Committed(_) => rest.truncate(rest.len() - count),
-            TaskBatchOutcome::Rejected { item, op, error } => {
+            MasterWorkerMultiOutcome::Committed(_) => rest.truncate(rest.len() - count),
+            MasterWorkerMultiOutcome::Rejected { item, op, error } => {
                 let deletes = rest.swap_remove(rest.len() - 1 - item);
                 if !error.is_no_node() && !error.is_not_empty() {
                     // The directory's ACL governs the last delete of every item, so the others would be denied too.
@@ -76,11 +78,11 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
                     denied = Some(error);
                 }
             }
-            TaskBatchOutcome::Retry => {}
-            TaskBatchOutcome::PrefixRejected { error, .. } => return Err(error),
+            MasterWorkerMultiOutcome::Retry => {}
+            MasterWorkerMultiOutcome::PrefixRejected { error, .. } => return Err(error),
             // The next sweep finds the znodes that remain.
-            TaskBatchOutcome::Unknown(_) => break,
-            TaskBatchOutcome::TooLarge(limit) => {
+            MasterWorkerMultiOutcome::Unknown(_) => break,
+            MasterWorkerMultiOutcome::TooLarge(limit) => {
                 warn!(directory, limit, "request to delete an expired znode seems too large; retrying later");
                 break;
             }

@@ -10,7 +10,8 @@ use tracing::warn;
 use super::receipt::ObsoleteReceiptZnodes;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader,
+    MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter,
+    ZnodeBatchReader,
 };
 use crate::master_worker::paths::MasterWorkerPaths;
 
@@ -81,20 +82,20 @@ async fn delete_batch(
     let batch = writer.fit(queue.iter().map(|(ops, _)| &ops[..]));
     let count = batch.len();
     match receipts.commit(writer, client, Vec::new(), &batch).await? {
-        TaskBatchOutcome::Committed(_) => drop(queue.drain(..count)),
-        TaskBatchOutcome::Retry | TaskBatchOutcome::PrefixRejected { .. } => {}
-        TaskBatchOutcome::TooLarge(limit) => {
+        MasterWorkerMultiOutcome::Committed(_) => drop(queue.drain(..count)),
+        MasterWorkerMultiOutcome::Retry | MasterWorkerMultiOutcome::PrefixRejected { .. } => {}
+        MasterWorkerMultiOutcome::TooLarge(limit) => {
             if let Some((_, TaskDeleteRequest { task, .. })) = &queue.pop_front() {
                 warn!(task, limit, "request to delete a finished task seems too large; it remains until it expires");
             }
         }
-        TaskBatchOutcome::Rejected { item, error, .. } => {
+        MasterWorkerMultiOutcome::Rejected { item, error, .. } => {
             // `NONODE` means that another handle or the master has deleted the task.
             if let Some((_, request)) = queue.remove(item).filter(|_| !error.is_no_node()) {
                 warn!(task = request.task, %error, "cannot delete a finished task; it remains until it expires");
             }
         }
-        TaskBatchOutcome::Unknown(_) => {
+        MasterWorkerMultiOutcome::Unknown(_) => {
             // The reply was lost. Check which tasks are gone, because resending an applied multi would cost one
             // rejection for each task.
             until_answered(|| client.sync(&paths.tasks)).await?;

@@ -10,11 +10,13 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::receipt::{self, LostMultiOutcome, ObsoleteReceiptZnodes};
+use super::receipt::{self, ObsoleteReceiptZnodes, UnconfirmedMultiOutcome};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{pause_after, until_answered};
-use crate::master_worker::batch::{MAX_WRITE_ITEMS, MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome};
+use crate::master_worker::batch::{
+    MAX_WRITE_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter,
+};
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
 use crate::reliable_write::sequential::created_name;
@@ -144,25 +146,26 @@ impl<'a> TaskZnodeCreator<'a> {
             self.record_counter(Some(&stat));
         }
         match outcome {
-            TaskBatchOutcome::Committed(outcomes) => {
+            MasterWorkerMultiOutcome::Committed(outcomes) => {
                 self.receipts.add(receipt);
                 // The first created znode is the receipt.
                 let created = outcomes.into_iter().filter_map(created_name).skip(1);
                 let mut names = created.filter(|name| !name.starts_with(ID_PREFIX));
                 self.reply(items.len(), |_| Ok(names.next().unwrap_or_default()));
             }
-            TaskBatchOutcome::Retry => self.counter = None,
-            TaskBatchOutcome::Unknown(source) => self.resolve(receipt, items, before, source).await,
-            TaskBatchOutcome::TooLarge(limit) => {
+            MasterWorkerMultiOutcome::Retry => self.counter = None,
+            MasterWorkerMultiOutcome::Unknown(source) => self.resolve(receipt, items, before, source).await,
+            MasterWorkerMultiOutcome::TooLarge(limit) => {
                 self.reply(1, |request| Err(Error::TaskTooLarge { bytes: request.data.len(), limit: limit.clone() }));
             }
-            TaskBatchOutcome::PrefixRejected { error, .. } | TaskBatchOutcome::Rejected { op: 0, error, .. }
+            MasterWorkerMultiOutcome::PrefixRejected { error, .. }
+            | MasterWorkerMultiOutcome::Rejected { op: 0, error, .. }
                 if error.is_no_node() =>
             {
                 self.paths.ensure(self.client).await?;
             }
-            TaskBatchOutcome::PrefixRejected { error, .. } => return Err(error.into()),
-            TaskBatchOutcome::Rejected { item, error, .. } => self.on_rejection(item, error),
+            MasterWorkerMultiOutcome::PrefixRejected { error, .. } => return Err(error.into()),
+            MasterWorkerMultiOutcome::Rejected { item, error, .. } => self.on_rejection(item, error),
         }
         Ok(())
     }
@@ -241,12 +244,12 @@ impl<'a> TaskZnodeCreator<'a> {
         let is_sequential =
             |item: &Vec<MasterWorkerMultiOp>| matches!(item[0], MasterWorkerMultiOp::CreateSequential(..));
         let found = match receipt::resolve(&client, paths, &receipt, before).await {
-            Ok(LostMultiOutcome::NotApplied) => return self.receipts.add(receipt),
-            Ok(LostMultiOutcome::Applied(zxid)) if items.iter().any(is_sequential) => {
+            Ok(UnconfirmedMultiOutcome::NotApplied) => return self.receipts.add(receipt),
+            Ok(UnconfirmedMultiOutcome::Applied(zxid)) if items.iter().any(is_sequential) => {
                 receipt::find_tasks(&client, paths, zxid, lowest, items.len() as u32).await
             }
-            Ok(LostMultiOutcome::Applied(_)) => Ok(Vec::new()),
-            Ok(LostMultiOutcome::Expired) => Err(source),
+            Ok(UnconfirmedMultiOutcome::Applied(_)) => Ok(Vec::new()),
+            Ok(UnconfirmedMultiOutcome::Expired) => Err(source),
             Err(error) => Err(error),
         };
         self.receipts.add(receipt);

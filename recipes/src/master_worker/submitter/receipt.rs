@@ -14,7 +14,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid};
 use crate::common::random;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
-    MAX_READ_ITEMS, MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader, optional,
+    MAX_READ_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, optional,
 };
 use crate::master_worker::paths::{MasterWorkerPaths, TASK_PREFIX, ensure_directory};
 
@@ -49,15 +49,15 @@ impl ObsoleteReceiptZnodes {
         client: &Client,
         mut prefix: Vec<MasterWorkerMultiOp>,
         items: &[&[MasterWorkerMultiOp]],
-    ) -> Result<TaskBatchOutcome, Error> {
+    ) -> Result<MasterWorkerMultiOutcome, Error> {
         let (first, mut used) = (prefix.len(), std::mem::take(&mut *self.paths()));
         prefix.extend(used.iter().cloned().map(MasterWorkerMultiOp::Delete));
         let outcome = match writer.commit(client, &prefix, items).await? {
-            committed @ TaskBatchOutcome::Committed(_) => return Ok(committed),
+            committed @ MasterWorkerMultiOutcome::Committed(_) => return Ok(committed),
             // The receipt is gone, or it cannot be deleted and is left to the master.
-            TaskBatchOutcome::PrefixRejected { op, .. } if op >= first => {
+            MasterWorkerMultiOutcome::PrefixRejected { op, .. } if op >= first => {
                 used.swap_remove(op - first);
-                TaskBatchOutcome::Retry
+                MasterWorkerMultiOutcome::Retry
             }
             outcome => outcome,
         };
@@ -72,7 +72,7 @@ impl ObsoleteReceiptZnodes {
 }
 
 /// The fate of a multi whose reply was lost.
-pub(super) enum LostMultiOutcome {
+pub(super) enum UnconfirmedMultiOutcome {
     Applied(Zxid),
     /// The multi was not applied and never will be.
     NotApplied,
@@ -86,7 +86,7 @@ pub(super) async fn resolve(
     paths: &MasterWorkerPaths,
     receipt: &str,
     before: Zxid,
-) -> Result<LostMultiOutcome, Error> {
+) -> Result<UnconfirmedMultiOutcome, Error> {
     loop {
         match until_answered(|| client.create(receipt, ABORTED, CreateMode::Persistent)).await {
             Ok(_) => break,
@@ -95,7 +95,7 @@ pub(super) async fn resolve(
                 until_answered(|| client.sync(receipt)).await?;
                 match optional(until_answered(|| client.get_data(receipt)).await)? {
                     Some((data, _)) if data == ABORTED => break,
-                    Some((_, stat)) => return Ok(LostMultiOutcome::Applied(stat.czxid)),
+                    Some((_, stat)) => return Ok(UnconfirmedMultiOutcome::Applied(stat.czxid)),
                     None => {}
                 }
             }
@@ -104,7 +104,7 @@ pub(super) async fn resolve(
     }
     let (newest_expired, _) = until_answered(|| client.get_data(&paths.receipts)).await?;
     let may_have_expired = String::from_utf8_lossy(&newest_expired).parse().is_ok_and(|zxid: i64| zxid > before.0);
-    Ok(if may_have_expired { LostMultiOutcome::Expired } else { LostMultiOutcome::NotApplied })
+    Ok(if may_have_expired { UnconfirmedMultiOutcome::Expired } else { UnconfirmedMultiOutcome::NotApplied })
 }
 
 /// Returns the sequence number that the next child of a znode gets.

@@ -29,7 +29,7 @@ use crate::execution::drain::DrainableJobConsumer;
 use crate::execution::slots::TaskHandlerLimiter;
 use crate::guard::monitor::LossSignal;
 use crate::master_worker::batch::{
-    MasterWorkerMultiOp, SizeLimitedMultiWriter, TaskBatchOutcome, ZnodeBatchReader, ZnodeReadResult, optional,
+    MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, ZnodeReadResult, optional,
 };
 use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::paths::{ensure_directory, relative};
@@ -422,25 +422,25 @@ impl<'a> AssignmentInbox<'a> {
         let batch = self.writer.fit(pending.iter().map(|(_, _, ops)| *ops));
         let mut tasks: Vec<String> = pending.iter().take(batch.len()).map(|(task, ..)| (*task).clone()).collect();
         match self.writer.commit(client, &prefix, &batch).await? {
-            TaskBatchOutcome::Committed(_) => {
+            MasterWorkerMultiOutcome::Committed(_) => {
                 self.advertised = Some(wanted);
                 for task in tasks {
                     self.on_committed(task);
                 }
             }
-            TaskBatchOutcome::Retry => {}
-            TaskBatchOutcome::Unknown(_) => {
+            MasterWorkerMultiOutcome::Retry => {}
+            MasterWorkerMultiOutcome::Unknown(_) => {
                 self.needs_listing = true;
                 self.advertised = self.advertised.filter(|_| prefix.is_empty());
             }
-            TaskBatchOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
+            MasterWorkerMultiOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
                 return Err(Error::lost(paths.worker(&self.worker.name), LossReason::NodeDeleted));
             }
-            TaskBatchOutcome::PrefixRejected { error, .. } => {
+            MasterWorkerMultiOutcome::PrefixRejected { error, .. } => {
                 warn!(%error, "cannot update the worker's registration; the master keeps the old slot count");
                 self.advertised = Some(wanted);
             }
-            TaskBatchOutcome::Rejected { item, error, .. } => {
+            MasterWorkerMultiOutcome::Rejected { item, error, .. } => {
                 let task = tasks.swap_remove(item);
                 if is_obsolete(paths, &error) {
                     self.drop_entry(&task);
@@ -451,11 +451,13 @@ impl<'a> AssignmentInbox<'a> {
                     self.defer(task, &error);
                 }
             }
-            TaskBatchOutcome::TooLarge(limit) => match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
-                Some(TaskAssignmentPhase::Ending(transition)) => transition.shrink(paths, &limit),
-                Some(TaskAssignmentPhase::Active(active)) => active.progress = None,
-                None => {}
-            },
+            MasterWorkerMultiOutcome::TooLarge(limit) => {
+                match self.entries.get_mut(&tasks[0]).map(|entry| &mut entry.phase) {
+                    Some(TaskAssignmentPhase::Ending(transition)) => transition.shrink(paths, &limit),
+                    Some(TaskAssignmentPhase::Active(active)) => active.progress = None,
+                    None => {}
+                }
+            }
         }
         Ok(true)
     }

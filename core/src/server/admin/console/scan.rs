@@ -12,7 +12,7 @@ use crate::inspect::recipes::{
 use crate::server::ServerContext;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotTraversalStatus};
 use crate::wire::path;
-use crate::wire::quota::{self, QuotaNode};
+use crate::wire::quota::{self, QuotaNodeKind};
 
 /// Znodes visited per acquisition of the tree lock, which blocks writers.
 const BATCH_SIZE: usize = 256;
@@ -107,7 +107,7 @@ impl ConsoleTreeScanner {
         if path.len() <= MAX_PATH_BYTES {
             self.scan.by_children.insert(node.child_count() as u64, path);
             recipe = detect_recipe(tree, if path.is_empty() { "/" } else { path }, node);
-            if let Some((subject, QuotaNode::Limits)) = quota::subject(path)
+            if let Some((subject, QuotaNodeKind::Limits)) = quota::subject(path)
                 && self.scan.quotas.len() < MAX_RESULTS
             {
                 self.scan.quotas.insert(subject.to_owned());

@@ -21,7 +21,7 @@ use crate::wire::Id;
 
 /// The protocols that a client port accepts.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum TlsMode {
+pub(crate) enum ClientPortTlsMode {
     /// Plaintext only.
     Plain,
     /// TLS only.

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 
 use tokio::net::TcpStream;
 
-use super::{AcceptedConnection, TlsMode};
+use super::{AcceptedConnection, ClientPortTlsMode};
 use crate::security::tls::TlsError;
 use crate::server::{ServerConfig, ServerContext, ServerError};
 
@@ -35,7 +35,7 @@ impl ClientTlsAcceptor {
         _: &ServerContext,
         _: TcpStream,
         _: SocketAddr,
-        _: TlsMode,
+        _: ClientPortTlsMode,
     ) -> Option<AcceptedConnection> {
         match self.0 {}
     }

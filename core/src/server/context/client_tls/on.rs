@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::time::{Instant, timeout_at};
 
 use super::handshake_limiter::TlsHandshakeLimiter;
-use super::{AcceptedConnection, TlsMode};
+use super::{AcceptedConnection, ClientPortTlsMode};
 use crate::security::tls::{
     ReloadingTlsAcceptor, TlsHandshakeFailureReason, certificate_identity, certificate_matches_peer,
 };
@@ -67,7 +67,7 @@ impl ClientTlsAcceptor {
         context: &ServerContext,
         stream: TcpStream,
         remote: SocketAddr,
-        tls_mode: TlsMode,
+        tls_mode: ClientPortTlsMode,
     ) -> Option<AcceptedConnection> {
         let metrics = &context.metrics;
         match self.try_open(context, stream, remote, tls_mode).await {
@@ -105,14 +105,14 @@ impl ClientTlsAcceptor {
         context: &ServerContext,
         stream: TcpStream,
         remote: SocketAddr,
-        tls_mode: TlsMode,
+        tls_mode: ClientPortTlsMode,
     ) -> Result<AcceptedConnection, TlsHandshakeError> {
         // One deadline covers all steps, so a slow client gets no more time than a silent one.
         let deadline = Instant::now() + Duration::from_millis(context.config.sessionless_cnxn_timeout_ms.into());
         // Wait for the first byte before taking a permit, so that idle connections hold none.
         let starts_with_tls =
             timeout_at(deadline, starts_with_tls(&stream)).await.map_err(|_| TlsHandshakeError::Abandoned)??;
-        if tls_mode == TlsMode::Unified && !starts_with_tls {
+        if tls_mode == ClientPortTlsMode::Unified && !starts_with_tls {
             return Ok(AcceptedConnection {
                 socket: AcceptedClientSocket::Plain(stream),
                 input: BytesMut::new(),

@@ -20,11 +20,11 @@ pub(crate) enum ConnectRequestKind {
 #[derive(Debug)]
 pub(crate) struct ConnectRequestThrottle {
     config: ConnectRequestThrottleConfig,
-    state: Mutex<NewSessionTokenBucket>,
+    state: Mutex<ConnectRequestTokenBucket>,
 }
 
 #[derive(Debug)]
-struct NewSessionTokenBucket {
+struct ConnectRequestTokenBucket {
     tokens: u64,
     last_refill_ms: u64,
     drop_probability: f64,
@@ -43,7 +43,7 @@ impl ConnectRequestThrottle {
             config.fill_count = config.fill_count.saturating_mul(config.global_session_weight);
         }
         let tokens = config.tokens.map_or(0, u64::from);
-        let state = NewSessionTokenBucket { tokens, last_refill_ms: 0, drop_probability: 0.0, last_adjusted_ms: 0 };
+        let state = ConnectRequestTokenBucket { tokens, last_refill_ms: 0, drop_probability: 0.0, last_adjusted_ms: 0 };
         ConnectRequestThrottle { config, state: Mutex::new(state) }
     }
 
@@ -86,7 +86,7 @@ impl ConnectRequestThrottle {
         }
     }
 
-    fn fill(&self, state: &mut NewSessionTokenBucket, capacity: u64, now_ms: u64) {
+    fn fill(&self, state: &mut ConnectRequestTokenBucket, capacity: u64, now_ms: u64) {
         let interval_ms = u64::from(self.config.fill_time_ms.max(1));
         let refills = now_ms.saturating_sub(state.last_refill_ms) / interval_ms;
         state.tokens = state.tokens.saturating_add(refills.saturating_mul(self.config.fill_count.into())).min(capacity);
@@ -94,7 +94,7 @@ impl ConnectRequestThrottle {
         state.last_refill_ms += refills * interval_ms;
     }
 
-    fn adjust(&self, state: &mut NewSessionTokenBucket, capacity: u64, now_ms: u64, freeze_ms: u64) {
+    fn adjust(&self, state: &mut ConnectRequestTokenBucket, capacity: u64, now_ms: u64, freeze_ms: u64) {
         if now_ms.saturating_sub(state.last_adjusted_ms) <= freeze_ms {
             return;
         }
@@ -108,7 +108,7 @@ impl ConnectRequestThrottle {
         state.last_adjusted_ms = now_ms;
     }
 
-    fn lock(&self) -> MutexGuard<'_, NewSessionTokenBucket> {
+    fn lock(&self) -> MutexGuard<'_, ConnectRequestTokenBucket> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -56,7 +56,7 @@ impl LearnerLogReaders {
         }
         let (sender, requests) = mpsc::channel();
         let (location, events, idle_timeout) = (self.location.clone(), self.events.clone(), self.idle_timeout);
-        let reader = LogHistoryReader { link, location, events, requests, idle_timeout, open: None, sent_bytes: 0 };
+        let reader = LearnerLogReader { link, location, events, requests, idle_timeout, open: None, sent_bytes: 0 };
         let thread = std::thread::Builder::new().name("menagerie-history".to_owned()).spawn(move || reader.run());
         match thread {
             // The new thread is waiting for requests, so this send should succeed.
@@ -74,7 +74,7 @@ impl LearnerLogReaders {
 }
 
 /// The state of one learner's log reader thread.
-struct LogHistoryReader {
+struct LearnerLogReader {
     link: LinkId,
     location: TxnLogReadSettings,
     events: EventLoopInputSender,
@@ -99,7 +99,7 @@ impl From<storage::Error> for LearnerLogSyncError {
     }
 }
 
-impl LogHistoryReader {
+impl LearnerLogReader {
     fn run(mut self) {
         let link = self.link;
         while let Some(request) = self.next_request() {

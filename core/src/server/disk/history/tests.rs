@@ -13,14 +13,14 @@ use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
 const LINK: LinkId = 7;
 const RECV_TIMEOUT: Duration = Duration::from_mins(1);
 
-struct LogHistoryFixture {
+struct LearnerLogReaderFixture {
     readers: LearnerLogReaders,
     events: Receiver<EventLoopInput>,
     _directory: TempDir,
 }
 
 /// Creates a fixture whose log holds transactions 3 to 2,500 of epoch 1.
-fn fixture() -> LogHistoryFixture {
+fn fixture() -> LearnerLogReaderFixture {
     let directory = tempfile::tempdir().unwrap();
     let location = TxnLogReadSettings {
         snapshot_dir: directory.path().into(),
@@ -38,7 +38,7 @@ fn fixture() -> LogHistoryFixture {
     let (sender, events) = crate::server::mailbox::open();
     let events = events.queue;
     let readers = LearnerLogReaders { idle_timeout: Duration::MAX, ..LearnerLogReaders::new(location, sender) };
-    LogHistoryFixture { readers, events, _directory: directory }
+    LearnerLogReaderFixture { readers, events, _directory: directory }
 }
 
 fn at(counter: u32) -> Zxid {
@@ -55,7 +55,7 @@ fn request(after: u32, max_bytes: Option<u64>) -> LogRangeRequest {
     LogRangeRequest { after: at(after), through: at(2500), max_bytes }
 }
 
-impl LogHistoryFixture {
+impl LearnerLogReaderFixture {
     /// Waits for the reader's next event. Returns the entries, or `None` for `NoHistory`.
     fn next_chunk(&self) -> Option<Vec<LogEntry>> {
         match self.events.recv_timeout(RECV_TIMEOUT).unwrap() {
@@ -156,7 +156,7 @@ fn reader_thread_exits_when_stopped() {
     fixture.readers.read(LINK, request(5, None));
     assert!(fixture.next_chunk().is_some());
     fixture.readers.stop(LINK);
-    let LogHistoryFixture { readers, events, .. } = fixture;
+    let LearnerLogReaderFixture { readers, events, .. } = fixture;
     drop(readers);
     assert!(events.recv_timeout(RECV_TIMEOUT).is_err_and(|error| error == mpsc::RecvTimeoutError::Disconnected));
 }

@@ -9,8 +9,7 @@ use super::scheduler::{RequestScheduler, RequestSchedulingContext};
 use super::{LENGTH_BYTES, buffers};
 use crate::replica::fairness::InFlightWriteWindow;
 use crate::replica::pipeline::{
-    REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, UnansweredIncomingRequest,
-    WriteThrottleDecision,
+    PipelineRequest, REQUEST_HEADER_BYTES, ReplicaToConnectionMessage, RequestPipelineHost, WriteThrottleDecision,
 };
 use crate::replica::read::ReadRequestCaller;
 use crate::replica::{ConnId, RequestRoute, route};
@@ -21,7 +20,7 @@ use crate::server::context::throttle::{LargeRequestPermit, QueuedWriteDecision, 
 use crate::server::monitor::report;
 use crate::server::telemetry::audit::{self, AuditRecord, AuditedRequest};
 use crate::server::telemetry::metrics::{
-    ClientTrafficEvent, ConnectionActivityCounts, MetricsBatch, OpCodeMetricGroup, SampledClientIdentity,
+    ClientTrafficEvent, ConnectionActivityCounts, OpCodeMetricGroup, ReplyBatchMetrics, SampledClientIdentity,
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
@@ -91,7 +90,7 @@ pub(super) struct ConnectionPipelineHost {
     /// Shared allocation for the small request bodies that this iteration copies out of `input`.
     body_arena: Option<BytesPacker>,
     /// Metric updates of this iteration, published when it ends.
-    metrics: MetricsBatch,
+    metrics: ReplyBatchMetrics,
     activity: ConnectionActivityCounts,
 }
 
@@ -114,7 +113,7 @@ impl ConnectionPipelineHost {
             first_message: None,
             finished_permits: WritePermit::default(),
             body_arena: None,
-            metrics: MetricsBatch::default(),
+            metrics: ReplyBatchMetrics::default(),
             activity: ConnectionActivityCounts::default(),
             context,
             conn,
@@ -171,7 +170,7 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn count_reply(&mut self, request: &UnansweredIncomingRequest<PendingRequestContext>, frame: &[u8]) {
+    fn count_reply(&mut self, request: &PipelineRequest<PendingRequestContext>, frame: &[u8]) {
         let latency_ms = self.now_ms.saturating_sub(request.tag.received_ms);
         self.metrics.reply((frame.len() - LENGTH_BYTES) as u64, request.op == Some(OpCode::Ping));
         let is_update = request.op.is_none_or(|op| op != OpCode::Sync && route(op.code()).0 != RequestRoute::Read);
@@ -356,7 +355,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         self.count_packet();
     }
 
-    fn on_reply(&mut self, request: UnansweredIncomingRequest<PendingRequestContext>, frame: &[u8]) {
+    fn on_reply(&mut self, request: PipelineRequest<PendingRequestContext>, frame: &[u8]) {
         self.count_reply(&request, frame);
         if let Some(write) = &request.tag.audit {
             let reply = Bytes::copy_from_slice(frame.get(LENGTH_BYTES..).unwrap_or_default());

@@ -30,7 +30,7 @@ impl RepeatedLatencySample {
 
 /// Metrics for one batch of replies on a connection.
 #[derive(Debug, Default)]
-pub(crate) struct MetricsBatch {
+pub(crate) struct ReplyBatchMetrics {
     reads: RepeatedLatencySample,
     updates: RepeatedLatencySample,
     sent: u64,
@@ -39,7 +39,7 @@ pub(crate) struct MetricsBatch {
     sizes: Option<(u64, u64, u64)>,
 }
 
-impl MetricsBatch {
+impl ReplyBatchMetrics {
     /// Records the latency of a read.
     pub(crate) fn read(&mut self, metrics: &ServerMetrics, latency_ms: u64) {
         self.reads.add(latency_ms, metrics, &metrics.read_latency);
@@ -82,7 +82,7 @@ mod tests {
 
     #[test]
     fn flushed_batch_equals_individual_updates() {
-        let (metrics, mut batch) = (ServerMetrics::default(), MetricsBatch::default());
+        let (metrics, mut batch) = (ServerMetrics::default(), ReplyBatchMetrics::default());
         for (bytes, latency_ms) in [(20, 0), (16, 0), (90, 3)] {
             batch.read(&metrics, latency_ms);
             batch.reply(bytes, bytes == 16);

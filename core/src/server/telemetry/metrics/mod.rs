@@ -16,14 +16,14 @@ pub(crate) use activity::{
     ActivitySampleBuffer, ClientTrafficEvent, ConnectionActivityCounts, RequestActivityMetrics, SampledClientIdentity,
     SampledClientMessage, SlowRequestSample,
 };
-pub(crate) use batch::MetricsBatch;
+pub(crate) use batch::ReplyBatchMetrics;
 pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabProgress};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
 pub(crate) use operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
 pub(crate) use values::{
-    AtomicSummary, CounterMetric, Histogram, MetricSummaryValues, StallDetectionTimer, nth_sample,
+    CounterMetric, Histogram, MetricSummaryValues, StallDetectionTimer, SummaryMetric, nth_sample,
 };
 
 /// The server's counters, measurements and gauges. `srst` resets them, with the exceptions listed at `reset`.
@@ -75,7 +75,7 @@ pub(crate) struct ServerMetrics {
     /// Monotonic time at which this member assumed its current role.
     pub(crate) role_since_ms: AtomicU64,
     /// Latency of all requests, from arrival to reply.
-    pub(crate) latency: AtomicSummary,
+    pub(crate) latency: SummaryMetric,
     pub(crate) read_latency: Histogram,
     pub(crate) update_latency: Histogram,
     pub(crate) throttle_time: Histogram,
@@ -103,8 +103,8 @@ pub(crate) struct ServerMetrics {
     pub(crate) backups: BackupMetrics,
     pub(crate) scrub: ScrubMetrics,
     /// Duration of each event-loop iteration, and the work done in it, in the units of `Replica::work_done`.
-    pub(crate) iteration_time: AtomicSummary,
-    pub(crate) iteration_work: AtomicSummary,
+    pub(crate) iteration_time: SummaryMetric,
+    pub(crate) iteration_work: SummaryMetric,
     pub(crate) snapshot_time: Histogram,
     pub(crate) recovery_time: Histogram,
     pub(crate) recovered_txns: Histogram,
@@ -204,7 +204,7 @@ impl ServerMetrics {
         ]
     }
 
-    fn summaries(&self) -> [&AtomicSummary; 3] {
+    fn summaries(&self) -> [&SummaryMetric; 3] {
         [&self.latency, &self.iteration_time, &self.iteration_work]
     }
 

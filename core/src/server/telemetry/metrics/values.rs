@@ -30,14 +30,14 @@ impl CounterMetric {
 
 /// The count, minimum, maximum and sum of a series of samples.
 #[derive(Debug)]
-pub(crate) struct AtomicSummary {
+pub(crate) struct SummaryMetric {
     count: AtomicU64,
     min: AtomicU64,
     max: AtomicU64,
     sum: AtomicU64,
 }
 
-/// The values of an `AtomicSummary` at one point in time. All fields are 0 if there are no samples.
+/// The values of a `SummaryMetric` at one point in time. All fields are 0 if there are no samples.
 #[derive(Debug, Clone, Copy, Default, PartialEq)]
 pub(crate) struct MetricSummaryValues {
     pub(crate) average: f64,
@@ -47,9 +47,9 @@ pub(crate) struct MetricSummaryValues {
     pub(crate) sum: u64,
 }
 
-impl Default for AtomicSummary {
+impl Default for SummaryMetric {
     fn default() -> Self {
-        AtomicSummary {
+        SummaryMetric {
             count: AtomicU64::new(0),
             min: AtomicU64::new(u64::MAX),
             max: AtomicU64::new(0),
@@ -58,7 +58,7 @@ impl Default for AtomicSummary {
     }
 }
 
-impl AtomicSummary {
+impl SummaryMetric {
     pub(crate) fn add(&self, value: u64) {
         self.add_many(value, 1);
     }
@@ -105,14 +105,14 @@ impl AtomicSummary {
 /// A summary with a histogram for computing percentiles.
 #[derive(Debug)]
 pub(crate) struct Histogram {
-    summary: AtomicSummary,
+    summary: SummaryMetric,
     buckets: Box<[AtomicU64]>,
 }
 
 impl Default for Histogram {
     fn default() -> Self {
         let buckets = (0..EXACT_BUCKETS + DOUBLINGS * BUCKETS_PER_DOUBLING).map(|_| AtomicU64::new(0)).collect();
-        Histogram { summary: AtomicSummary::default(), buckets }
+        Histogram { summary: SummaryMetric::default(), buckets }
     }
 }
 
@@ -227,7 +227,7 @@ mod tests {
 
     #[test]
     fn summary_rounds_to_four_places_and_resets() {
-        let summary = AtomicSummary::default();
+        let summary = SummaryMetric::default();
         for value in [5, 7, 13] {
             summary.add(value);
         }

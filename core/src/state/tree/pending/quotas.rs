@@ -9,7 +9,7 @@ use super::{PendingTree, PendingTreeWriter};
 use crate::state::tree::quota::nearest_subject;
 use crate::state::tree::{DataTree, QuotaLimitsAndUsage};
 use crate::wire::Zxid;
-use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNode};
+use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNodeKind};
 
 /// The quotas that pending proposals change. A *subject* is the path that a quota applies to.
 #[derive(Debug, Default)]
@@ -91,8 +91,8 @@ impl PendingQuotas {
 
     fn state(&self, tree: &DataTree, subject: &str) -> ParsedQuotaZnodes {
         self.newest(subject).cloned().unwrap_or_else(|| {
-            let limits = tree.node(&QuotaNode::Limits.path(subject));
-            let stats = tree.node(&QuotaNode::Stats.path(subject));
+            let limits = tree.node(&QuotaNodeKind::Limits.path(subject));
+            let stats = tree.node(&QuotaNodeKind::Stats.path(subject));
             ParsedQuotaZnodes {
                 limits: limits.map(|node| Arc::new(Quota::from_data(node.data()))),
                 stats: stats.map_or(QuotaStatsZnodeState::Missing, |node| QuotaStatsZnodeState::parse(node.data())),
@@ -134,8 +134,8 @@ impl PendingTreeWriter<'_> {
         if let Some((subject, kind)) = quota::subject(path) {
             let mut state = self.pending.quotas.state(self.tree, subject);
             match kind {
-                QuotaNode::Limits => state.limits = Some(Arc::new(Quota::from_data(data))),
-                QuotaNode::Stats => state.stats = self.recount(subject),
+                QuotaNodeKind::Limits => state.limits = Some(Arc::new(Quota::from_data(data))),
+                QuotaNodeKind::Stats => state.stats = self.recount(subject),
             }
             self.pending.quotas.push(self.zxid, subject, state);
         }
@@ -148,8 +148,8 @@ impl PendingTreeWriter<'_> {
         if let Some((subject, kind)) = quota::subject(path) {
             let mut state = self.pending.quotas.state(self.tree, subject);
             match kind {
-                QuotaNode::Limits => state.limits = Some(Arc::new(Quota::from_data(data))),
-                QuotaNode::Stats => state.stats = QuotaStatsZnodeState::parse(data),
+                QuotaNodeKind::Limits => state.limits = Some(Arc::new(Quota::from_data(data))),
+                QuotaNodeKind::Stats => state.stats = QuotaStatsZnodeState::parse(data),
             }
             self.pending.quotas.push(self.zxid, subject, state);
         }
@@ -163,8 +163,8 @@ impl PendingTreeWriter<'_> {
         if let Some((subject, kind)) = quota::subject(path) {
             let mut state = self.pending.quotas.state(self.tree, subject);
             match kind {
-                QuotaNode::Limits => state.limits = None,
-                QuotaNode::Stats => state.stats = QuotaStatsZnodeState::Missing,
+                QuotaNodeKind::Limits => state.limits = None,
+                QuotaNodeKind::Stats => state.stats = QuotaStatsZnodeState::Missing,
             }
             self.pending.quotas.push(self.zxid, subject, state);
         }

@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 
 use super::DataTree;
 use super::effect::NodeHandleWithPath;
-use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNode};
+use crate::wire::quota::{self, ParseQuotaError, Quota, QuotaNodeKind};
 
 /// The set of paths that have a quota. The root is stored as the empty path.
 #[derive(Debug, Default)]
@@ -59,11 +59,11 @@ impl DataTree {
         let Some(subject) = self.quotas.nearest(path) else {
             return Ok(None);
         };
-        let data = |kind: QuotaNode| self.node(&kind.path(subject)).map(|node| Quota::from_data(node.data()));
-        let Some(limits) = data(QuotaNode::Limits).transpose()? else {
+        let data = |kind: QuotaNodeKind| self.node(&kind.path(subject)).map(|node| Quota::from_data(node.data()));
+        let Some(limits) = data(QuotaNodeKind::Limits).transpose()? else {
             return Ok(None);
         };
-        let used = data(QuotaNode::Stats).and_then(Result::ok);
+        let used = data(QuotaNodeKind::Stats).and_then(Result::ok);
         Ok(Some(QuotaLimitsAndUsage { path: subject.to_owned(), limits, used }))
     }
 
@@ -74,10 +74,10 @@ impl DataTree {
 
     pub(super) fn count_created(&mut self, path: &str, bytes: usize) {
         match quota::subject(path) {
-            Some((subject, QuotaNode::Limits)) => {
+            Some((subject, QuotaNodeKind::Limits)) => {
                 self.quotas.0.insert(subject.into());
             }
-            Some((subject, QuotaNode::Stats)) => self.recount(subject),
+            Some((subject, QuotaNodeKind::Stats)) => self.recount(subject),
             None => {}
         }
         self.add_usage(path, 1, bytes as i64);
@@ -90,7 +90,7 @@ impl DataTree {
     }
 
     pub(super) fn count_deleted(&mut self, path: &str, bytes: usize) {
-        if let Some((subject, QuotaNode::Limits)) = quota::subject(path) {
+        if let Some((subject, QuotaNodeKind::Limits)) = quota::subject(path) {
             self.quotas.0.remove(subject);
         }
         self.add_usage(path, -1, -(bytes as i64));
@@ -110,7 +110,7 @@ impl DataTree {
         let Some(subject) = self.quotas.nearest(path) else {
             return;
         };
-        let path = QuotaNode::Stats.path(subject);
+        let path = QuotaNodeKind::Stats.path(subject);
         let Some(slot) = self.arena.find(&path) else {
             return;
         };
@@ -129,7 +129,7 @@ impl DataTree {
 
     /// Recomputes the usage of the subtree at `subject` and stores it in the stats znode, if that znode exists.
     fn recount(&mut self, subject: &str) {
-        let path = QuotaNode::Stats.path(subject);
+        let path = QuotaNodeKind::Stats.path(subject);
         let Some(handle) = self.arena.find(&path) else {
             return;
         };

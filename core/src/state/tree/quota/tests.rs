@@ -2,7 +2,7 @@
 #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
 
 use crate::state::tree::{DataTree, SnapshotCursor, TreeLoader, TxnOutcome};
-use crate::wire::quota::{Quota, QuotaNode};
+use crate::wire::quota::{Quota, QuotaNodeKind};
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, Stat, Zxid};
 
@@ -56,12 +56,12 @@ impl QuotaTestTree {
                 self.create(&at, "");
             }
         }
-        self.create(&QuotaNode::Limits.path(subject), "count=10,bytes=-1");
-        self.create(&QuotaNode::Stats.path(subject), "count=-1,bytes=-1");
+        self.create(&QuotaNodeKind::Limits.path(subject), "count=10,bytes=-1");
+        self.create(&QuotaNodeKind::Stats.path(subject), "count=-1,bytes=-1");
     }
 
     fn used(&self, subject: &str) -> String {
-        let node = self.tree.node(&QuotaNode::Stats.path(subject)).unwrap();
+        let node = self.tree.node(&QuotaNodeKind::Stats.path(subject)).unwrap();
         String::from_utf8(node.data().unwrap().to_vec()).unwrap()
     }
 }
@@ -88,7 +88,7 @@ fn usage_is_computed_on_creation_and_tracks_every_change() {
 #[test]
 fn usage_updates_do_not_change_the_stats_znode_version() {
     let mut fixture = QuotaTestTree::with_quota();
-    let path = QuotaNode::Stats.path("/p");
+    let path = QuotaNodeKind::Stats.path("/p");
     let before = fixture.tree.node(&path).unwrap().stat();
     let digest = fixture.tree.digest();
     fixture.create("/p/x", "");
@@ -116,7 +116,7 @@ fn only_the_nearest_quota_counts_a_change() {
     fixture.create("/p/a/b", "1");
     assert_eq!((fixture.used("/p").as_str(), fixture.used("/p/a").as_str()), ("count=2,bytes=5", "count=2,bytes=3"));
     // Removing the outer quota does not affect the nested one.
-    fixture.delete(&QuotaNode::Limits.path("/p"));
+    fixture.delete(&QuotaNodeKind::Limits.path("/p"));
     fixture.create("/p/a/c", "1");
     fixture.create("/p/c", "1");
     assert_eq!((fixture.used("/p").as_str(), fixture.used("/p/a").as_str()), ("count=2,bytes=5", "count=3,bytes=4"));
@@ -125,8 +125,8 @@ fn only_the_nearest_quota_counts_a_change() {
 #[test]
 fn creating_the_stats_znode_reports_the_requested_data_length() {
     let mut fixture = QuotaTestTree::with_quota();
-    fixture.delete(&QuotaNode::Stats.path("/p"));
-    let stat = fixture.create(&QuotaNode::Stats.path("/p"), "count=-1,bytes=-1");
+    fixture.delete(&QuotaNodeKind::Stats.path("/p"));
+    let stat = fixture.create(&QuotaNodeKind::Stats.path("/p"), "count=-1,bytes=-1");
     assert_eq!(stat.data_length, 17);
     assert_eq!(fixture.used("/p"), "count=2,bytes=5");
 }
@@ -134,7 +134,7 @@ fn creating_the_stats_znode_reports_the_requested_data_length() {
 #[test]
 fn unparsable_stats_are_recomputed() {
     let mut fixture = QuotaTestTree::with_quota();
-    fixture.set(&QuotaNode::Stats.path("/p"), "much");
+    fixture.set(&QuotaNodeKind::Stats.path("/p"), "much");
     assert_eq!(fixture.tree.quota("/p/a").unwrap().unwrap().used, None);
     fixture.create("/p/x", "123456");
     assert_eq!(fixture.used("/p"), "count=3,bytes=11");
@@ -158,7 +158,7 @@ fn quota_applies_to_its_path_and_all_descendants() {
         assert_eq!((quota.path.as_str(), quota.limits.count(), quota.used), ("/p", 10, Some(Quota::used(2, 5))));
     }
     assert_eq!(fixture.tree.quota("/pa"), Ok(None));
-    fixture.set(&QuotaNode::Limits.path("/p"), "few");
+    fixture.set(&QuotaNodeKind::Limits.path("/p"), "few");
     assert_eq!(fixture.tree.quota("/p").unwrap_err().part, "few");
 }
 
@@ -167,7 +167,7 @@ fn quota_applies_to_its_path_and_all_descendants() {
 #[test]
 fn usage_is_recomputed_after_loading_a_snapshot() {
     let mut fixture = QuotaTestTree::with_quota();
-    fixture.set(&QuotaNode::Stats.path("/p"), "count=70,bytes=70");
+    fixture.set(&QuotaNodeKind::Stats.path("/p"), "count=70,bytes=70");
     let mut loader = TreeLoader::new(0);
     SnapshotCursor::new(&fixture.tree).next_batch(&fixture.tree, usize::MAX, |visited| {
         let node = visited.node;

@@ -11,13 +11,13 @@ use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::{SessionPacketRateSample, SessionPacketRates};
 use crate::server::context::registry::ConnectionHandle;
 
-pub(super) struct SessionOriginLookup {
+pub(super) struct SessionConnectionLookup {
     pub(super) local: BTreeMap<i64, (ConnId, Arc<ConnectionHandle>)>,
     samples: Arc<SessionPacketRates>,
     is_standalone: bool,
 }
 
-impl SessionOriginLookup {
+impl SessionConnectionLookup {
     pub(super) fn of(request: &ConsoleRequest) -> Self {
         Self::new(request, false)
     }
@@ -34,7 +34,7 @@ impl SessionOriginLookup {
         let connections = context.registry.by_id().into_iter();
         let local =
             connections.map(|(conn, handle)| (handle.session.load(Ordering::Relaxed), (conn, handle))).collect();
-        SessionOriginLookup { local, samples, is_standalone: !context.config.is_distributed() }
+        SessionConnectionLookup { local, samples, is_standalone: !context.config.is_distributed() }
     }
 
     pub(super) fn sample(&self, session: i64) -> Option<&SessionPacketRateSample> {

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, Render, html};
 
 use super::super::children::AclFilteredTree;
-use super::clients::SessionOriginLookup;
+use super::clients::SessionConnectionLookup;
 use super::components::{
     ago, badge, breadcrumbs, choice, fact, filter, number, paged, path_link, session_link, shorten, table,
 };
@@ -64,7 +64,7 @@ pub(super) fn list(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     if sort == "size" {
         found.sort_by_key(|(_, (_, znodes))| Reverse(*znodes));
     }
-    let ((shown, pager), clients) = (paged(request, &found), SessionOriginLookup::of(request));
+    let ((shown, pager), clients) = (paged(request, &found), SessionConnectionLookup::of(request));
     let rows = shown.iter().map(|(path, (recipe, znodes))| row(request, &clients, path, *recipe, *znodes));
     let empty = "No recipes in use among the znodes you can read. A lock appears only while it is held.";
     Ok(html! {
@@ -95,7 +95,7 @@ pub(super) fn list(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
 
 fn row(
     request: &ConsoleRequest,
-    clients: &SessionOriginLookup,
+    clients: &SessionConnectionLookup,
     path: &str,
     recipe: RecipeKind,
     znodes: u64,
@@ -123,7 +123,7 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let path = request.params.path()?;
     let (detected, is_partial) = inspect_recipe(request, path, PAGE_LIMITS)?
         .ok_or_else(|| ConsoleError::NotFound(format!("recipe in use at {path} now")))?;
-    let clients = SessionOriginLookup::of(request);
+    let clients = SessionConnectionLookup::of(request);
     // Tasks are listed by name but start by priority, so they have no position.
     let is_ordered = detected.recipe != RecipeKind::MasterWorker;
     let is_queued = |entry: &DetectedRecipeZnode| is_ordered && entry.role == RecipeZnodeRole::Waits && entry.count > 0;

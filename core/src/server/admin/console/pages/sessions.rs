@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use maud::{Markup, Render, html};
 
 use super::super::params::MAX_PATH_BYTES;
-use super::clients::SessionOriginLookup;
+use super::clients::SessionConnectionLookup;
 use super::components::{ago, decimal, fact, filter, number, paged, path_link, session_link, table};
 use super::data::preview;
 use super::operator;
@@ -29,7 +29,7 @@ const KINDS: [(WatcherKind, &str); 4] = [
 ];
 
 pub(super) fn list(request: &ConsoleRequest) -> Markup {
-    let (clients, wanted) = (SessionOriginLookup::with_rates(request), request.params.text("filter").trim());
+    let (clients, wanted) = (SessionConnectionLookup::with_rates(request), request.params.text("filter").trim());
     let mut sessions = Vec::from_iter(session_timeouts(request));
     let all = sessions.len();
     if !wanted.is_empty() {
@@ -57,7 +57,10 @@ pub(super) fn list(request: &ConsoleRequest) -> Markup {
 }
 
 /// Returns the columns of the list. A row is a session id and its timeout in milliseconds.
-fn columns<'a>(request: &'a ConsoleRequest, clients: &'a SessionOriginLookup) -> Vec<SortableColumn<'a, (i64, i32)>> {
+fn columns<'a>(
+    request: &'a ConsoleRequest,
+    clients: &'a SessionConnectionLookup,
+) -> Vec<SortableColumn<'a, (i64, i32)>> {
     type Row = (i64, i32);
     let (shared, now_ms) = (&request.context.shared, request.context.clock.monotonic_ms());
     let ephemerals = move |row: &Row| Some(shared.tree().ephemeral_count_of(row.0) as f64);
@@ -90,7 +93,7 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     if paths.is_empty() {
         request.check_whitelisted("cons")?;
     }
-    let clients = SessionOriginLookup::of(request);
+    let clients = SessionConnectionLookup::of(request);
     let local = clients.local.get(&session);
     Ok(html! {
         div.title {

@@ -6,7 +6,7 @@ use super::components::{ago, badge, filter, number, paged, path_link, size, tabl
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
 use crate::server::admin::console::scan::SubtreeRanking;
-use crate::wire::quota::{Quota, QuotaNode};
+use crate::wire::quota::{Quota, QuotaNodeKind};
 
 /// Rows shown per ranking.
 const RANKING_ROWS: usize = 12;
@@ -14,8 +14,9 @@ const RANKING_ROWS: usize = 12;
 pub(super) fn page(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let top = request.params.path()?;
     let scan = request.console.scans.recent(&request.context);
-    let is_shown =
-        |path: &&String| request.is_reachable(top, path) && request.read(&QuotaNode::Limits.path(path), |_| ()).is_ok();
+    let is_shown = |path: &&String| {
+        request.is_reachable(top, path) && request.read(&QuotaNodeKind::Limits.path(path), |_| ()).is_ok()
+    };
     let quotas: Vec<_> = scan.quotas.iter().filter(is_shown).collect();
     let (shown, pager) = paged(request, &quotas);
     let rows = shown.iter().map(|path| quota(request, path));
@@ -65,9 +66,9 @@ fn ranking(
 }
 
 fn quota(request: &ConsoleRequest, path: &str) -> [Markup; 3] {
-    let read = |kind: QuotaNode| request.read(&kind.path(path), |node| Quota::from_data(node.data())).ok()?.ok();
+    let read = |kind: QuotaNodeKind| request.read(&kind.path(path), |node| Quota::from_data(node.data())).ok()?.ok();
     let name = path_link("tree", path, path);
-    let (Some(limits), Some(used)) = (read(QuotaNode::Limits), read(QuotaNode::Stats)) else {
+    let (Some(limits), Some(used)) = (read(QuotaNodeKind::Limits), read(QuotaNodeKind::Stats)) else {
         return [name, badge("warn", "cannot be read"), html! {}];
     };
     [
