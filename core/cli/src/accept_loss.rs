@@ -4,7 +4,7 @@ use std::io::{self, Write};
 use std::sync::Arc;
 
 use menagerie_core::server::{ServerConfig, version_dir};
-use menagerie_core::storage::{self, Disk, RealDisk, StorageRecoveryOptions};
+use menagerie_core::storage::{self, Disk, RealDisk, SalvagedState, StorageRecoveryOptions};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::ensemble::MemberVotingRole;
 
@@ -67,7 +67,10 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
     if !storage::is_loss_recorded(&RealDisk, &dir).map_err(|error| error.to_string())? {
         return Err(no_loss());
     }
-    let left = last_readable_zxid(config).map_err(|error| error.to_string())?;
+    let SalvagedState { state, is_fuzzy } = salvage(config).map_err(|error| error.to_string())?;
+    let left = state.tree.last_zxid();
+    // A running member needs the memory when it restarts.
+    drop(state);
     if left == Zxid::ZERO && !may_be_empty {
         return Err("no transaction is left on this server, and a quorum of empty members would elect an empty tree. \
                     First accept the loss on each damaged member that has data left. If there is still no leader, \
@@ -76,16 +79,21 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
     }
     // A running member may have repaired itself in the meantime.
     let reason = storage::accept_loss(&RealDisk, &dir).map_err(|error| error.to_string())?.ok_or_else(no_loss)?;
+    if is_fuzzy {
+        note!(
+            "warning: the tree may contain parts of the lost transactions; check recently written znodes and their ACLs"
+        );
+    }
     Ok(format!(
         "accepted the loss: {reason}\nThe data up to zxid {left} is left. If this server is stopped, start it. A \
          running member restarts by itself."
     ))
 }
 
-fn last_readable_zxid(config: &ServerConfig) -> Result<Zxid, storage::Error> {
+fn salvage(config: &ServerConfig) -> Result<SalvagedState, storage::Error> {
     let (snap_dir, log_dir) = (version_dir(&config.data_dir), version_dir(&config.data_log_dir));
     let (trust_empty, max_entry_bytes) = (config.snapshot_trust_empty, config.max_entry_bytes());
     let (disk, options): (Arc<dyn Disk>, _) =
         (Arc::new(RealDisk), StorageRecoveryOptions { trust_empty, max_entry_bytes, seed: 0 });
-    Ok(storage::readable_prefix(&disk, &snap_dir, &log_dir, &options)?.tree.last_zxid())
+    storage::salvage(&disk, &snap_dir, &log_dir, &options)
 }

@@ -37,6 +37,10 @@ pub struct LogIterator {
     gaps: Vec<LogGap>,
     /// Zxids that the log is known to have contained.
     expected: Vec<Zxid>,
+    /// See [`LogIterator::skipping_corruption_before_start`].
+    skips_corruption: bool,
+    /// Whether corrupt data was skipped since the last transaction.
+    is_after_corruption: bool,
 }
 
 impl LogIterator {
@@ -61,6 +65,8 @@ impl LogIterator {
             ends: Vec::new(),
             gaps: Vec::new(),
             expected: Vec::new(),
+            skips_corruption: false,
+            is_after_corruption: false,
         })
     }
 
@@ -69,6 +75,12 @@ impl LogIterator {
     #[must_use]
     pub fn expecting(self, zxids: Vec<Zxid>) -> Self {
         LogIterator { expected: zxids, ..self }
+    }
+
+    /// Makes the iterator skip corrupt records and files until it has reached its start. It reports a gap unless the
+    /// next valid record shows that only transactions before the start were skipped.
+    pub(super) fn skipping_corruption_before_start(self) -> Self {
+        LogIterator { skips_corruption: true, ..self }
     }
 
     /// Moves the start forward to `from`, which must belong in the current or first file. Most of the transactions
@@ -95,13 +107,18 @@ impl LogIterator {
                     return Ok(None);
                 };
                 self.has_entry_from_file = false;
-                self.current = Some(LogReader::open(&self.disk, &path, self.max_entry)?);
+                match LogReader::open(&self.disk, &path, self.max_entry) {
+                    Ok(reader) => self.current = Some(reader),
+                    Err(error) => self.skip_or_fail(error)?,
+                }
                 continue;
             };
-            match reader.next_entry()? {
-                None => self.finish_file(),
-                Some(entry) => {
+            match reader.next_entry() {
+                Err(error) => self.skip_or_fail(error)?,
+                Ok(None) => self.finish_file(),
+                Ok(Some(entry)) => {
                     self.check_order(&entry)?;
+                    self.is_after_corruption = false;
                     self.last = entry.zxid;
                     self.has_entry_from_file = true;
                     if entry.zxid >= self.from {
@@ -140,6 +157,15 @@ impl LogIterator {
         &self.gaps
     }
 
+    /// Moves to the next valid record or file if `error` is corruption that may be skipped. Otherwise returns `error`.
+    fn skip_or_fail(&mut self, error: Error) -> Result<(), Error> {
+        if !self.skips_corruption || !error.is_corruption() || self.last >= self.from {
+            return Err(error);
+        }
+        self.is_after_corruption = true;
+        self.current.as_mut().map_or(Ok(()), |reader| reader.skip_corruption().map(drop))
+    }
+
     fn finish_file(&mut self) {
         if let Some(reader) = self.current.take()
             && let Some(end) = reader.end()
@@ -161,7 +187,8 @@ impl LogIterator {
         }
         let starts_epoch = entry.zxid.epoch() > after.epoch() && entry.zxid.counter() <= 1;
         let is_skipped = |zxid: &Zxid| after < *zxid && *zxid < entry.zxid;
-        if entry.zxid == after.next() || (starts_epoch && !self.expected.iter().any(is_skipped)) {
+        let may_miss_epoch_end = || self.is_after_corruption || self.expected.iter().any(is_skipped);
+        if entry.zxid == after.next() || (starts_epoch && !may_miss_epoch_end()) {
             return Ok(());
         }
         // After a torn tail, the next file must continue from the last complete record. If it does not, the tail had

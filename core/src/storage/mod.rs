@@ -76,7 +76,9 @@ pub use log_iterator::{LogGap, LogIterator};
 pub use log_reader::{LogFileEndState, LogFileTxn, LogReader, logs_to_truncate};
 pub use member_markers::{MemberMarkerFile, write_my_id};
 pub use recent::{LogRangeIterator, RecentTxnLogEntries, log_range, recent_entries};
-pub use recovery::{RecoveredData, check_file_locations, readable_prefix, recover, recover_from_snapshot, state_at};
+pub use recovery::{
+    RecoveredData, SalvagedState, check_file_locations, recover, recover_from_snapshot, salvage, state_at,
+};
 pub use report::{RecoveredSnapshotSummary, RecoveryDigestReport, RecoveryReport};
 pub use retention::{has_autopurge_marker, purge, purge_closed_logs, write_autopurge_marker};
 pub use scrub::{FileDamage, ScrubDirectories, ScrubPacer};

@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use super::backup::Backup;
+use super::base_snapshot::base_snapshot;
 use super::disk::{self, TEMPORARY_PREFIX};
 use super::file_names::{list_file_names, log_files, snapshot_files};
 use super::log_iterator::{LogGap, LogIterator};
@@ -82,7 +83,7 @@ pub(super) fn load(
 ) -> Result<RecoveredData, Error> {
     let mut report = RecoveryReport::default();
     let has_logs = !log_files(disk.as_ref(), log_dir)?.is_empty();
-    let image = match load_snapshot(disk.as_ref(), snap_dir, options, &mut report)? {
+    let image = match load_snapshot(disk.as_ref(), snap_dir, None, options, &mut report)? {
         Some(image) => image,
         None if has_logs && !options.trust_empty => {
             return Err(Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() });
@@ -125,20 +126,79 @@ pub(super) fn remove_empty_logs_beyond_end(
     Ok(())
 }
 
-/// Returns the state just before the first damage: the newest readable snapshot, and the log up to the first invalid
-/// record or gap. Transactions after a gap are not applied, because the result would be a state that never existed.
-/// Does not modify the disk.
+/// The state that is left in damaged files.
+#[derive(Debug)]
+pub struct SalvagedState {
+    /// The tree and the sessions.
+    pub state: Backup,
+    /// Whether the tree may contain parts of the lost transactions, which ran while its snapshot was being written.
+    pub is_fuzzy: bool,
+}
+
+/// Returns the state that is left in damaged files: the newest readable snapshot, and the later transactions up to the
+/// first invalid record or gap. Transactions after a gap are not applied, because the result would be a state that
+/// never existed. Does not modify the disk.
+///
+/// If that snapshot is fuzzy beyond the readable transactions, uses an older one that leads to the same zxid, if any.
 ///
 /// # Errors
 /// Returns [`Error::Io`].
-pub fn readable_prefix(
+pub fn salvage(
     disk: &Arc<dyn Disk>,
     snap_dir: &Path,
     log_dir: &Path,
     options: &StorageRecoveryOptions,
-) -> Result<Backup, Error> {
+) -> Result<SalvagedState, Error> {
+    let read = |max_snapshot| {
+        replay_until_damage(
+            disk,
+            snap_dir,
+            log_dir,
+            options,
+            max_snapshot,
+            LogIterator::skipping_corruption_before_start,
+        )
+    };
+    let (newest, fuzzy_until) = read(None)?;
+    let last = newest.tree.last_zxid();
+    if fuzzy_until <= last {
+        return Ok(newest.into_salvaged(false));
+    }
+    // The memory may not suffice for two trees.
+    drop(newest);
+    let exact = match base_snapshot(disk.as_ref(), snap_dir, last, options.max_entry_bytes, |_| {}) {
+        Ok(base) => Some(read(Some(base.zxid))?.0),
+        Err(Error::CannotTruncate { .. }) => None,
+        Err(error) => return Err(error),
+    };
+    match exact.filter(|exact| exact.tree.last_zxid() == last && exact.digests.mismatched == 0) {
+        Some(exact) => Ok(exact.into_salvaged(false)),
+        None => Ok(read(None)?.0.into_salvaged(true)),
+    }
+}
+
+/// Returns the zxid that [`load`] has reached when it finds the first damage in the log.
+pub(super) fn last_zxid_before_damage(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    options: &StorageRecoveryOptions,
+) -> Result<Zxid, Error> {
+    Ok(replay_until_damage(disk, snap_dir, log_dir, options, None, |log| log)?.0.tree.last_zxid())
+}
+
+/// Loads the newest readable snapshot whose zxid is at most `max_snapshot`, and replays the log until it ends, fails or
+/// has a gap. Also returns the last zxid whose changes the snapshot may contain.
+fn replay_until_damage(
+    disk: &Arc<dyn Disk>,
+    snap_dir: &Path,
+    log_dir: &Path,
+    options: &StorageRecoveryOptions,
+    max_snapshot: Option<Zxid>,
+    configure_log: fn(LogIterator) -> LogIterator,
+) -> Result<(LogReplay, Zxid), Error> {
     let mut report = RecoveryReport::default();
-    let image = match load_snapshot(disk.as_ref(), snap_dir, options, &mut report) {
+    let image = match load_snapshot(disk.as_ref(), snap_dir, max_snapshot, options, &mut report) {
         Err(error) if error.is_damage() => None,
         image => image?,
     };
@@ -146,14 +206,15 @@ pub fn readable_prefix(
     let is_first = |(zxid, _): &(Zxid, PathBuf)| zxid.epoch() <= 1 && zxid.counter() == 1;
     let has_base = image.is_some() || options.trust_empty || log_files(disk.as_ref(), log_dir)?.iter().any(is_first);
     let image = image.unwrap_or_else(|| empty_image(options));
+    let fuzzy_until = image.digest.map_or(image.max_node_zxid, |digest| digest.zxid);
     let expected = expected_zxids(disk.as_ref(), snap_dir, &report)?;
-    let mut log = open_log(disk, &image, log_dir, options)?.expecting(expected.ends);
+    let mut log = configure_log(open_log(disk, &image, log_dir, options)?.expecting(expected.ends));
     let mut replay = LogReplay::new(image);
     loop {
         match log.next_entry().and_then(|entry| entry.map(|entry| entry.decode()).transpose()) {
             Ok(Some(record)) if has_base && log.gaps().is_empty() => replay.apply(&record),
             Err(error) if !error.is_damage() => return Err(error),
-            _ => return Ok(Backup { tree: replay.tree, sessions: replay.sessions }),
+            _ => return Ok((replay, fuzzy_until)),
         }
     }
 }
@@ -203,7 +264,7 @@ pub fn state_at(
     options: &StorageRecoveryOptions,
     target_zxid: impl FnOnce() -> Zxid,
 ) -> Result<Backup, Error> {
-    let image = load_snapshot(disk.as_ref(), snap_dir, options, &mut RecoveryReport::default())?;
+    let image = load_snapshot(disk.as_ref(), snap_dir, None, options, &mut RecoveryReport::default())?;
     let none = || Error::NoSnapshot { log_dir: log_dir.to_owned(), snap_dir: snap_dir.to_owned() };
     let (image, target_zxid) = (image.ok_or_else(none)?, target_zxid());
     let mut log =
@@ -329,15 +390,18 @@ fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     Ok(())
 }
 
+/// Loads the newest readable snapshot whose zxid is at most `max_zxid`. Returns `None` if there are no such files.
 fn load_snapshot(
     disk: &dyn Disk,
     dir: &Path,
+    max_zxid: Option<Zxid>,
     options: &StorageRecoveryOptions,
     report: &mut RecoveryReport,
 ) -> Result<Option<LoadedSnapshotImage>, Error> {
     let mut newest_failure = None;
     let mut tried = 0;
-    for file in snapshot_files(disk, dir)?.into_iter().rev().take(MAX_SNAPSHOTS_TRIED) {
+    let files = snapshot_files(disk, dir)?.into_iter().filter(|file| max_zxid.is_none_or(|max| file.zxid <= max));
+    for file in files.rev().take(MAX_SNAPSHOTS_TRIED) {
         tried += 1;
         let reason = match try_snapshot(disk, &file, options) {
             Ok(image) => {
@@ -460,6 +524,10 @@ impl LogReplay {
         if let Some(digest) = &record.digest {
             self.compare_txn(&record.txn, digest);
         }
+    }
+
+    fn into_salvaged(self, is_fuzzy: bool) -> SalvagedState {
+        SalvagedState { state: Backup { tree: self.tree, sessions: self.sessions }, is_fuzzy }
     }
 
     fn finish(mut self, mut report: RecoveryReport) -> RecoveredData {

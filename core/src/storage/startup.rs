@@ -158,8 +158,8 @@ impl StorageStartupContext<'_> {
         let shown_by_error = match error {
             // The watermarks may be older than the corrupt record, which follows the last readable one.
             Error::Corrupt { path, .. } if logs.iter().any(|(_, log)| log == path) => {
-                let readable = recovery::readable_prefix(self.disk, snap_dir, log_dir, &self.options.store.recover)?;
-                let last = readable.tree.last_zxid();
+                let last =
+                    recovery::last_zxid_before_damage(self.disk, snap_dir, log_dir, &self.options.store.recover)?;
                 // Recovery also reads the part of the log that the snapshot covers, which may be all of it.
                 let is_covered = logs.last().is_some_and(|(_, newest)| newest == path)
                     && self.zxid_of_last_record(path)?.is_some_and(|end| end <= last);
@@ -283,19 +283,23 @@ impl StorageStartupContext<'_> {
         Ok((accepted.max(stored.0).max(current), current))
     }
 
-    /// Replaces the files with a snapshot of the longest history that has no gap. A crash during the call leaves the
+    /// Replaces the files with a snapshot of the state that is left in them. A crash during the call leaves the
     /// request in place, so the next start repeats the call.
     fn salvage(&self) -> Result<(), Error> {
         let (disk, snap_dir, marks) = (self.disk.as_ref(), self.snap_dir, self.watermarks()?);
         let (accepted, _) = self.known_epochs(&marks)?;
-        let mut state = recovery::readable_prefix(self.disk, snap_dir, self.log_dir, &self.options.store.recover)?;
+        let recovery::SalvagedState { mut state, is_fuzzy } =
+            recovery::salvage(self.disk, snap_dir, self.log_dir, &self.options.store.recover)?;
         let last = state.tree.last_zxid();
         if self.options.is_member {
             set_history_lost(disk, snap_dir, true)?;
         } else {
             // Clients have seen the lost zxids, and a standalone server has no election that starts a new epoch, so
             // start one here. That fails only if the epochs are exhausted, and the old zxid is then kept.
-            let epochs_ahead = marks.last().epoch().saturating_sub(last.epoch()) + 1;
+            let logs = log_files(disk, self.log_dir)?.into_iter().map(|(first, _)| first);
+            let snapshots = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid);
+            let highest_used = logs.chain(snapshots).fold(marks.last(), Zxid::max);
+            let epochs_ahead = highest_used.epoch().saturating_sub(last.epoch()) + 1;
             let _ = state.start_new_history(RestoreOptions { without_ephemerals: false, epochs_ahead });
         }
         let reason = "the operator has accepted a loss, and the files are being replaced";
@@ -309,6 +313,9 @@ impl StorageStartupContext<'_> {
         // member with a more complete log.
         EpochFile::current(snap_dir).write(disk, epoch)?;
         tracing::warn!(%last, acknowledged = %marks.last(), "loss accepted; continuing with the readable transactions");
+        if is_fuzzy {
+            tracing::warn!(%last, "the salvaged tree may contain parts of lost transactions; check recently written znodes");
+        }
         damage::forget_history(disk, snap_dir)
     }
 

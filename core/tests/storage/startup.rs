@@ -14,7 +14,7 @@ use menagerie_core::storage::{
 };
 use menagerie_core::wire::Zxid;
 
-use super::support::{GeneratedClientOp, TxnGenerator};
+use super::support::{GeneratedClientOp, TxnGenerator, dump};
 
 const SNAP: &str = "/data";
 const LOG: &str = "/logs";
@@ -315,6 +315,67 @@ fn accepted_loss_keeps_the_transactions_before_the_gap_at_every_crash_point() {
             }
         }
     }
+}
+
+/// Detects and accepts a loss, and returns the result of the next start.
+fn start_after_accepted_loss(mem: &MemDisk) -> StorageStartupOutput {
+    assert!(is_lost(mem));
+    storage::accept_loss(mem, Path::new(SNAP)).unwrap().unwrap();
+    start(mem)
+}
+
+/// Regression test: the salvaged tree kept the changes that a fuzzy snapshot had from the lost transactions.
+#[test]
+fn accepted_loss_prefers_an_exact_state_to_a_fuzzy_snapshot() {
+    for has_older_log in [true, false] {
+        let (mem, mut history) = member();
+        let (exact, cursor) = (dump(&history.tree), SnapshotCursor::new(&history.tree));
+        let entry = history.entry(&GeneratedClientOp::Set { node: 0, data: Some(b"lost".to_vec()) });
+        let mut store = start(&mem).store;
+        store.append(history.zxid, &entry).and_then(|_| store.sync()).unwrap();
+        let format = snapshot::SnapshotOptions::default();
+        snapshot::write(&mem, Path::new(SNAP), cursor, &history.sessions, &format, |visit| visit(&history.tree))
+            .unwrap();
+        remove(&mem, "/logs/log.300000005");
+        if !has_older_log {
+            remove(&mem, LOGS[1]);
+        }
+        let data = start_after_accepted_loss(&mem).data;
+        assert_eq!((data.last_zxid, dump(&data.tree) == exact), (LAST, has_older_log));
+    }
+}
+
+/// Regression test: a corrupt record that the snapshot covered made the salvage discard all later transactions.
+#[test]
+fn accepted_loss_skips_only_the_corruption_that_the_snapshot_covers() {
+    let (mem, mut history) = member();
+    history.write_snapshot(&mem, SNAP);
+    let mut store = start(&mem).store;
+    store.set_accepted_epoch(4).and_then(|()| store.set_current_epoch(4)).unwrap();
+    history.zxid = Zxid::new(4, 0);
+    for _ in 0..4 {
+        let entry = next_entry(&mut history);
+        store.append(history.zxid, &entry).unwrap();
+    }
+    store.sync().unwrap();
+    // Byte 40 is in the first record. Without a valid header at byte 0, the end of epoch 3 is unknown.
+    for (path, at, last) in [(LOGS[2], 40, history.zxid), (LOGS[2], 0, LAST), ("/logs/log.400000001", 40, LAST)] {
+        let (mem, path) = (mem.fork(), Path::new(path));
+        let mut bytes = mem.contents(path).unwrap();
+        bytes[at] ^= 1;
+        mem.insert_file(path, &bytes);
+        assert_eq!(start_after_accepted_loss(&mem).data.last_zxid, last, "{} at {at}", path.display());
+    }
+}
+
+/// Regression test: a standalone server that had lost its `dataDir` reused an epoch of its remaining logs.
+#[test]
+fn standalone_server_continues_after_the_epochs_of_its_unusable_logs() {
+    let (mem, standalone) = (empty_disk(), StorageStartOptions { is_member: false, ..options() });
+    mem.insert_file(Path::new(LOGS[2]), &member().0.contents(Path::new(LOGS[2])).unwrap());
+    assert!(start_with(&mem, &standalone).is_err());
+    storage::accept_loss(&mem, Path::new(SNAP)).unwrap().unwrap();
+    assert_eq!(start_with(&mem, &standalone).unwrap().data.last_zxid.epoch(), 4);
 }
 
 #[test]
