@@ -119,7 +119,14 @@ impl Replica {
                 Ok(DecodedWriteRequest::Multi(multi)) => match reply_steps(&multi) {
                     // Re-encode the multi without null strings, because the leader may be a ZooKeeper server that
                     // treats them differently.
-                    None => (multi.to_bytes(), create2_indexes(&multi), None),
+                    None => {
+                        // Decoding can lengthen strings, and a leader closes the link after an oversized packet.
+                        let body = multi.to_bytes();
+                        if body.len() > request.body.len().max(self.config.max_txn_bytes / 2) {
+                            return self.forward_sync(request, Err(ErrorCode::MarshallingError));
+                        }
+                        (body, create2_indexes(&multi), None)
+                    }
                     // Only a Menagerie leader can validate an extension.
                     Some(steps) if self.peer.leader_runs_menagerie() => (request.body.clone(), Vec::new(), Some(steps)),
                     Some(_) => return self.forward_sync(request, Err(ErrorCode::Unimplemented)),

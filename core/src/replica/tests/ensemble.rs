@@ -728,3 +728,19 @@ fn failed_recursive_delete_pauses_the_next_huge_request() {
         );
     }
 }
+
+/// Regression test: a follower forwarded a multi that had grown beyond the size limit when it was encoded again.
+#[test]
+fn follower_rejects_a_multi_that_outgrows_the_limit_when_encoded_again() {
+    let mut ensemble = TestEnsemble::with(|config| config.max_txn_bytes = 400);
+    let follower = ensemble.follower();
+    let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
+    for (length, expected) in [(10, ErrorCode::Ok), (100, ErrorCode::MarshallingError)] {
+        let ops = vec![MultiOp::Delete(PathVersionRequest { path: "~".repeat(length), version: -1 })];
+        let body = MultiRequest { ops }.to_bytes().iter().map(|&byte| if byte == b'~' { 0xff } else { byte }).collect();
+        let request = ReplicaRequest { conn: CONN, session, ids: [].into(), xid: 1, op: OpCode::Multi, body };
+        ensemble.input(follower, ReplicaInput::Request(request));
+        ensemble.run_until_idle();
+        assert_eq!(ensemble.reply_codes(follower), [expected.code()]);
+    }
+}
