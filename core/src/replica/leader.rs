@@ -228,7 +228,9 @@ impl Replica {
         let (mut steps, mut op_sizes) = (None, Vec::new());
         self.leading.pending.begin();
         // Sessions can be opened at the data size limit. Without its record, a session is not bound to its identity.
-        let size_before = if creates_identity_record(request) { None } else { self.limited_data_size() };
+        // The leader's own writes have no session. They include the rate limit for a client that fills the tree.
+        let is_exempt = creates_identity_record(request) || request.session == 0;
+        let size_before = if is_exempt { None } else { self.limited_data_size() };
         let prepared = self
             .try_prepare(now, request, &mut steps, &mut op_sizes)
             .map(|txn| self.enforce_data_limit(now, size_before, txn, &op_sizes));

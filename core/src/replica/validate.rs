@@ -17,6 +17,9 @@ use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionReques
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode, Perms, Zxid, path, quota};
 
+/// The parents of the znodes that the servers write for their own use.
+const RESERVED_PATHS: [&str; 2] = [RECORDS_PATH, LIMITS_PATH];
+
 /// The context for validating one write request.
 pub(super) struct WriteValidator<'a> {
     pub(super) config: &'a ReplicaConfig,
@@ -172,7 +175,7 @@ impl WriteValidator<'_> {
     /// Fails with `NOAUTH` if an ordinary client creates or deletes `/zookeeper/sessions` or `/zookeeper/limits`. The
     /// creator of one of these znodes chooses its ACL, and so controls its children.
     fn check_not_reserved(&self, path: &str) -> Result<(), ErrorCode> {
-        let is_allowed = ![RECORDS_PATH, LIMITS_PATH].contains(&path) || self.ids.iter().any(|id| id.scheme == "super");
+        let is_allowed = !RESERVED_PATHS.contains(&path) || self.ids.iter().any(|id| id.scheme == "super");
         if is_allowed { Ok(()) } else { Err(ErrorCode::NoAuth) }
     }
 
@@ -318,12 +321,15 @@ impl WriteValidator<'_> {
     /// the limits cannot be parsed, as in ZooKeeper.
     pub(super) fn check_quota(&mut self, path: &str, znodes: i64, bytes: i64) -> Result<(), ErrorCode> {
         let quota = match self.pending.quota(self.tree, path) {
+            Ok(None) => return Ok(()),
+            // Any client may be able to set a quota, which must not disable identity records or rate limits.
+            _ if [path, path::parent(path)].iter().any(|path| RESERVED_PATHS.contains(path)) => return Ok(()),
             Ok(Some(quota)) => quota,
             Err(error) if self.config.enforce_quota => {
                 tracing::warn!(path, %error, "invalid zookeeper_limits znode; rejecting writes under this quota");
                 return Err(ErrorCode::MarshallingError);
             }
-            Ok(None) | Err(_) => return Ok(()),
+            Err(_) => return Ok(()),
         };
         let Some(used) = &quota.used else { return Ok(()) };
         let limits = &quota.limits;

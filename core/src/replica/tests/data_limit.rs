@@ -3,7 +3,7 @@
 use super::ensemble::TestEnsemble;
 use super::*;
 use crate::replica::session_identity::HashedSessionIdentity;
-use crate::wire::proto::RemoveRecursiveRequest;
+use crate::wire::proto::{OperatorAction, RemoveRecursiveRequest};
 
 /// Returns a connected replica whose limit leaves room for `bytes` more bytes.
 fn with_room(bytes: u64) -> (TestReplica, i64) {
@@ -73,6 +73,31 @@ fn session_identity_is_recorded_above_the_limit() {
         assert_eq!(HashedSessionIdentity::recorded(&ensemble.member(id).shared, session), Some(identity));
         ensemble.assert_same_digest();
     }
+}
+
+/// Regression test: a quota on `/zookeeper` refused identity records and rate limits. The data size limit refused rate
+/// limits too, so an operator could not slow down the client that had filled the tree.
+#[test]
+fn no_limit_refuses_the_servers_own_znodes() {
+    let (mut member, session) = TestReplica::connected();
+    let quota = "/zookeeper/quota/zookeeper";
+    let limits = Some(Bytes::from("count=-1,bytes=-1=;countHardLimit=1"));
+    for (name, data) in [("", None), ("/zookeeper_limits", limits), ("/zookeeper_stats", None)] {
+        member.call(session, OpCode::Create, &CreateRequest { data, ..create(&format!("{quota}{name}"), 0) });
+    }
+    member.replica.config.enforce_quota = true;
+    assert_eq!(err(&member.call(session, OpCode::Create, &create("/zookeeper/limits2", 0))), ErrorCode::QuotaExceeded);
+    member.replica.config.max_data_bytes = Some(1);
+
+    let identity = HashedSessionIdentity::of(&Id::new("sasl", "alice"));
+    let action = OperatorAction::SetRateLimit { identity: "sasl:alice".into(), per_second: 1 };
+    for (op, body) in [(OpCode::Auth, identity.clone().into_body()), (OpCode::OperatorAction, action.to_bytes())] {
+        let request = ReplicaRequest { conn: CONN, session, ids: [Id::new("super", "")].into(), xid: 0, op, body };
+        member.replica.handle(member.now, ReplicaInput::Request(request));
+        member.run_until_idle();
+    }
+    let is_limited = member.shared.tree().node("/zookeeper/limits/sasl:alice").is_some();
+    assert_eq!((HashedSessionIdentity::recorded(&member.shared, session), is_limited), (Some(identity), true));
 }
 
 /// Regression test: in a multi with a recursive delete, the error was reported for a `createIfNotExists` that created
