@@ -241,7 +241,7 @@ impl Replica {
             }
             Txn::Error { err: code.code() }
         });
-        self.work.add(work::of_txn(&txn));
+        self.work.add(work::of_txn(&txn) + self.leading.pending.recounted_znodes());
         (txn, steps)
     }
 

@@ -229,7 +229,7 @@ impl WriteValidator<'_> {
                 self.pending.roll_back();
                 return Err(ErrorCode::MarshallingError);
             }
-            match self.multi_op(op, &mut txns) {
+            match self.multi_op(op, &mut txns).and_then(|txn| self.check_recounts().map(|()| txn)) {
                 Ok(txn) => txns.push(txn),
                 Err(code) => {
                     self.pending.roll_back();
@@ -302,7 +302,17 @@ pub(super) fn failed_multi(count: usize, failed_index: usize, code: ErrorCode) -
 /// Maximum data size of a quota's limits or stats znode, in bytes.
 const MAX_QUOTA_TEXT_BYTES: usize = 1024;
 
+/// The maximum number of znodes that one multi visits to count the usage of quotas, as a multiple of the tree's size.
+/// Quotas on disjoint subtrees need at most one pass.
+const MAX_RECOUNT_PASSES: u64 = 4;
+
 impl WriteValidator<'_> {
+    /// Fails with `BADARGUMENTS` once a multi exceeds `MAX_RECOUNT_PASSES`, because nothing else runs meanwhile.
+    fn check_recounts(&self) -> Result<(), ErrorCode> {
+        let is_allowed = self.pending.recounted_znodes() <= MAX_RECOUNT_PASSES * self.tree.len() as u64;
+        if is_allowed { Ok(()) } else { Err(ErrorCode::BadArguments) }
+    }
+
     /// Limits the data size if `path` is a quota's limits or stats znode, because every write under the quota parses
     /// that data.
     ///

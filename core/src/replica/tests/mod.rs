@@ -689,6 +689,24 @@ fn oversized_quota_znode_data_is_rejected() {
     }
 }
 
+/// Regression test: the subtrees that a write counted for quotas were not limited, and did not count as work.
+#[test]
+fn quota_counts_in_a_multi_share_one_limit() {
+    let (mut member, session) = TestReplica::connected();
+    let quotas: Vec<_> = (1..=6).map(|depth| format!("/zookeeper/quota{}", "/a".repeat(depth))).collect();
+    let leaves = (0..200).map(|number| format!("{}/{number}", "/a".repeat(6)));
+    for path in (1..=6).map(|depth| "/a".repeat(depth)).chain(quotas.clone()).chain(leaves) {
+        member.call(session, OpCode::Create, &create(&path, 0));
+    }
+    for (count, is_applied) in [(6, false), (4, true)] {
+        let stats = |quota| MultiOp::Create(OpCode::Create, create(&format!("{quota}/zookeeper_stats"), 0));
+        let (ops, work) = (quotas.iter().take(count).map(stats).collect(), member.replica.work.total());
+        member.call(session, OpCode::Multi, &MultiRequest { ops });
+        assert_eq!(member.shared.tree().node("/zookeeper/quota/a/zookeeper_stats").is_some(), is_applied);
+        assert!(member.replica.work.total() > work + 800);
+    }
+}
+
 /// Regression test: an `auth` ACL entry expands to all of the caller's identities, so a multi of a few kilobytes could
 /// exhaust memory.
 #[test]

@@ -20,6 +20,8 @@ pub(super) struct PendingQuotas {
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
     /// The number of entries that the write being validated has added.
     new_states: usize,
+    /// See [`PendingTree::recounted_znodes`].
+    recounted_znodes: u64,
 }
 
 /// The parsed contents of a quota's two znodes.
@@ -49,7 +51,7 @@ impl QuotaStatsZnodeState {
 
 impl PendingQuotas {
     pub(super) fn begin(&mut self) {
-        self.new_states = 0;
+        (self.new_states, self.recounted_znodes) = (0, 0);
     }
 
     pub(super) fn roll_back(&mut self) {
@@ -112,6 +114,12 @@ impl PendingQuotas {
 }
 
 impl PendingTree {
+    /// Returns how many applied znodes were visited to count the usage of quotas since [`PendingTree::begin`]. A
+    /// rollback does not reset it.
+    pub fn recounted_znodes(&self) -> u64 {
+        self.quotas.recounted_znodes
+    }
+
     /// Returns the value of [`DataTree::quota`] once all proposals are applied.
     ///
     /// # Errors
@@ -186,8 +194,9 @@ impl PendingTreeWriter<'_> {
     }
 
     /// Returns the usage that the subtree at `subject` will have. Visits the subtree and the whole overlay.
-    fn recount(&self, subject: &str) -> QuotaStatsZnodeState {
+    fn recount(&mut self, subject: &str) -> QuotaStatsZnodeState {
         let (mut znodes, mut bytes) = self.tree.subtree_usage(subject);
+        self.pending.quotas.recounted_znodes += znodes as u64;
         for (_, entry) in &self.pending.entries {
             if !entry.path.strip_prefix(subject).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
                 continue;
