@@ -329,8 +329,8 @@ impl WatchTable {
         }
     }
 
-    /// Returns the watchers of exactly this path that have a mode in `mask`, in id order, and clears the one-shot modes
-    /// in `mask`.
+    /// Returns the watchers of exactly this path that have a mode in `mask`, in id order, and clears the one-shot mode
+    /// in `mask`, which must have exactly one.
     fn trigger(&mut self, path: &str, mask: u8) -> Vec<WatcherId> {
         let key = self.key(path);
         let shard = &mut self.paths[shard(key)];
@@ -338,13 +338,12 @@ impl WatchTable {
         let notified = watchers.with_mode(mask).collect();
         let fired = mask & ONE_SHOT;
         let mut removed = Vec::new();
-        for (watcher, modes) in watchers.iter() {
-            self.len -= watch_count(modes) - watch_count(modes & !fired);
-            if modes & !fired == 0 {
+        watchers.clear_all(fired, |watcher, left| {
+            self.len -= watch_count(left | fired) - watch_count(left);
+            if left == 0 {
                 removed.push(watcher);
             }
-        }
-        watchers.clear_all(fired);
+        });
         if watchers.is_empty() {
             shard.remove(key);
         }
@@ -531,8 +530,8 @@ mod tests {
                     3 => drop(table.clear(table.key(path), watcher, mode)),
                     _ => assert!(table.set(path, watcher, mode).is_ok()),
                 }
-                let all = table.paths.iter().flat_map(WatchPathTable::iter).flat_map(|(_, watchers)| watchers.iter());
-                assert_eq!(table.len(), all.map(|(_, modes)| watch_count(modes)).sum::<usize>());
+                let all = table.paths.iter().flat_map(WatchPathTable::iter).flat_map(|(_, watchers)| watchers.with_mode(u8::MAX).map(|watcher| watchers.modes(watcher)));
+                assert_eq!(table.len(), all.map(watch_count).sum::<usize>());
             }
         }
     }
