@@ -225,3 +225,22 @@ async fn handler_does_not_resume_after_its_item_is_lost() -> TestResult {
     running.abort();
     Ok(())
 }
+
+/// Regression test: a handler that used up Tokio's task budget at every poll was not cancelled after the grace period.
+#[tokio::test]
+async fn busy_handler_is_cancelled_after_the_grace_period() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator);
+    put(&queue, &["a"]).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let consumer = queue.consume(1, async move |job: String, _| {
+        started.send(job)?;
+        loop {
+            tokio::task::coop::consume_budget().await;
+        }
+    });
+    soon("the consumer stops", consumer.grace_period(Duration::ZERO).run_until(async move { starts.recv().await }))
+        .await??;
+    assert_eq!(soon("the item is free", queue.take()).await??.attempt(), 1);
+    Ok(())
+}

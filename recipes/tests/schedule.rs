@@ -138,11 +138,15 @@ async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
         schedule.overlap(ScheduleOverlapPolicy::Allow).history(1)
     })
     .await?;
-    let _first = hourly.run_at(HOUR).await?;
+    let (_, finish_first) = hourly.run_at(HOUR).await?;
     for hour in [2, 3] {
         drop(hourly.run_at(hour * HOUR).await?);
         hourly.outcomes(&[Running, Succeeded]).await?;
     }
+    // Regression test: the record of the oldest tick was removed before its outcome had ever been written.
+    hourly.clock.send_replace(at(3 * HOUR + 1));
+    drop(finish_first.send(Err("too slow".into())));
+    hourly.outcomes(&[ScheduleTickOutcome::Failed]).await?;
     Ok(())
 }
 

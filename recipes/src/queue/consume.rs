@@ -12,6 +12,7 @@ use futures_util::future::BoxFuture;
 use menagerie_core::wire::ErrorCode;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
 use tokio::task::JoinSet;
+use tokio::task::coop::unconstrained;
 use tracing::{Instrument, debug, debug_span, warn};
 
 use super::delivery::Delivery;
@@ -300,7 +301,8 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             // Check for the loss first, so that the handler does not resume while another consumer may have the item.
             _ = delivery.lost() => None,
             outcome = run_attempt(self.timeout, call) => Some(outcome),
-            () = self.cancelled.requested() => None,
+            // A busy handler can use up the task budget at every poll.
+            () = unconstrained(self.cancelled.requested()) => None,
         };
         let error = match outcome {
             None => return delivery.hand_back().await,

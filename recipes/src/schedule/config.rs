@@ -148,6 +148,8 @@ impl Schedule {
     }
 
     /// Cancels a run that takes longer than `timeout`, and records it as failed. There is no limit by default.
+    ///
+    /// The handler's future is dropped at once, without a stop request or a [grace period](Self::stop_grace).
     pub fn timeout(mut self, timeout: Duration) -> Self {
         self.timeout = Some(timeout);
         self
@@ -164,6 +166,8 @@ impl Schedule {
     }
 
     /// Sets how many records the history keeps in addition to the active runs, from 1 to 200. The default is 20.
+    ///
+    /// The runs that ended first are removed first. An interrupted run has no known end, so its start counts instead.
     pub fn history(mut self, records: usize) -> Self {
         self.history = records.clamp(1, MAX_HISTORY);
         self

@@ -184,15 +184,18 @@ impl ScheduleStatus {
         }
     }
 
-    /// Removes the oldest records beyond `limit`. Records of active runs are kept and not counted.
+    /// Keeps the `limit` records that ended last, so that a long run's outcome is not removed at once. Records of active
+    /// runs are kept and not counted.
     pub(super) fn trim(&mut self, limit: usize) {
-        let is_final = |record: &ScheduleTickHistoryEntry| record.outcome != ScheduleTickOutcome::Running;
-        let mut excess = self.history.iter().filter(|record| is_final(record)).count().saturating_sub(limit);
-        self.history.retain(|record| {
-            let is_removed = excess > 0 && is_final(record);
-            excess -= usize::from(is_removed);
-            !is_removed
-        });
+        let end_order = |record: &ScheduleTickHistoryEntry| {
+            let is_final = record.outcome != ScheduleTickOutcome::Running;
+            is_final.then(|| (record.ended.unwrap_or(record.recorded), record.scheduled))
+        };
+        let mut ends: Vec<_> = self.history.iter().filter_map(end_order).collect();
+        ends.sort_unstable();
+        if let Some(last_removed) = ends.into_iter().rev().nth(limit) {
+            self.history.retain(|record| end_order(record).is_none_or(|end| end > last_removed));
+        }
     }
 }
 
