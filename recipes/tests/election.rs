@@ -262,6 +262,26 @@ async fn scenario_09_new_session_does_not_adopt_the_old_sessions_znode() -> Test
     Ok(())
 }
 
+/// Regression test: `resume` adopted a znode whose delete was being retried, so the new leader soon lost it.
+#[tokio::test]
+async fn resume_does_not_adopt_a_znode_that_is_being_deleted() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let path = service.path("leader");
+    service.create_znode(&path).await?;
+    let first = Election::campaign(&path, "host-7").on(&client).await?;
+    let epoch = first.epoch();
+    service.set_permissions(&path, "crwa").await?;
+    assert!(first.resign().await.is_err());
+    let mut second = Election::campaign(&path, "host-7").on(&client).resume().into_future();
+    tokio::select! {
+        adopted = &mut second => return Err(format!("the old znode was adopted: {adopted:?}").into()),
+        joined = wait_for_children(&service, &path, 2) => { joined?; }
+    }
+    service.set_permissions(&path, "cdrwa").await?;
+    assert!(soon("the new candidate leads", second).await??.epoch() > epoch);
+    Ok(())
+}
+
 #[tokio::test]
 async fn scenario_10_leader_loses_leadership_when_its_znode_is_deleted() -> TestResult {
     let (service, client) = start_with_client().await?;

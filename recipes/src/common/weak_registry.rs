@@ -1,11 +1,13 @@
 //! A registry that lets the handles of a recipe share a value for as long as one of them uses it.
 
 use std::collections::BTreeMap;
-use std::sync::{Arc, Mutex, PoisonError, Weak};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// Shared values by key. The registry does not keep its values alive.
+#[derive(Debug)]
 pub(crate) struct WeakRegistry<K, V>(Mutex<WeakRegistryEntries<K, V>>);
 
+#[derive(Debug)]
 struct WeakRegistryEntries<K, V> {
     values: BTreeMap<K, Weak<V>>,
     /// The number of entries at which those of dropped values are removed. It is twice the number that the last sweep
@@ -20,8 +22,7 @@ impl<K: Ord, V> WeakRegistry<K, V> {
 
     /// Returns the value for `key` if it is still in use, and otherwise calls `create` while the registry is locked.
     pub(crate) fn get_or_create(&self, key: K, create: impl FnOnce() -> V) -> Arc<V> {
-        // Poisoning is ignored: the state is consistent after every statement.
-        let mut entries = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut entries = self.lock();
         if let Some(value) = entries.values.get(&key).and_then(Weak::upgrade) {
             return value;
         }
@@ -32,6 +33,19 @@ impl<K: Ord, V> WeakRegistry<K, V> {
         let value = Arc::new(create());
         entries.values.insert(key, Arc::downgrade(&value));
         value
+    }
+
+    /// Returns the keys of the values that are still in use.
+    pub(crate) fn keys(&self) -> Vec<K>
+    where
+        K: Clone,
+    {
+        self.lock().values.iter().filter(|(_, value)| value.strong_count() > 0).map(|(key, _)| key.clone()).collect()
+    }
+
+    fn lock(&self) -> MutexGuard<'_, WeakRegistryEntries<K, V>> {
+        // Poisoning is ignored: the state is consistent after every statement.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
 
@@ -45,7 +59,7 @@ mod tests {
         let _used: Vec<_> = (0..100).map(|key| registry.get_or_create(key, || "first")).collect();
         let lengths = (100..1000).map(|key| {
             registry.get_or_create(key, || "first");
-            registry.0.lock().unwrap().values.len()
+            registry.lock().values.len()
         });
         assert_eq!(lengths.max(), Some(200));
         assert_eq!([99, 999].map(|key| *registry.get_or_create(key, || "second")), ["first", "second"]);

@@ -145,7 +145,7 @@ macro_rules! candidate_options {
         ///
         /// Use this in a restarted process that has [resumed](menagerie_core::client::Client::resume) its session. A
         /// leader then keeps its leadership and its epoch. Do not use it for two candidates with the same id in one
-        /// session, because they would share a znode.
+        /// session, because they would share a znode. A znode that this client is already deleting is not reused.
         pub fn resume(mut self) -> Self {
             self.candidate.resume = true;
             self

@@ -21,6 +21,7 @@ use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
 use crate::common::retry::{Backoff, RETRY_DELAY};
+use crate::common::weak_registry::WeakRegistry;
 use crate::session::outage::ShutdownOutageTimeout;
 
 /// The maximum number of deletes that one session keeps retrying after `NOAUTH`. Further ones are given up.
@@ -121,6 +122,7 @@ impl ZnodeCleanupGuard {
             create: None,
             first_attempt: None,
             close_delay: None,
+            registered_name: None,
             done,
         };
         ZnodeCleanupGuard { worker, request: Some(request), outcome, outage_limit: ShutdownOutageTimeout::new(client) }
@@ -211,10 +213,17 @@ impl Drop for ZnodeCleanupGuard {
     }
 }
 
+/// Returns the names or name prefixes of the uniquely named znodes that this session is deleting in the background.
+pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
+    client.extension(|| CleanupWorkerHandle::start(client)).names.keys()
+}
+
 /// The handle to a session's cleanup task, stored as a client extension.
 #[derive(Debug)]
 struct CleanupWorkerHandle {
     requests: mpsc::UnboundedSender<ZnodeCleanupRequest>,
+    /// See [`names_being_deleted`].
+    names: WeakRegistry<String, ()>,
 }
 
 #[derive(Debug)]
@@ -234,6 +243,8 @@ struct ZnodeCleanupRequest {
     /// Delays the closing of the client from the submission of this request until its result. `None` for an ephemeral
     /// znode.
     close_delay: Option<ClientCloseDelayGuard>,
+    /// Keeps the target among the [`names_being_deleted`] from the submission until this request is dropped.
+    registered_name: Option<Arc<()>>,
     done: watch::Sender<Option<BackgroundDeleteResult>>,
 }
 
@@ -243,10 +254,16 @@ impl CleanupWorkerHandle {
     fn start(client: &Client) -> Self {
         let (sender, requests) = mpsc::unbounded_channel();
         client.spawn_on_session_thread(run_worker(requests));
-        CleanupWorkerHandle { requests: sender }
+        CleanupWorkerHandle { requests: sender, names: WeakRegistry::new() }
     }
 
-    fn submit(&self, request: ZnodeCleanupRequest) {
+    fn submit(&self, mut request: ZnodeCleanupRequest) {
+        let name = match &request.target {
+            ZnodeCleanupTarget::Unique(path) => Some(path::name(path)),
+            ZnodeCleanupTarget::Prefixed { prefix, .. } => Some(prefix.as_str()),
+            _ => None,
+        };
+        request.registered_name = name.map(|name| self.names.get_or_create(name.to_owned(), || ()));
         if let Err(refused) = self.requests.send(request) {
             // The send fails only if the runtime has shut down. The session then ends, which deletes its ephemeral
             // znodes.

@@ -16,7 +16,7 @@ use crate::common::{metrics, random};
 use crate::guard::held::{HeldResource, HeldResourceOptions};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
-use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget};
+use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, names_being_deleted};
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::protected::{self, ContenderNamingScheme, LockNaming, WaitQueueChildKind, find, is_owner};
 use crate::session::outage::ShutdownOutageTimeout;
@@ -97,10 +97,15 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
 
     /// Finds this session's existing entry with the same payload, for a restarted process that has resumed its session.
     pub(crate) async fn resume(&self) -> Result<Option<WaitQueueEntry>, Error> {
+        // Get these names before the reads, because a delete may finish just after its znode was read.
+        let abandoned = names_being_deleted(&self.client);
         // Sync first: if a lagging server hid the old entry, the caller would create a new one and wait behind itself.
         until_answered(|| self.client.sync(&self.directory)).await?;
         let names = children_or_empty(&self.client, &self.directory).await?;
         for name in sorted_contenders(&self.client, &self.naming, &self.directory, names).await? {
+            if abandoned.iter().any(|prefix| name.starts_with(prefix)) {
+                continue;
+            }
             let path = path::join(&self.directory, &name);
             match until_answered(|| self.client.get_data(&path)).await {
                 Ok((data, stat))
