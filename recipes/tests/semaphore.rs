@@ -198,6 +198,31 @@ async fn limit_that_is_lowered_during_a_disconnect_is_respected() -> TestResult 
     Ok(())
 }
 
+/// Regression test: the multi that grants permits was sent again after a disconnect, whatever the limit had become.
+#[tokio::test]
+async fn delayed_grant_respects_the_current_limit() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let other = service.client().await?;
+    let pool = Semaphore::at(service.path("pool"), SemaphoreLimit::Shared(service.path("count"))).on(&other);
+    pool.resize(2).await?;
+    let _held = pool.acquire().await?;
+    for (waits, limit) in [(false, 3), (true, 2), (false, 1)] {
+        proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Multi));
+        let request = pool.acquire().on(&client);
+        let contender =
+            tokio::spawn(async move { if waits { request.await.map(Some) } else { request.try_acquire().await } });
+        wait_for_fault(&proxy).await?;
+        pool.resize(limit).await?;
+        proxy.heal();
+        let permit = soon("the contender returns", contender).await???;
+        assert_eq!(permit.is_some(), limit > 1, "limit {limit}");
+        if let Some(permit) = permit {
+            permit.release().await?;
+        }
+    }
+    Ok(())
+}
+
 #[tokio::test]
 async fn invalid_requests_are_rejected() -> TestResult {
     let (service, client) = start_with_client().await?;

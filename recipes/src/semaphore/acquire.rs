@@ -8,7 +8,7 @@ use menagerie_core::wire::path;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use super::grant::{LOCKS, PermitGrantAttempt, SemaphorePermitRequest};
+use super::grant::{LOCKS, SemaphorePermitRequest};
 use super::{SemaphoreLimit, SemaphorePermit, permits};
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_path;
@@ -51,7 +51,7 @@ impl SemaphoreAcquireBuilder {
     }
 
     /// Acquires the permits if enough are free and there are no waiters. Otherwise returns `None` and leaves no znode
-    /// behind.
+    /// behind. A concurrent call counts as a waiter, so it can make this one return `None` although permits are free.
     ///
     /// Does not wait for other contenders. The timeout still limits the requests to the server.
     ///
@@ -103,10 +103,7 @@ impl SemaphoreAcquireBuilder {
 
     async fn try_now(&self) -> Result<Option<SemaphorePermit>, Error> {
         let entry = self.join_queue().await?;
-        if entry.position().await? > 0 || !self.request().is_available(entry.client()).await? {
-            return entry.leave().await.map(|()| None);
-        }
-        PermitGrantAttempt::new(entry, self.request()).take().await.map(Some)
+        self.request().try_now(entry).await
     }
 
     async fn wait(&self) -> Result<SemaphorePermit, Error> {

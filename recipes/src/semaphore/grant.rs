@@ -37,24 +37,49 @@ impl SemaphorePermitRequest {
     pub(super) async fn wait(self, mut entry: WaitQueueEntry) -> Result<SemaphorePermit, Error> {
         entry.wait_turn().await?;
         let span = debug_span!("semaphore.wait", path = entry.path());
-        let watch = self.wait_until_available(&mut entry).instrument(span).await?;
-        let permit = PermitGrantAttempt::new(entry, self).take().await;
-        // Drop the watch only now. Creating the leases has fired it, which saves a `removeWatches` request.
-        drop(watch);
-        permit
+        loop {
+            // Keep the watch during the grant. Creating the leases fires it, which saves a `removeWatches` request.
+            let (limit_version, _watch) = self.wait_until_available(&mut entry).instrument(span.clone()).await?;
+            if let Some(leases) = PermitGrantAttempt::new(&entry, &self).create_leases(limit_version).await? {
+                return self.into_permit(entry, leases).await;
+            }
+        }
     }
 
-    /// Returns `true` if enough permits are free right now.
-    pub(super) async fn is_available(&self, client: &Client) -> Result<bool, Error> {
-        // Read the limit last. Only the head of the queue adds leases, so their number can only fall in between.
-        let names = children_or_empty(client, &self.leases).await?;
-        let limit = permits::read(client, &self.permits).await?.permits;
-        self.fits(names, limit)
+    /// Takes the permits if `entry` is at the head of the queue and enough are free. Otherwise leaves the queue.
+    pub(super) async fn try_now(self, entry: WaitQueueEntry) -> Result<Option<SemaphorePermit>, Error> {
+        while entry.position().await? == 0 {
+            // Read the limit last. Only the head of the queue adds leases, so their number can only fall in between.
+            let names = children_or_empty(entry.client(), &self.leases).await?;
+            let limit = permits::read(entry.client(), &self.permits).await?;
+            if !self.fits(names, limit.permits)? {
+                break;
+            }
+            if let Some(leases) = PermitGrantAttempt::new(&entry, &self).create_leases(limit.version).await? {
+                return self.into_permit(entry, leases).await.map(Some);
+            }
+        }
+        entry.leave().await.map(|()| None)
     }
 
-    /// Waits until enough permits are free, and returns the child watch on the leases. Only the head of the queue calls
-    /// this, so a release wakes one waiter.
-    async fn wait_until_available(&self, entry: &mut WaitQueueEntry) -> Result<OneshotWatch, Error> {
+    /// Returns the guard for the `leases` that have replaced `entry`.
+    async fn into_permit(self, entry: WaitQueueEntry, leases: CreatedLeaseZnodes) -> Result<SemaphorePermit, Error> {
+        let (client, CreatedLeaseZnodes { paths, cleanups }) = (entry.client().clone(), leases);
+        entry.forget();
+        // Fail with `Error::ForeignNames` if a lock or an election has contenders at the semaphore's own path. They and
+        // the holders of permits would not exclude each other.
+        let directory = path::parent(&self.leases);
+        contenders(&SemaphoreLeaseNamingScheme, directory, children_or_empty(&client, directory).await?)?;
+        let reads = paths.into_iter().map(|path| read_and_watch_node(&client, path)).collect();
+        let (nodes, node_losses) = pipelined(reads).await?.into_iter().unzip();
+        debug!(path = self.leases, count = self.count, "permits acquired");
+        let permit = SemaphorePermit::new(client, nodes, node_losses, cleanups, self.hold_options);
+        permit.ok_or_else(|| Error::lost(self.leases, LossReason::NodeDeleted))
+    }
+
+    /// Waits until enough permits are free. Returns the version of the limit, and the child watch on the leases. Only
+    /// the head of the queue calls this, so a release wakes one waiter.
+    async fn wait_until_available(&self, entry: &mut WaitQueueEntry) -> Result<(i32, OneshotWatch), Error> {
         let client = entry.client().clone();
         loop {
             let mut limit = permits::read(&client, &self.permits).await?;
@@ -64,7 +89,7 @@ impl SemaphorePermitRequest {
                 continue;
             }
             if self.fits(names, limit.permits)? {
-                return Ok(changed);
+                return Ok((limit.version, changed));
             }
             let resized = async {
                 match limit.watch {
@@ -103,17 +128,23 @@ impl SemaphorePermitRequest {
     }
 }
 
+/// The paths of the lease znodes of one request, and their cleanups.
+struct CreatedLeaseZnodes {
+    paths: Vec<String>,
+    cleanups: Vec<ZnodeCleanupGuard>,
+}
+
 /// An attempt to take the permits of one request.
-pub(super) struct PermitGrantAttempt {
+struct PermitGrantAttempt<'a> {
     client: Client,
-    entry: WaitQueueEntry,
-    request: SemaphorePermitRequest,
+    entry: &'a WaitQueueEntry,
+    request: &'a SemaphorePermitRequest,
     /// The name prefix of each lease znode, and its cleanup, which is armed before the znode is created.
     leases: Vec<(String, ZnodeCleanupGuard)>,
 }
 
-impl PermitGrantAttempt {
-    pub(super) fn new(entry: WaitQueueEntry, request: SemaphorePermitRequest) -> Self {
+impl<'a> PermitGrantAttempt<'a> {
+    fn new(entry: &'a WaitQueueEntry, request: &'a SemaphorePermitRequest) -> Self {
         let client = entry.client().clone();
         let lease = |_| {
             let prefix = SemaphoreLeaseNamingScheme.prefix(random::guid());
@@ -125,44 +156,45 @@ impl PermitGrantAttempt {
     }
 
     /// Creates the leases and deletes the queue entry in one multi, so that a contender that has lost its entry gets no
-    /// permits.
-    pub(super) async fn take(self) -> Result<SemaphorePermit, Error> {
-        let paths = self.apply().await?;
-        let PermitGrantAttempt { client, entry, request, leases } = self;
-        entry.forget();
-        let mut cleanups: Vec<_> = leases.into_iter().map(|(_, cleanup)| cleanup).collect();
-        // Fail with `Error::ForeignNames` if a lock or an election has contenders at the semaphore's own path. They and
-        // the holders of permits would not exclude each other.
-        let directory = path::parent(&request.leases);
-        contenders(&SemaphoreLeaseNamingScheme, directory, children_or_empty(&client, directory).await?)?;
+    /// permits. Returns `None`, and keeps the entry, if a shared limit no longer has the version `limit_version`.
+    async fn create_leases(self, limit_version: i32) -> Result<Option<CreatedLeaseZnodes>, Error> {
+        let paths = self.apply(limit_version).await?;
+        let mut cleanups: Vec<_> = self.leases.into_iter().map(|(_, cleanup)| cleanup).collect();
+        let Some(paths) = paths else {
+            cleanups.into_iter().for_each(ZnodeCleanupGuard::disarm);
+            return Ok(None);
+        };
         for (path, cleanup) in paths.iter().zip(&mut cleanups) {
             cleanup.retarget(ZnodeCleanupTarget::Unique(path.clone()));
         }
-        let reads = paths.into_iter().map(|path| read_and_watch_node(&client, path)).collect();
-        let (nodes, node_losses) = pipelined(reads).await?.into_iter().unzip();
-        debug!(path = request.leases, count = request.count, "permits acquired");
-        let permit = SemaphorePermit::new(client, nodes, node_losses, cleanups, request.hold_options);
-        permit.ok_or_else(|| Error::lost(request.leases, LossReason::NodeDeleted))
+        Ok(Some(CreatedLeaseZnodes { paths, cleanups }))
     }
 
-    /// Retries the multi until it is applied. Returns the lease paths, in the order of `leases`.
-    async fn apply(&self) -> Result<Vec<String>, Error> {
+    /// Retries the multi until it is applied or the limit has changed. Returns the paths in the order of `leases`.
+    async fn apply(&self, limit_version: i32) -> Result<Option<Vec<String>>, Error> {
         loop {
             let mut multi = self.client.multi().delete(self.entry.path(), Version::Any);
             for (prefix, _) in &self.leases {
                 let lease_path = path::join(&self.request.leases, prefix);
                 multi = multi.create(&lease_path, self.request.payload.clone(), CreateMode::EphemeralSequential);
             }
+            if let SemaphoreLimit::Shared(limit_path) = &self.request.permits {
+                multi = multi.check(limit_path, Version::Is(limit_version));
+            }
             let error = match multi.commit().await {
-                Ok(outcomes) => return Ok(outcomes.into_iter().filter_map(created).collect()),
+                Ok(outcomes) => return Ok(Some(outcomes.into_iter().filter_map(created).collect())),
                 Err(error) => error,
             };
             match error.multi_failure() {
                 Some((0, ErrorCode::NoNode)) => return Err(Error::lost(self.entry.path(), LossReason::NodeDeleted)),
+                // Only the check of the limit follows the creates.
+                Some((index, ErrorCode::BadVersion | ErrorCode::NoNode)) if index > self.leases.len() => {
+                    return Ok(None);
+                }
                 Some((_, ErrorCode::NoNode)) => self.request.create_leases_parent(&self.client, error).await?,
                 _ if error.may_have_applied() => {
                     if let Some(paths) = self.find().await? {
-                        return Ok(paths);
+                        return Ok(Some(paths));
                     }
                 }
                 _ if error.is_retryable() => retry::pause_after(&error).await,

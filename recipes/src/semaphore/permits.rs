@@ -41,6 +41,8 @@ pub enum SemaphoreLimit {
 /// The current limit, and a watch that fires when it changes.
 pub(super) struct WatchedPermitLimit {
     pub(super) permits: usize,
+    /// The data version of a shared limit's znode, or 0 for a fixed limit.
+    pub(super) version: i32,
     /// The watch on the znode of a shared limit, or `None` for a fixed limit.
     pub(super) watch: Option<OneshotWatch>,
 }
@@ -58,15 +60,17 @@ impl WatchedPermitLimit {
 /// `NONODE` if the znode of a shared limit is missing, and [`Error::Malformed`] unless it has 0 or 4 bytes of data.
 pub(super) async fn read(client: &Client, permits: &SemaphoreLimit) -> Result<WatchedPermitLimit, Error> {
     let limit_path = match permits {
-        SemaphoreLimit::Fixed(permits) => return Ok(WatchedPermitLimit { permits: *permits as usize, watch: None }),
+        SemaphoreLimit::Fixed(permits) => {
+            return Ok(WatchedPermitLimit { permits: *permits as usize, version: 0, watch: None });
+        }
         SemaphoreLimit::Shared(limit_path) => limit_path,
     };
-    let (data, _, watch) = until_answered(|| client.get_data_and_watch(limit_path)).await?;
+    let (data, stat, watch) = until_answered(|| client.get_data_and_watch(limit_path)).await?;
     let bytes = if data.is_empty() { Ok([0; 4]) } else { <[u8; 4]>::try_from(&data[..]) };
     let bytes =
         bytes.map_err(|_| Error::Malformed { path: limit_path.clone(), detail: "expected a 4-byte integer" })?;
     let permits = usize::try_from(i32::from_be_bytes(bytes)).unwrap_or(0);
-    Ok(WatchedPermitLimit { permits, watch: Some(watch) })
+    Ok(WatchedPermitLimit { permits, version: stat.version, watch: Some(watch) })
 }
 
 /// Stores the fixed limit in the semaphore's znode, or checks that the stored limit is the same. The znode must exist.
