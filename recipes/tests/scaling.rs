@@ -48,6 +48,27 @@ fn listings(proxy: &FaultProxy) -> usize {
     proxy.request_count(OpCode::GetChildren) + proxy.request_count(OpCode::GetChildren2)
 }
 
+/// Regression test: a write to an excluded or undecodable parent made the cache read all of its children again.
+#[tokio::test]
+async fn write_to_a_parent_does_not_list_its_children() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let [root, directory, leaf] = ["tree", "tree/directory", "tree/directory/leaf"].map(|name| service.path(name));
+    for path in [&root, &directory, &leaf] {
+        service.create_znode(path).await?;
+    }
+    client.sync(&leaf).await?;
+    let cache = Cache::<usize>::at(&root).on(&client).without_root().await?;
+    let mut events = cache.events();
+    while !matches!(soon("the cache loads", events.next()).await?, Some(Ok(CacheEvent::Resynced))) {}
+    let before = listings(&proxy);
+    client.multi().set_data(&root, "", -1).set_data(&directory, "", -1).set_data(&leaf, "1", -1).commit().await?;
+    while cache.snapshot().get(&leaf).is_none() {
+        soon("the change arrives", events.next()).await?;
+    }
+    assert_eq!(listings(&proxy), before);
+    Ok(())
+}
+
 /// Regression test: while an event stream or a snapshot was alive, every change copied the index of the whole cache.
 #[tokio::test]
 async fn cache_change_does_not_copy_other_entries() -> TestResult {

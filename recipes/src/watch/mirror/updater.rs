@@ -169,9 +169,8 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
     ) -> Result<PendingMirrorEvents, client::Error> {
         let span = debug_span!("mirror.read", root = &**self.scope.root(), znodes = tracing::field::Empty);
         let known = self.known();
-        let listed = CacheSnapshot::default();
         let mut pending = PendingMirrorEvents::default();
-        let mut reading = pin!(self.read(client, vec![Arc::clone(self.scope.root())], &listed, &known));
+        let mut reading = pin!(self.read(client, vec![Arc::clone(self.scope.root())], None, &known));
         let found = loop {
             tokio::select! {
                 biased;
@@ -208,7 +207,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
     async fn read_changed(&self, client: &Client, paths: BTreeSet<String>) -> Result<(), client::Error> {
         let known = self.known();
         let paths = paths.into_iter().map(Arc::from).collect();
-        let found = self.read(client, paths, &known, &known).await?;
+        let found = self.read(client, paths, Some(&known), &known).await?;
         self.view.send_if_modified(|view| apply(view, found));
         Ok(())
     }
@@ -223,7 +222,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         &self,
         client: &Client,
         mut paths: Vec<Arc<str>>,
-        listed: &CacheSnapshot<T>,
+        listed: Option<&CacheSnapshot<T>>,
         known: &CacheSnapshot<T>,
     ) -> Result<FetchedCacheEntries<T>, client::Error> {
         let mut found = Vec::new();
@@ -235,7 +234,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
                     let entry = match read {
                         Ok((data, stat)) => {
                             let is_parent = stat.num_children > 0 && self.scope.includes_children_of(path);
-                            if is_parent && listed.get(path).is_none() {
+                            if is_parent && !listed.is_some_and(|listed| self.was_listed(listed, path, &stat)) {
                                 parents.push(Arc::clone(path));
                             }
                             self.scope.is_visible(path).then(|| self.entry(path, &data, stat, known))
@@ -249,6 +248,15 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
             paths = self.list(client, &parents, &mut found).await?;
         }
         Ok(found)
+    }
+
+    /// Returns `true` if `listed` and the watch events since then cover the children of `path`, which now has `stat`.
+    fn was_listed(&self, listed: &CacheSnapshot<T>, path: &str, stat: &Stat) -> bool {
+        match listed.entries.get(path) {
+            Some(entry) => entry.stat().is_some(),
+            // An excluded root has no entry. Unless it has been written, the event was its creation.
+            None => !self.scope.is_visible(path) && stat.mzxid != stat.czxid,
+        }
     }
 
     /// Returns the paths of the children of `parents` that pass the scope's filter. A parent that cannot be listed is
