@@ -69,8 +69,8 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
 
     /// Registers an instance and waits until its znode exists.
     ///
-    /// The instance stays registered until the [`ServiceRegistrationGuard`] is dropped. Reconnects do not affect it, and its
-    /// znode is recreated after a session expiry or if another client deletes it.
+    /// The instance stays registered until the [`ServiceRegistrationGuard`] is dropped. Reconnects do not affect it,
+    /// and its znode is recreated after a session expiry or if another client deletes it.
     ///
     /// # Cancel safety
     /// Dropping the future unregisters the instance.

@@ -22,6 +22,7 @@
 //!   opened and the others left in the meantime, and fail if their session expires. If a whole generation dies, its
 //!   leftover `ready` znode admits no one; it keeps `<path>` from being removed until the next generation deletes it. A
 //!   lost reply never creates a second member, and neither does entering again after a timeout or a cancellation.
+//! * **Cost.** A leaving member reads the stat of each remaining member, so a generation needs up to `n`² reads.
 //! * **Fencing.** None: other members may leave or die at any time.
 //! * **Cancel safety.** Dropping a future or a [`DoubleBarrierGuard`] at any point leaves no znode or watch behind.
 //! * **Layout.** As in Apache Curator's `DistributedDoubleBarrier`, each member is an ephemeral znode `<path>/<uuid>`,

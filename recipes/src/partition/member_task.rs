@@ -1,5 +1,5 @@
-//! A member's background task, which tracks the membership, computes the assignment and runs one `PartitionItemLockTask`
-//! per item assigned to this member.
+//! A member's background task, which tracks the membership, computes the assignment and runs one
+//! `PartitionItemLockTask` per item assigned to this member.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::pin::Pin;

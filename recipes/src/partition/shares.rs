@@ -97,6 +97,9 @@ impl PartitionShareStream {
     /// lost, the future is dropped at its next await point. If the future finishes without a recall, `work` is called
     /// for the item again after the rebalance delay.
     ///
+    /// The future is also dropped once it has released or dropped its share, so do that last. Code after
+    /// `share.release().await` does not run. To continue after a release, take the shares from this stream yourself.
+    ///
     /// This method returns only if the membership fails permanently, and the return value is the cause.
     ///
     /// # Cancel safety

@@ -174,8 +174,8 @@ impl ZnodeCleanupGuard {
         self.outcome()
     }
 
-    /// Like [`ZnodeCleanupGuard::finish`], but returns [`ZnodeCleanupOutcome::Unconfirmed`] once no server has responded for
-    /// a session timeout. See [`ShutdownOutageTimeout`].
+    /// Like [`ZnodeCleanupGuard::finish`], but returns [`ZnodeCleanupOutcome::Unconfirmed`] once no server has
+    /// responded for a session timeout. See [`ShutdownOutageTimeout`].
     pub(crate) fn finish_or_expire(self) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         let outage_limit = self.outage_limit.clone();
         let removed = self.finish();
@@ -474,8 +474,8 @@ async fn delete_last(client: &WeakClient, last: &str) -> Result<(), client::Erro
     }
 }
 
-/// Deletes `path` and `children` if all have version 0. Returns `ZnodeCleanupOutcome::Missing` if any of them is missing or
-/// has been written.
+/// Deletes `path` and `children` if all have version 0. Returns `ZnodeCleanupOutcome::Missing` if any of them is
+/// missing or has been written.
 async fn delete_unmodified(client: &WeakClient, path: &str, children: &[String]) -> BackgroundDeleteResult {
     let delete = |client: &Client| {
         let multi = children.iter().fold(client.multi(), |multi, child| multi.delete(child, 0));

@@ -184,8 +184,8 @@ impl ScheduleStatus {
         }
     }
 
-    /// Keeps the `limit` records that ended last, so that a long run's outcome is not removed at once. Records of active
-    /// runs are kept and not counted.
+    /// Keeps the `limit` records that ended last, so that a long run's outcome is not removed at once. Records of
+    /// active runs are kept and not counted.
     pub(super) fn trim(&mut self, limit: usize) {
         let end_order = |record: &ScheduleTickHistoryEntry| {
             let is_final = record.outcome != ScheduleTickOutcome::Running;
