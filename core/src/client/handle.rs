@@ -46,12 +46,24 @@ const SPAWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// call order, and stay queued while there is no connection. When the connection is lost, requests that were already
 /// sent fail with [`Error::is_connection_loss`], because their outcome is unknown. Requests that are still queued are
 /// sent to the next server.
-#[derive(Debug, Clone)]
+#[derive(Clone)]
 pub struct Client {
     pub(super) inner: Arc<ClientInner>,
     /// The session that this handle is bound to. `None` if it uses whichever session is current.
     pub(super) bound: Option<Arc<SharedSessionState>>,
     pub(super) chroot: Chroot,
+}
+
+impl std::fmt::Debug for Client {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("Client")
+            .field("session_id", &format_args!("{:#x}", self.session_id()))
+            .field("state", &self.state())
+            .field("chroot", &self.complete_path("/"))
+            .field("is_bound", &self.is_bound())
+            .finish_non_exhaustive()
+    }
 }
 
 /// State shared by all handles of a client. Dropping it closes the client.

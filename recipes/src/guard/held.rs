@@ -87,7 +87,6 @@ impl HeldResourceOptions {
 /// assert!(describe(&guard).ends_with("valid: false"));
 /// # Ok(()) });
 /// ```
-#[derive(Debug)]
 pub struct HeldResource {
     client: Client,
     path: String,
@@ -104,6 +103,17 @@ pub struct HeldResource {
     lease: Option<(Instant, AutoReleaseTaskHandle)>,
     _hold_timer: HoldDurationRecorder,
     _registration: Option<reentry::HeldLockRegistration>,
+}
+
+impl std::fmt::Debug for HeldResource {
+    fn fmt(&self, formatter: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        formatter
+            .debug_struct("HeldResource")
+            .field("path", &self.path)
+            .field("token", &self.token)
+            .field("client", &self.client)
+            .finish_non_exhaustive()
+    }
 }
 
 impl HeldResource {
