@@ -239,7 +239,7 @@ impl ConnectionHandle {
     /// Returns the monotonic time of the last client activity, in milliseconds.
     ///
     /// While reads are paused this is the current time, because the server causes the silence. The pause ends when
-    /// pending requests are answered or the output blocks, and a dead client then times out normally.
+    /// pending requests are answered or a write blocks or fails, and a dead client then times out normally.
     pub(crate) fn last_activity_ms(&self) -> u64 {
         let read_paused = self.read_paused.load(Ordering::Relaxed);
         if read_paused { self.clock.monotonic_ms() } else { self.activity_ms.load(Ordering::Relaxed) }

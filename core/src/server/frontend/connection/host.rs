@@ -72,6 +72,8 @@ pub(super) struct ConnectionPipelineHost {
     pub(super) ids: Arc<[Id]>,
     /// The number of bytes that `ids` adds to each request sent to the leader.
     pub(super) ids_bytes: usize,
+    /// Whether a write to the client has failed. Its remaining requests still run, but no longer extend its session.
+    pub(super) is_disconnected: bool,
     /// Received bytes that have not been submitted to the pipeline.
     pub(super) input: BytesMut,
     /// Peak capacity of the allocation behind `input`, in bytes.
@@ -105,6 +107,7 @@ impl ConnectionPipelineHost {
         ConnectionPipelineHost {
             ids: handle.ids(),
             ids_bytes: 0,
+            is_disconnected: false,
             input_capacity: input.capacity(),
             large_request: None,
             permits: context.write_throttle.waiter(),
@@ -325,7 +328,9 @@ impl RequestPipelineHost for ConnectionPipelineHost {
     fn on_expensive_read(&mut self, cost: usize) {
         self.context.shared.load().record_read(self.session, cost, self.now_ms);
         // While the gate is free, a backlog of these reads is served without reading the socket, so pings go unseen.
-        self.context.registry.record_activity(&self.handle, self.now_ms);
+        if !self.is_disconnected {
+            self.context.registry.record_activity(&self.handle, self.now_ms);
+        }
     }
 
     fn may_dispatch_reads(&self) -> bool {

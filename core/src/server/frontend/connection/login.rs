@@ -89,6 +89,8 @@ impl ClientConnection {
     /// Closing the connection does not shorten the delay. A client could cause that from another connection, and would
     /// get the reply early.
     pub(super) async fn finish_login_step(&mut self) {
+        // A write permit that is granted during the wait would stay unused, and block other clients.
+        self.host.permits.leave_queue();
         match std::mem::take(&mut self.login.delay_ms) {
             0 => self.verify_kerberos_token().await,
             delay_ms => tokio::time::sleep(Duration::from_millis(delay_ms.into())).await,

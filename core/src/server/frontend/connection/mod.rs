@@ -144,7 +144,7 @@ impl ClientConnection {
         let handle = Arc::clone(&self.host.handle);
         // After a disconnect, only a limited amount of further input is read. A long backlog would otherwise keep the
         // connection counted against the connection limits.
-        let (mut is_disconnected, mut backlog_budget) = (false, MAX_READ_AHEAD_BYTES);
+        let mut backlog_budget = MAX_READ_AHEAD_BYTES;
         let (mut message, mut has_waited, mut has_more_input) = (None, false, false);
         loop {
             self.iterate(message.take());
@@ -153,16 +153,18 @@ impl ClientConnection {
                 continue;
             }
             let must_yield = std::mem::take(&mut has_more_input) || self.pipeline.must_yield();
-            if !is_disconnected {
+            if !self.host.is_disconnected {
                 match self.write_output(stream).await {
                     Ok(()) => {}
                     Err(ConnectionCloseInitiator::Client) => {
-                        is_disconnected = true;
+                        self.host.is_disconnected = true;
+                        self.host.context.registry.set_read_paused(&handle, false);
                         on_disconnect();
                     }
                     Err(ConnectionCloseInitiator::Server) => return Some(ConnectionCloseInitiator::Server),
                 }
             }
+            let is_disconnected = self.host.is_disconnected;
             if is_disconnected {
                 self.pipeline.output().clear();
                 handle.writing.store(false, Ordering::Relaxed);
@@ -183,7 +185,8 @@ impl ClientConnection {
             }
             let paused = self.is_paused();
             handle.reading.store(!paused, Ordering::Relaxed);
-            self.host.context.registry.set_read_paused(&handle, paused && !self.is_eof && !self.can_read_ahead());
+            let may_miss_pings = paused && !is_disconnected && !self.is_eof && !self.can_read_ahead();
+            self.host.context.registry.set_read_paused(&handle, may_miss_pings);
             if std::mem::replace(&mut has_waited, true) && !is_disconnected && self.is_idle() {
                 return None;
             }

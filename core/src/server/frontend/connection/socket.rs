@@ -53,7 +53,9 @@ impl ClientConnection {
     }
 
     fn record_heartbeat(&self) {
-        self.host.context.registry.record_activity(&self.host.handle, self.host.context.clock.monotonic_ms());
+        if !self.host.is_disconnected {
+            self.host.context.registry.record_activity(&self.host.handle, self.host.context.clock.monotonic_ms());
+        }
     }
 
     /// Writes all output, and produces no more in the meantime.

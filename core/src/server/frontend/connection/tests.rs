@@ -303,6 +303,46 @@ async fn serving_an_expensive_read_counts_as_a_heartbeat() {
     assert_eq!(context.registry.take_touched_sessions().len(), 1);
 }
 
+/// Regression test: the backlog of a killed client counted as heartbeats, and so kept its session and its locks alive.
+#[tokio::test]
+async fn backlog_of_a_disconnected_client_is_no_heartbeat() {
+    let (context, _events) = context(&ThrottleConfig::default());
+    let gate = &context.registry.read_gate;
+    let permit = gate.acquire(usize::MAX).await;
+    let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
+    handle.session.store(1, Ordering::Relaxed);
+    client.write_all(&expensive_read(1)).await.unwrap();
+    wait_until(|| gate.waiting() == 1).await;
+    handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
+    handle.wake();
+    wait_until(|| handle.writing.load(Ordering::Relaxed)).await;
+    drop(client);
+    wait_until(|| !handle.writing.load(Ordering::Relaxed)).await;
+    context.registry.take_touched_sessions();
+    drop(permit);
+    serving.await.unwrap();
+    assert_eq!(context.registry.take_touched_sessions(), []);
+}
+
+/// Regression test: a connection stayed in the queue for write permits while its logins were delayed. It could not use
+/// the permit that it was then granted, and other clients had to wait for it.
+#[tokio::test]
+async fn delayed_login_leaves_the_queue_for_write_permits() {
+    let (context, _events) = context(&ThrottleConfig { max_requests: Some(1), ..ThrottleConfig::default() });
+    let permit = context.write_throttle.waiter().try_acquire(1).unwrap();
+    let (mut connection, _handle) = connection(Arc::clone(&context));
+    connection.host.input.extend_from_slice(&write_request(1));
+    connection.iterate(None);
+    let mut task = std::task::Context::from_waker(std::task::Waker::noop());
+    assert!(std::pin::pin!(connection.host.permits.ready()).poll(&mut task).is_pending());
+    while !connection.login.is_waiting() {
+        connection.throttle_login(true);
+    }
+    drop(permit);
+    connection.finish_login_step().await;
+    assert!(context.write_throttle.waiter().try_acquire(1).is_some());
+}
+
 #[tokio::test]
 async fn client_that_stops_reading_leaves_the_gate() {
     let (context, _events) = context(&ThrottleConfig::default());
