@@ -66,15 +66,37 @@ impl PeerListeners {
         PeerListeners { shared, elections, links, open: Mutex::default(), election_slots, quorum_slots }
     }
 
+    /// Opens the listeners at startup. Like ZooKeeper, a member with several addresses starts if it can bind each port
+    /// on one of them. The others are bound in the background.
+    pub(super) async fn start(self: Arc<Self>) -> Result<(), ServerError> {
+        self.open(self.shared.settings.bind_attempts, true).await?;
+        self.update_in_background();
+        Ok(())
+    }
+
+    /// Makes the listeners match this member's addresses and role, and retries until that succeeds.
+    pub(super) fn update_in_background(self: &Arc<Self>) {
+        let listeners = Arc::clone(self);
+        // `open` cannot fail, because 0 means unlimited attempts.
+        self.shared.spawn(async move { drop(listeners.open(0, false).await) });
+    }
+
     /// Opens and closes listeners to match this member's current addresses and role.
     ///
     /// Binding is tried `attempts` times, or forever if `attempts` is 0, because names and addresses may appear after
     /// the server starts. Each attempt uses the latest member list.
-    pub(super) async fn open(&self, attempts: u32) -> Result<(), ServerError> {
+    async fn open(&self, attempts: u32, is_one_address_enough: bool) -> Result<(), ServerError> {
         let mut open = self.open.lock().await;
         let mut attempt = 0_u32;
         loop {
             let Some(error) = self.open_missing(&mut open).await else { return Ok(()) };
+            let is_port_open = |(port, ..): &PeerListenAddress| open.keys().any(|(bound, ..)| bound == port);
+            // A port that is in use points to a second server or a wrong configuration, not to a failed interface.
+            let is_in_use =
+                matches!(&error, ServerError::BindQuorum { source, .. } if source.kind() == io::ErrorKind::AddrInUse);
+            if is_one_address_enough && !is_in_use && self.wanted().iter().all(is_port_open) {
+                return Ok(());
+            }
             attempt = attempt.saturating_add(1);
             if attempt == attempts {
                 return Err(error);

@@ -23,7 +23,7 @@
 //!
 //! A voting member listens on its quorum port from startup, whereas ZooKeeper listens only while leading. A learner
 //! that finishes the election before the leader therefore does not have to reconnect. If a learner connects to a member
-//! that is not the leader, [`zab::ZabPeer`] closes the link, and the learner connects again after its next election.
+//! that is not the leader, [`zab::ZabPeer`] closes the link, and the learner retries and then starts an election.
 //!
 //! [`zab::ZabOutput`]: crate::zab::ZabOutput
 //! [`zab::ZabInput`]: crate::zab::ZabInput
@@ -160,8 +160,7 @@ impl QuorumTransport {
         let listeners = Arc::new(PeerListeners::new(Arc::clone(&shared), elections.clone(), Arc::clone(&links)));
         // Construct the transport before binding, so that on failure its `Drop` closes any open ports.
         let quorum = QuorumTransport { shared, elections, links, listeners };
-        let (listeners, attempts) = (Arc::clone(&quorum.listeners), quorum.shared.settings.bind_attempts);
-        quorum.shared.executor.run(ExecutorTaskClass::Consensus, async move { listeners.open(attempts).await }).await?;
+        quorum.shared.executor.run(ExecutorTaskClass::Consensus, Arc::clone(&quorum.listeners).start()).await?;
         Ok(quorum)
     }
 
@@ -239,11 +238,7 @@ impl QuorumTransport {
     /// succeed.
     pub(crate) fn set_members(&self, ensemble: &EnsembleConfig) {
         if self.shared.addresses.set(ensemble) {
-            let listeners = Arc::clone(&self.listeners);
-            self.shared.spawn(async move {
-                // `open` cannot fail, because 0 means unlimited attempts.
-                let _ = listeners.open(0).await;
-            });
+            self.listeners.update_in_background();
             if self.shared.settings.requires_authentication() {
                 let (elections, links) = (self.elections.clone(), Arc::clone(&self.links));
                 self.shared.spawn(async move {

@@ -57,3 +57,13 @@ async fn two_spellings_of_an_address_share_a_listener() {
     let settings = QuorumTransportSettings { bind_attempts: 1, ..settings(1, &both) };
     start_transport(settings, Arc::new(|_| {}), Arc::default()).await.unwrap().stop().await;
 }
+
+/// Regression test: a member with two addresses could not start while one of its network interfaces was down.
+#[tokio::test]
+async fn member_starts_with_one_of_its_addresses() {
+    let (network, ports) = (network(), format!("{QUORUM_PORT}:{ELECTION_PORT}"));
+    // RFC 5737 reserves the second address for documentation.
+    let both: EnsembleConfig = format!("server.1={network}.1:{ports}|203.0.113.1:{ports}").parse().unwrap();
+    let settings = QuorumTransportSettings { bind_attempts: 1, ..settings(1, &both) };
+    start_transport(settings, Arc::new(|_| {}), Arc::default()).await.unwrap().stop().await;
+}
