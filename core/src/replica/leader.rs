@@ -228,7 +228,7 @@ impl Replica {
         let (mut steps, mut op_sizes) = (None, Vec::new());
         self.leading.pending.begin();
         // Sessions can be opened at the data size limit. Without its record, a session is not bound to its identity.
-        // The leader's own writes have no session. They include the rate limit for a client that fills the tree.
+        // The leader's own writes (session 0) are exempt too, so that an operator can still set a rate limit.
         let is_exempt = creates_identity_record(request) || request.session == 0;
         let size_before = if is_exempt { None } else { self.limited_data_size() };
         let prepared = self

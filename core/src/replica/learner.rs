@@ -120,7 +120,8 @@ impl Replica {
                     // Re-encode the multi without null strings, because the leader may be a ZooKeeper server that
                     // treats them differently.
                     None => {
-                        // Decoding can lengthen strings, and a leader closes the link after an oversized packet.
+                        // Decoding can lengthen strings, and a leader closes the link after an oversized packet. Half
+                        // of `max_txn_bytes` is at least `jute.maxbuffer`.
                         let body = multi.to_bytes();
                         if body.len() > request.body.len().max(self.config.max_txn_bytes / 2) {
                             return self.forward_sync(request, Err(ErrorCode::MarshallingError));

@@ -309,7 +309,8 @@ const MAX_RECOUNT_PASSES: u64 = 4;
 impl WriteValidator<'_> {
     /// Fails with `BADARGUMENTS` once a multi exceeds `MAX_RECOUNT_PASSES`, because nothing else runs meanwhile.
     fn check_recounts(&self) -> Result<(), ErrorCode> {
-        let is_allowed = self.pending.recounted_znodes() <= MAX_RECOUNT_PASSES * self.tree.len() as u64;
+        let max_tree_size = (self.tree.len() + self.pending.changed_znodes()) as u64;
+        let is_allowed = self.pending.recounted_znodes() <= MAX_RECOUNT_PASSES * max_tree_size;
         if is_allowed { Ok(()) } else { Err(ErrorCode::BadArguments) }
     }
 

@@ -695,7 +695,8 @@ fn quota_counts_in_a_multi_share_one_limit() {
     let (mut member, session) = TestReplica::connected();
     let quotas: Vec<_> = (1..=6).map(|depth| format!("/zookeeper/quota{}", "/a".repeat(depth))).collect();
     let leaves = (0..200).map(|number| format!("{}/{number}", "/a".repeat(6)));
-    for path in (1..=6).map(|depth| "/a".repeat(depth)).chain(quotas.clone()).chain(leaves) {
+    let paths = (1..=6).map(|depth| "/a".repeat(depth)).chain(quotas.clone()).chain(leaves);
+    for path in paths.clone() {
         member.call(session, OpCode::Create, &create(&path, 0));
     }
     for (count, is_applied) in [(6, false), (4, true)] {
@@ -705,6 +706,12 @@ fn quota_counts_in_a_multi_share_one_limit() {
         assert_eq!(member.shared.tree().node("/zookeeper/quota/a/zookeeper_stats").is_some(), is_applied);
         assert!(member.replica.work.total() > work + 800);
     }
+    // Znodes that the same multi creates count too.
+    let (mut member, session) = TestReplica::connected();
+    let stats = quotas.iter().map(|quota| format!("{quota}/zookeeper_stats"));
+    let ops = paths.chain(stats).map(|path| MultiOp::Create(OpCode::Create, create(&path, 0))).collect();
+    member.call(session, OpCode::Multi, &MultiRequest { ops });
+    assert!(member.shared.tree().node("/a").is_none());
 }
 
 /// Regression test: an `auth` ACL entry expands to all of the caller's identities, so a multi of a few kilobytes could

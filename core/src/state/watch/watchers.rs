@@ -106,7 +106,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn inline_and_map_forms_behave_the_same() {
+    fn inline_and_set_forms_behave_the_same() {
         let mut watchers = PathWatchers::One(7, 1);
         watchers.add(7, 2);
         assert_eq!((watchers.modes(7), watchers.modes(8), watchers.clear(8, 3)), (3, 0, 0));

@@ -114,10 +114,15 @@ impl PendingQuotas {
 }
 
 impl PendingTree {
-    /// Returns how many applied znodes were visited to count the usage of quotas since [`PendingTree::begin`]. A
+    /// Returns the total size, in znodes, of the subtrees that were counted for quotas since [`PendingTree::begin`]. A
     /// rollback does not reset it.
     pub fn recounted_znodes(&self) -> u64 {
         self.quotas.recounted_znodes
+    }
+
+    /// Returns the number of znodes that pending proposals create, change or delete.
+    pub fn changed_znodes(&self) -> usize {
+        self.entries.len()
     }
 
     /// Returns the value of [`DataTree::quota`] once all proposals are applied.
@@ -196,7 +201,7 @@ impl PendingTreeWriter<'_> {
     /// Returns the usage that the subtree at `subject` will have. Visits the subtree and the whole overlay.
     fn recount(&mut self, subject: &str) -> QuotaStatsZnodeState {
         let (mut znodes, mut bytes) = self.tree.subtree_usage(subject);
-        self.pending.quotas.recounted_znodes += znodes as u64;
+        let applied_znodes = znodes;
         for (_, entry) in &self.pending.entries {
             if !entry.path.strip_prefix(subject).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
                 continue;
@@ -210,6 +215,7 @@ impl PendingTreeWriter<'_> {
                 bytes += node.state.data_length as i64;
             }
         }
+        self.pending.quotas.recounted_znodes += znodes.max(applied_znodes) as u64;
         QuotaStatsZnodeState::Used { znodes, bytes }
     }
 }
