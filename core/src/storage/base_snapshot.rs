@@ -16,6 +16,9 @@ pub struct TruncationBaseSnapshot {
     pub zxid: Zxid,
     /// Snapshots that may contain truncated transactions, newest first. If they were kept, recovery would load them.
     pub later: Vec<PathBuf>,
+    /// A skipped snapshot that has a length above the limit. It is corrupt, or a reader with a higher limit can load
+    /// it.
+    pub oversized: Option<PathBuf>,
 }
 
 /// Finds the newest readable snapshot in `dir` that contains no transaction after `to`.
@@ -35,7 +38,7 @@ pub fn base_snapshot(
     limit: usize,
     mut on_read: impl FnMut(&Path),
 ) -> Result<TruncationBaseSnapshot, Error> {
-    let mut later = Vec::new();
+    let (mut later, mut oversized) = (Vec::new(), None);
     for file in snapshot_files(disk, dir)?.into_iter().rev() {
         if file.zxid > to {
             later.push(file.path);
@@ -44,7 +47,8 @@ pub fn base_snapshot(
         on_read(&file.path);
         match snapshot::read(disk, &file, limit, 0) {
             Ok(image) if has_later_changes(disk, &file, &image, to, limit)? => later.push(file.path),
-            Ok(_) => return Ok(TruncationBaseSnapshot { zxid: file.zxid, later }),
+            Ok(_) => return Ok(TruncationBaseSnapshot { zxid: file.zxid, later, oversized }),
+            Err(error) if error.exceeds_limit() => oversized = Some(file.path),
             // Ignore a corrupt snapshot; recovery skips it too.
             Err(error) if error.is_corruption() => {}
             Err(error) => return Err(error),
@@ -61,7 +65,8 @@ fn has_later_changes(
     to: Zxid,
     limit: usize,
 ) -> Result<bool, Error> {
-    if let Some(digest) = image.digest {
+    // ZooKeeper's digest can be one transaction behind the znodes, so a digest at exactly `to` is not conclusive.
+    if let Some(digest) = image.digest.filter(|digest| digest.zxid != to) {
         return Ok(digest.zxid > to);
     }
     if image.max_node_zxid <= to {

@@ -137,7 +137,7 @@ pub struct SalvagedState {
 
 /// Returns the state that is left in damaged files: the newest readable snapshot, and the later transactions up to the
 /// first invalid record or gap. Transactions after a gap are not applied, because the result would be a state that
-/// never existed. Does not modify the disk.
+/// never existed. Corrupt records that the snapshot covers are skipped. Does not modify the disk.
 ///
 /// If that snapshot is fuzzy beyond the readable transactions, uses an older one that leads to the same zxid, if any.
 ///
@@ -206,7 +206,7 @@ fn replay_until_damage(
     let is_first = |(zxid, _): &(Zxid, PathBuf)| zxid.epoch() <= 1 && zxid.counter() == 1;
     let has_base = image.is_some() || options.trust_empty || log_files(disk.as_ref(), log_dir)?.iter().any(is_first);
     let image = image.unwrap_or_else(|| empty_image(options));
-    let fuzzy_until = image.digest.map_or(image.max_node_zxid, |digest| digest.zxid);
+    let fuzzy_until = image.digest.map_or(Zxid::ZERO, |digest| digest.zxid).max(image.max_node_zxid);
     let expected = expected_zxids(disk.as_ref(), snap_dir, &report)?;
     let mut log = configure_log(open_log(disk, &image, log_dir, options)?.expecting(expected.ends));
     let mut replay = LogReplay::new(image);

@@ -379,6 +379,26 @@ fn fuzzy_snapshot_without_a_digest_is_not_a_truncation_base() {
     }
 }
 
+/// Regression test: ZooKeeper's digest can be one transaction behind the znodes. A truncation to the digest's zxid kept
+/// such a snapshot, and with it the effects of the next transaction.
+#[test]
+fn snapshot_with_a_lagging_digest_is_not_a_truncation_base() {
+    let (disk, dir, mut history) = (MemDisk::new(), Path::new(SNAP), TxnGenerator::new());
+    disk.create_dir_all(dir).unwrap();
+    history.write_snapshot(&disk, SNAP);
+    for _ in 0..2 {
+        history.step(&GeneratedClientOp::Set { node: 0, data: None });
+    }
+    history.write_snapshot(&disk, SNAP);
+    // A loaded tree takes its zxid from the file name, so its next snapshot has a digest at 1 and an `mzxid` of 2.
+    disk.rename(&dir.join("snapshot.2"), &dir.join("snapshot.1")).unwrap();
+    let file = menagerie_core::storage::SnapshotFile::from_path(&dir.join("snapshot.1")).unwrap();
+    history.tree = snapshot::read(&disk, &file, 1 << 20, 0).unwrap().tree;
+    history.write_snapshot(&disk, SNAP);
+    let base = base_snapshot(&disk, dir, Zxid(1), 1 << 20, |_| {}).unwrap();
+    assert_eq!((base.zxid, base.later), (Zxid::ZERO, vec![dir.join("snapshot.1")]));
+}
+
 /// If the files cannot reproduce the target zxid, truncation must fail and the member must still be able to install a
 /// snapshot.
 #[test]

@@ -163,6 +163,13 @@ fn plan(
         )));
     }
     let base = base_snapshot(tool.disk.as_ref(), snap_dir, to, max_buffer, |path| tool.start_progress(path))?;
+    if let Some(path) = base.oversized {
+        return Err(OfflineToolError::Refused(format!(
+            "cannot check {} for later transactions, because a length in it exceeds --max-buffer; pass the servers' \
+             jute.maxbuffer, or move the file away if it is corrupt",
+            path.display()
+        )));
+    }
     let (base, snapshots) = (base.zxid, base.later);
     let (last, logs) = logs_to_truncate(&tool.disk, log_dir, to, max_buffer)?;
     check_replay(tool, log_dir, snap_dir, base, to, max_buffer)?;
@@ -360,6 +367,7 @@ mod tests {
     use menagerie_core::state::tree::{DataTree, SnapshotCursor};
     use menagerie_core::storage::snapshot::{self, SnapshotOptions};
     use menagerie_core::storage::{TxnLog, TxnLogOptions};
+    use menagerie_core::wire::txn::{Txn, TxnHeader};
 
     /// Encodes an error transaction: a `TxnHeader` (session, cxid, zxid, time, type) followed by the error code.
     fn error_txn(zxid: i64) -> Vec<u8> {
@@ -424,6 +432,15 @@ mod tests {
         log(3);
         let refused = plan_of(5).err().map(|failure| failure.to_string()).unwrap_or_default();
         assert!(refused.contains("has a gap between 0x0 and 0x3"), "{refused}");
+
+        // Regression test: a snapshot above `--max-buffer` was ignored like a corrupt one, but a server could load it.
+        let (mut large, data) = (DataTree::new(), Some(vec![0; 2 << 20].into()));
+        let header = TxnHeader { zxid: Zxid(4), ..TxnHeader::default() };
+        large.apply(&header, &Txn::SetData { path: "/".into(), data, version: 1 }, &mut Vec::new());
+        let cursor = SnapshotCursor::new(&large);
+        snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |visit| visit(&large)).unwrap();
+        let refused = plan_of(5).err().map(|failure| failure.to_string()).unwrap_or_default();
+        assert!(refused.contains("snapshot.4") && refused.contains("--max-buffer"), "{refused}");
     }
 
     /// Regression test: truncating `.` created a hidden backup directory inside the data directory.

@@ -158,7 +158,11 @@ fn verify_directory(
 }
 
 /// Returns the zxid of the newest complete snapshot in `directory`.
-fn newest_snapshot(disk: &dyn Disk, directory: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
+pub(super) fn newest_snapshot(
+    disk: &dyn Disk,
+    directory: &Path,
+    max_length: usize,
+) -> Result<Option<Zxid>, OfflineToolError> {
     for file in storage::snapshot_files(disk, directory)?.iter().rev() {
         if is_complete(disk, file, max_length)? {
             return Ok(Some(file.zxid));
@@ -318,6 +322,7 @@ mod tests {
     use menagerie_core::wire::txn::{Txn, TxnHeader, TxnRecord};
 
     use super::*;
+    use crate::offline::fuzzy_fixture;
     use crate::offline::options::{RecordSizeLimitOptions, SnapshotVerifyOptions};
     use crate::offline::snapshot_verify;
 
@@ -371,24 +376,46 @@ mod tests {
         }
     }
 
+    /// Runs `snapshot verify --replay` on `argument`.
+    fn replay(disk: &MemDisk, argument: &str, json: bool) -> (bool, String) {
+        let limits = RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES };
+        let options = SnapshotVerifyOptions { files: vec![argument.into()], replay: true, logs: None, json, limits };
+        let (mut out, progress) = (Vec::new(), indicatif::ProgressBar::hidden());
+        let mut tool = OfflineToolContext { disk: Arc::new(disk.clone()), progress, out: &mut out };
+        let is_intact = snapshot_verify::run(&mut tool, &options).unwrap();
+        (is_intact, String::from_utf8(out).unwrap())
+    }
+
+    /// Regression test: without watermarks, a fuzzy snapshot passed although the log ended before its digest.
+    #[test]
+    fn replay_must_reach_the_digest_of_a_fuzzy_snapshot() {
+        let (is_intact, output) = replay(&fuzzy_fixture::disk(), fuzzy_fixture::DIR, false);
+        assert!(!is_intact && output.contains("had logged transactions up to 0x6"), "{output}");
+    }
+
+    /// Regression test: a corrupt log record made an intact snapshot `DAMAGED`.
+    #[test]
+    fn replay_does_not_blame_the_snapshot_for_a_corrupt_log() {
+        let (disk, path) = (data_directory(), log_path(FILES[0]));
+        let bytes = disk.contents(&path).unwrap();
+        disk.insert_file(&path, &bytes[..bytes.len() - 5]);
+        let (is_intact, output) = replay(&disk, DIR, false);
+        assert!(!is_intact && output.contains("readable, but the log after it is damaged"), "{output}");
+    }
+
     /// Regression test: `snapshot verify --replay` printed `ok` for a directory from which a server refuses to start.
     #[test]
     fn replay_reports_a_missing_newest_log() {
         let disk = data_directory();
-        let replay = |json| {
-            let limits = RecordSizeLimitOptions { max_buffer: DEFAULT_MAX_ENTRY_BYTES };
-            let options = SnapshotVerifyOptions { files: vec![DIR.into()], replay: true, logs: None, json, limits };
-            let (mut out, progress) = (Vec::new(), indicatif::ProgressBar::hidden());
-            let mut tool = OfflineToolContext { disk: Arc::new(disk.clone()), progress, out: &mut out };
-            let is_intact = snapshot_verify::run(&mut tool, &options).unwrap();
-            (is_intact, String::from_utf8(out).unwrap())
-        };
+        let replay = |json| replay(&disk, DIR, json);
         let (is_intact, output) = replay(false);
         assert!(is_intact, "{output}");
         disk.remove(&log_path(FILES[5])).unwrap();
         let (is_intact, output) = replay(false);
         assert!(!is_intact && output.contains("had logged transactions up to 0x300000006"), "{output}");
         assert!(replay(true).1.contains(r#""expectedLastZxid":"0x300000006""#));
+        disk.insert_file(&Path::new(DIR).join("snapshot.300000006"), b"");
+        assert!(replay(false).1.contains("ends too early"), "an incomplete snapshot cannot make up for the log");
     }
 
     #[test]

@@ -11,6 +11,7 @@ use menagerie_core::wire::Zxid;
 use serde_json::json;
 
 use super::error::MAX_BUFFER_HINT;
+use super::log_verify::newest_snapshot;
 use super::options::SnapshotVerifyOptions;
 use super::source::{self, CliSelectedSnapshotFile};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render};
@@ -47,8 +48,11 @@ fn verify(
     let recover =
         StorageRecoveryOptions { max_entry_bytes: options.limits.max_buffer, ..StorageRecoveryOptions::default() };
     // Read the durable zxid before the log, because a running server raises it only after it has written the log.
-    let required_end =
-        if options.replay { required_log_end(tool.disk.as_ref(), source::parent_dir(path))? } else { None };
+    let required_end = if options.replay {
+        required_log_end(tool.disk.as_ref(), source::parent_dir(path), options.limits.max_buffer)?
+    } else {
+        None
+    };
     tool.start_progress(path);
     let mut recovered = match recover_from_snapshot(&tool.disk, &snapshot.file, log_dir.as_deref(), &recover) {
         Ok(recovered) => recovered,
@@ -72,7 +76,9 @@ fn verify(
     let report = &recovered.report;
     // A fuzzy snapshot may lack ACLs that only the log has.
     let has_lost_acls = options.replay && report.missing_acls > 0;
-    let lost_end = required_end.filter(|end| *end > recovered.last_zxid);
+    // The digest of a fuzzy snapshot shows how far the log must reach, even without watermarks.
+    let digest_zxid = recorded(&recovered).filter(|_| options.replay).map(|digest| digest.zxid);
+    let lost_end = required_end.max(digest_zxid).filter(|end| *end > recovered.last_zxid);
     let is_intact = report.digests.mismatched == 0 && report.gaps.is_empty() && !has_lost_acls && lost_end.is_none();
     if options.json {
         print_json(tool.out, snapshot, &recovered, is_intact, lost_end)?;
@@ -90,10 +96,9 @@ fn verify(
 }
 
 /// Returns the last zxid that the server recorded as durable in `snap_dir`, unless a snapshot there covers it.
-fn required_log_end(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<Zxid>, Error> {
-    let end = storage::durable_zxids(disk, snap_dir)?.pop();
-    let snapshots = storage::snapshot_files(disk, snap_dir)?;
-    Ok(end.filter(|end| snapshots.iter().all(|file| file.zxid < *end)))
+fn required_log_end(disk: &dyn Disk, snap_dir: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
+    let Some(end) = storage::durable_zxids(disk, snap_dir)?.pop() else { return Ok(None) };
+    Ok((newest_snapshot(disk, snap_dir, max_length)? < Some(end)).then_some(end))
 }
 
 fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: &Error, json: bool) -> io::Result<()> {
@@ -106,7 +111,9 @@ fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: 
         });
         return writeln!(out, "{object}");
     }
-    writeln!(out, "{}: DAMAGED\n  {error}", snapshot.name())
+    let is_in_log = matches!(error, Error::Corrupt { path, .. } if *path != snapshot.file.path);
+    let verdict = if is_in_log { "readable, but the log after it is damaged" } else { "DAMAGED" };
+    writeln!(out, "{}: {verdict}\n  {error}", snapshot.name())
 }
 
 fn print_text(
