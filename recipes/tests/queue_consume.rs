@@ -5,13 +5,14 @@ use std::future::pending;
 use std::sync::Arc;
 use std::time::Duration;
 
-use menagerie_core::wire::Zxid;
+use futures_util::{FutureExt, StreamExt};
+use menagerie_core::wire::{OpCode, Zxid};
 use menagerie_recipes::queue::{DeadLetterReason, Queue, QueueLayout};
 use menagerie_recipes::{HandlerError, LossPolicy};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::queue::{put, queue};
-use crate::support::{TestResult, eventually, expire_and_wait, soon, start_with_client};
+use crate::support::{ProxyFault, TestResult, eventually, expire_and_wait, soon, start_with_client, start_with_proxy};
 
 const BACKOFF: Duration = Duration::from_millis(2);
 
@@ -242,5 +243,75 @@ async fn busy_handler_is_cancelled_after_the_grace_period() -> TestResult {
     soon("the consumer stops", consumer.grace_period(Duration::ZERO).run_until(async move { starts.recv().await }))
         .await??;
     assert_eq!(soon("the item is free", queue.take()).await??.attempt(), 1);
+    Ok(())
+}
+
+/// Regression test: if the request to hand an item back was lost, the cancelled delivery counted.
+#[tokio::test]
+async fn cancelled_delivery_does_not_count_after_a_disconnect() -> TestResult {
+    for fault in [ProxyFault::BeforeRequest(OpCode::Multi), ProxyFault::BeforeReply(OpCode::Multi)] {
+        let (service, client, proxy) = start_with_proxy().await?;
+        let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator);
+        put(&queue, &["a"]).await?;
+        let (started, mut starts) = mpsc::unbounded_channel();
+        let consumer = queue.consume(1, async move |_, context| {
+            started.send(context.attempt())?;
+            pending().await
+        });
+        let running = tokio::spawn(consumer.run());
+        soon("the handler starts", starts.recv()).await?;
+        // The cut cancels the handler, and the fault then hits the request that hands the item back.
+        proxy.inject(fault);
+        proxy.cut();
+        assert_eq!(soon("the item is delivered again", starts.recv()).await?, Some(1), "{fault:?}");
+        assert!(!proxy.is_armed());
+        running.abort();
+    }
+    Ok(())
+}
+
+/// Regression test: after a short disconnect, a stream discarded an item that it had counted but not yet yielded.
+#[tokio::test]
+async fn counted_claim_survives_a_disconnect_between_two_polls() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator);
+    put(&queue, &["a", "b"]).await?;
+    let mut stream = std::pin::pin!(queue.clone().into_stream());
+    let first = soon("an item arrives", stream.next()).await?.ok_or("the stream has ended")??;
+    let locks = menagerie_core::wire::path::parent(first.path());
+    while client.get_children(locks).await?.len() < 2 {
+        assert!(stream.next().now_or_never().is_none());
+        // Replies arrive in order, so a claim that this poll has started ends within a few round trips.
+        for _ in 0..10 {
+            client.sync(locks).await?;
+        }
+    }
+    proxy.cut();
+    soon("the client notices", first.lost()).await?;
+    let second = soon("an item arrives", stream.next()).await?.ok_or("the stream has ended")??;
+    assert_eq!((second.payload().as_str(), second.attempt()), ("b", 1));
+    Ok(())
+}
+
+/// Regression test: items in backoff kept counting against the consumer's limit after their session had ended.
+#[tokio::test]
+async fn backoff_ends_with_the_session() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("jobs"), QueueLayout::Curator);
+    // One slot, and 256 items in backoff.
+    let jobs = ["a"; 257];
+    put(&queue, &jobs).await?;
+    let (started, mut starts) = mpsc::unbounded_channel();
+    let consumer = queue.consume(1, async move |job: String, _| {
+        started.send(job)?;
+        Err("on purpose".into())
+    });
+    let delay = Duration::from_hours(10_000);
+    let running = tokio::spawn(consumer.backoff(delay, delay).run());
+    for _ in jobs {
+        soon("a handler starts", starts.recv()).await?;
+    }
+    client.close().await?;
+    assert!(soon("the consumer ends", running).await??.is_err());
     Ok(())
 }

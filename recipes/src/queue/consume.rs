@@ -301,7 +301,7 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             // Check for the loss first, so that the handler does not resume while another consumer may have the item.
             _ = delivery.lost() => None,
             outcome = run_attempt(self.timeout, call) => Some(outcome),
-            // A busy handler can use up the task budget at every poll.
+            // A busy handler can use up the task budget at every poll, which would hide the cancellation.
             () = unconstrained(self.cancelled.requested()) => None,
         };
         let error = match outcome {
@@ -315,7 +315,9 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
             return delivery.nack_after(delay).await;
         }
         drop(slot);
-        self.shutdown.run_until_requested(tokio::time::sleep(delay)).await;
+        // The end of the session releases the item, so it must no longer count towards `MAX_ITEMS_IN_BACKOFF`.
+        let mut session = delivery.client().states();
+        self.shutdown.run_until_requested(tokio::time::timeout(delay, session.ended())).await;
         delivery.nack().await
     }
 }

@@ -68,12 +68,16 @@ impl<T> Delivery<T> {
     }
 
     /// Records the delivery of a prefetched item on the server. Returns `false` if the item is no longer held or is too
-    /// large to rewrite. Does nothing if the item was not prefetched.
+    /// large to rewrite. An item that was not prefetched is already counted, so it is kept after a disconnect if
+    /// possible.
     ///
     /// This must complete before the application gets the item, or an item that crashes its consumer would never reach
     /// the delivery limit.
     pub(super) async fn count_if_prefetched(&mut self) -> Result<bool, Error> {
-        let Some(owner) = self.prefetched_by.take() else { return Ok(true) };
+        let Some(owner) = self.prefetched_by.take() else { return self.regain().await };
+        if self.held.lost().loss().is_some() {
+            return Ok(false);
+        }
         let (client, previous) = (self.held.client().clone(), self.version.wrapping_sub(1));
         self.lock_version = PREFETCHED_LOCK_VERSION + 1;
         let (mut backoff, mut may_have_applied) = (Backoff::new(), false);
@@ -93,6 +97,11 @@ impl<T> Delivery<T> {
             }
             backoff.pause().await;
         }
+        self.regain().await
+    }
+
+    /// Restores the hold after a disconnect. Returns `false` if it is lost for good.
+    async fn regain(&mut self) -> Result<bool, Error> {
         match self.held.regain().await {
             Err(Error::Lost { .. }) => Ok(false),
             regained => regained.map(|()| true),
@@ -208,14 +217,30 @@ impl<T> Delivery<T> {
     /// Returns the item to the queue without counting this delivery. If that fails, releases it as `nack` does.
     pub(super) async fn hand_back(self) -> Result<(), Error> {
         let client = self.held.client().clone();
-        // Never retry: the next delivery gets the same versions as this one, so a second multi could remove its lock.
-        let multi = client.multi().delete(self.held.path(), self.lock_version).delete(&self.item, self.version);
-        let commit = self.recreate(multi, &self.item, self.attempt().saturating_sub(1)).commit();
-        if !matches!(ShutdownOutageTimeout::new(&client).run(commit).await, Some(Ok(_))) {
+        if !matches!(ShutdownOutageTimeout::new(&client).run(self.undo_delivery(&client)).await, Some(Ok(()))) {
             return self.nack().await;
         }
         self.held.mark_released();
         Ok(())
+    }
+
+    /// Deletes the lock, and recreates the item with its previous delivery count.
+    async fn undo_delivery(&self, client: &Client) -> Result<(), client::Error> {
+        let (mut lock_version, mut backoff) = (self.lock_version, Backoff::new());
+        loop {
+            let multi = client.multi().delete(self.held.path(), lock_version).delete(&self.item, self.version);
+            let error = match self.recreate(multi, &self.item, self.attempt().saturating_sub(1)).commit().await {
+                Err(error) if error.is_retryable() || error.multi_failure() == Some((0, ErrorCode::BadVersion)) => {
+                    error
+                }
+                result => return result.map(drop),
+            };
+            backoff.pause().await;
+            // Retry only if this delivery's own lock still exists. The next delivery gets the same versions as this
+            // one, so the multi could remove its lock.
+            until_answered(|| client.sync(&self.item)).await?;
+            lock_version = self.lock_version(client).await?.ok_or(error)?;
+        }
     }
 
     /// Adds the operations that create a copy of the item at the path `item`, with the delivery count `deliveries`.

@@ -31,7 +31,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
         QueueItemPrefetcher { consumer, claims: VecDeque::new() }
     }
 
-    /// Waits for the next delivery. A prefetched item whose lock was lost in the meantime is released and skipped.
+    /// Waits for the next delivery. An item whose lock was lost in the meantime is released and skipped.
     ///
     /// Returns `None` after `stop` is triggered. A claim in progress is completed first, because dropping it would use
     /// up a delivery.
@@ -70,7 +70,6 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
             self.claims.pop_front();
             // The sender is dropped if the client's runtime shuts down. The next iteration then fails.
             if let TakeOutcome::Taken(mut delivery) = attempt.unwrap_or(Ok(TakeOutcome::Missed))?
-                && delivery.lost().loss().is_none()
                 && delivery.count_if_prefetched().await?
             {
                 consumer.shared_backlog.retain(&backlog);
