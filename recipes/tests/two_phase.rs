@@ -628,3 +628,21 @@ async fn malformed_vote_aborts_the_transaction() -> TestResult {
     assert!(transactions.unfinished().await?.is_empty());
     Ok(())
 }
+
+/// Regression test: only one of several concurrent acknowledgements succeeded, and all the others started over.
+#[tokio::test]
+async fn concurrent_acknowledgements_rarely_conflict() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
+    let names: Vec<_> = (0..30).map(|number| number.to_string()).collect();
+    let names: Vec<_> = names.iter().map(String::as_str).collect();
+    let tx = transactions.coordinate(names.clone()).begin().await?;
+    let participants = join(&transactions, &tx, &names).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
+    assert_eq!(tx.decision().await?, TwoPhaseDecision::Committed);
+    let before = proxy.request_count(OpCode::Multi);
+    try_join_all(participants.iter().map(TwoPhaseParticipant::done)).await?;
+    let multis = proxy.request_count(OpCode::Multi) - before;
+    assert!(multis < 5 * names.len(), "{multis} multis");
+    acknowledge(&service, tx, &[]).await
+}

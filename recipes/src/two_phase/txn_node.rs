@@ -7,6 +7,7 @@ use tracing::debug;
 
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
 use crate::common::error::Error;
+use crate::common::random;
 use crate::common::retry::{self, await_or_retry, until_answered};
 use crate::watch::children::ChildrenCache;
 
@@ -207,20 +208,23 @@ impl TwoPhaseTxnZnode {
             let unacknowledged = self.unacknowledged(&state.record).await?;
             // Only participants that voted need to acknowledge. In a committed transaction, that is all of them.
             let must_acknowledge =
-                |(name, version): &(&String, i32)| !scope.includes(name) && *version != INITIAL_VERSION;
-            let is_last = !unacknowledged.iter().any(must_acknowledge);
+                |(name, version): &&(&String, i32)| !scope.includes(name) && *version != INITIAL_VERSION;
+            let remaining: Vec<_> = unacknowledged.iter().filter(must_acknowledge).collect();
+            let is_last = remaining.is_empty();
             let to_delete = unacknowledged.iter().filter(|(name, _)| is_last || scope.includes(name));
             let paths: Vec<String> = to_delete.map(|(name, _)| self.participant_path(name)).collect();
             if paths.is_empty() && !is_last {
                 return Ok(Some(state));
             }
             let multi = paths.iter().fold(self.client.multi(), |multi, path| multi.delete(path, Version::Any));
-            // Serialize acknowledgements on the transaction's version, so that exactly one of them is the last.
-            let version = Version::Is(state.stat.version);
             let multi = if is_last {
-                multi.delete(&self.path, version)
+                multi.delete(&self.path, Version::Is(state.stat.version))
             } else {
-                multi.set_data(&self.path, state.record.encode(), version)
+                // Another voter's znode proves that this acknowledgement is not the last. With a random choice, about
+                // half of the concurrent acknowledgements succeed in each round.
+                let (voter, _) = remaining[random::below(remaining.len() as u64) as usize];
+                let multi = multi.check(&self.participant_path(voter), Version::Any);
+                multi.set_data(&self.path, state.record.encode(), Version::Any)
             };
             match multi.commit().await {
                 Ok(_) => return Ok((!is_last).then_some(state)),
