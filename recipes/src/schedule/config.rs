@@ -168,6 +168,7 @@ impl Schedule {
     /// Sets how many records the history keeps in addition to the active runs, from 1 to 200. The default is 20.
     ///
     /// The runs that ended first are removed first. An interrupted run has no known end, so its start counts instead.
+    /// Its record stays at least until the next change of the status, even above the limit.
     pub fn history(mut self, records: usize) -> Self {
         self.history = records.clamp(1, MAX_HISTORY);
         self

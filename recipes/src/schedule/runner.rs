@@ -288,8 +288,9 @@ impl ScheduleLeaderTerm<'_> {
         let stored = ScheduleStatus::read(self.held.client(), &schedule.path).await?;
         let now = self.now().await?;
         let mut status = stored.unwrap_or_else(|| ScheduleStatus::starting_at(now));
-        let restarts = schedule.take_over(&mut status, now)?;
+        // Trim first, so that the outcome of an old, interrupted run is written at least once.
         status.trim(schedule.history);
+        let restarts = schedule.take_over(&mut status, now)?;
         let mut token = self.write(&status).await?;
         for interrupted in restarts {
             if self.shutdown.is_requested() {
