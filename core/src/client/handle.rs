@@ -45,7 +45,8 @@ const SPAWN_GRACE_PERIOD: Duration = Duration::from_secs(1);
 /// Every operation queues its request when it is *called*, not when it is awaited. Requests are sent and executed in
 /// call order, and stay queued while there is no connection. When the connection is lost, requests that were already
 /// sent fail with [`Error::is_connection_loss`], because their outcome is unknown. Requests that are still queued are
-/// sent to the next server.
+/// sent to the next server. The exceptions are streams and `async` methods, such as [`Client::delete_recursive`], which
+/// send their requests when they are polled.
 #[derive(Clone)]
 pub struct Client {
     pub(super) inner: Arc<ClientInner>,
@@ -272,7 +273,7 @@ impl Client {
     /// client is closed, but the session stays open until it expires.
     ///
     /// # Cancel safety
-    /// Dropping the future does not cancel the close.
+    /// Dropping the future after its first poll does not cancel the close.
     pub async fn close(&self) -> Result<(), Error> {
         let (completion, receiver) = CallResultSender::channel(self.trace(OpCode::CloseSession, ""));
         let chain = Arc::clone(&self.inner.chain);
@@ -306,7 +307,7 @@ impl Client {
     /// session.
     ///
     /// # Cancel safety
-    /// Dropping the future does not cancel the shutdown.
+    /// Dropping the future after its first poll does not cancel the shutdown.
     pub async fn detach(&self) -> Result<SessionCredentials, Error> {
         let (completion, receiver) = CallResultSender::channel(self.trace(OpCode::CloseSession, ""));
         let shared = self.shared();

@@ -86,7 +86,7 @@ pub(crate) struct NodeKeeperConfig {
     pub(crate) path: String,
     pub(crate) mode: CreateMode,
     /// The znode's TTL: how long it survives without writes or children. `None` means no TTL. A znode with a TTL is
-    /// deleted together with its [`TOUCH`] child.
+    /// deleted after its [`TOUCH`] child.
     pub(crate) ttl: Option<Duration>,
     pub(crate) data: Bytes,
     pub(crate) parents: ParentPolicy,

@@ -34,7 +34,8 @@ pub enum SemaphoreLimit {
     /// A limit that is read from the znode at this path, and can change at run time.
     ///
     /// The data is 4 big-endian bytes, as written by Curator's `SharedCount`. A negative number counts as zero, and so
-    /// does an empty znode, which Kazoo's `Counter` creates. Waiters notice changes.
+    /// does an empty znode, which Kazoo's `Counter` creates. Waiters notice changes. Change the limit by writing the
+    /// znode: a grant that is in progress can miss a delete and a new create.
     Shared(String),
 }
 

@@ -63,6 +63,9 @@ impl Client {
     /// If the server does not offer recursive delete, as on ZooKeeper, this syncs, walks the subtree and sends one
     /// multi, which also needs read permission. It makes up to five attempts if the subtree changes in between.
     ///
+    /// Nothing is sent until the future is polled, and later calls can overtake it. Await it before you write to the
+    /// subtree again.
+    ///
     /// # Errors
     /// Fails with NOTEMPTY if the subtree is too large for one transaction, and with NOAUTH if one of the deletes is
     /// not permitted. On ZooKeeper, fails with NOTEMPTY or NONODE if the subtree keeps changing. Nothing is deleted in

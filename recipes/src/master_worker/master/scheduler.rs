@@ -1,6 +1,6 @@
 //! The loop of an elected master: apply events, read stale znodes, and write one multi of changes.
 //!
-//! The loop has one request in flight at a time. Each request covers the changes that accumulated during the previous
+//! The loop runs one batch of requests at a time. Each batch covers the changes that accumulated during the previous
 //! one, so batches grow with the load and an idle cluster has no added delay.
 
 use std::collections::{BTreeMap, BTreeSet};

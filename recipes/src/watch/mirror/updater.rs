@@ -216,8 +216,8 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         self.view.borrow().snapshot.clone()
     }
 
-    /// Reads the znodes at `paths`, and the descendants of any that are not in `listed`. Unchanged znodes reuse their
-    /// entry from `known`.
+    /// Reads the znodes at `paths`, and the descendants of any that `listed` does not [cover](Self::was_listed), or of
+    /// all if it is `None`. Unchanged znodes reuse their entry from `known`.
     async fn read(
         &self,
         client: &Client,
