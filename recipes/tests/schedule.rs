@@ -150,6 +150,22 @@ async fn allow_runs_ticks_concurrently_and_keeps_their_records() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a new leader removed the record of an old run before it had written that the run was interrupted.
+#[tokio::test]
+async fn interruption_is_recorded_although_the_history_is_full() -> TestResult {
+    use ScheduleTickOutcome::{Interrupted, Running, Succeeded};
+    let (service, client) = start_with_client().await?;
+    let options = |schedule: Schedule| schedule.overlap(ScheduleOverlapPolicy::Allow).history(1);
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
+    let _first = hourly.run_at(HOUR).await?;
+    drop(hourly.run_at(2 * HOUR).await?);
+    hourly.outcomes(&[Running, Succeeded]).await?;
+    hourly.runners.shutdown().await;
+    hourly.add_runner(pending());
+    hourly.outcomes(&[Interrupted, Succeeded]).await?;
+    Ok(())
+}
+
 #[tokio::test]
 async fn replace_waits_for_the_stopped_run() -> TestResult {
     let (service, client) = start_with_client().await?;

@@ -198,7 +198,7 @@ async fn limit_that_is_lowered_during_a_disconnect_is_respected() -> TestResult 
     Ok(())
 }
 
-/// Regression test: the multi that grants permits was sent again after a disconnect, whatever the limit had become.
+/// Regression test: the multi that grants permits was sent again after a disconnect, even if the limit had changed.
 #[tokio::test]
 async fn delayed_grant_respects_the_current_limit() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;

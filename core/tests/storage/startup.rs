@@ -332,7 +332,7 @@ fn accepted_loss_prefers_an_exact_state_to_a_fuzzy_snapshot() {
         let (exact, cursor) = (dump(&history.tree), SnapshotCursor::new(&history.tree));
         let entry = history.entry(&GeneratedClientOp::Set { node: 0, data: Some(b"lost".to_vec()) });
         let mut store = start(&mem).store;
-        store.append(history.zxid, &entry).and_then(|_| store.sync()).unwrap();
+        store.append(history.zxid, &entry).and_then(|()| store.sync()).unwrap();
         let format = snapshot::SnapshotOptions::default();
         snapshot::write(&mem, Path::new(SNAP), cursor, &history.sessions, &format, |visit| visit(&history.tree))
             .unwrap();

@@ -10,7 +10,7 @@ pub(crate) struct WeakRegistry<K, V>(Mutex<WeakRegistryEntries<K, V>>);
 #[derive(Debug)]
 struct WeakRegistryEntries<K, V> {
     values: BTreeMap<K, Weak<V>>,
-    /// The number of entries at which those of dropped values are removed. It is twice the number that the last sweep
+    /// The size at which the entries of dropped values are removed. It is twice the size that the last sweep
     /// left, so that the amortized cost of an insert does not grow linearly with the map.
     sweep_at: usize,
 }

@@ -130,8 +130,8 @@ impl NodeKeeper {
         self.status.clone()
     }
 
-    /// Waits until another owner's znode occupies the path. Updates that were queued earlier are then included when
-    /// this keeper recreates its znode.
+    /// Waits until another owner's znode occupies the path. Queued updates are not lost: this keeper writes them when
+    /// it recreates its znode.
     #[cfg_attr(not(feature = "json"), expect(dead_code, reason = "only service discovery uses it"))]
     pub(crate) async fn displaced(&self) {
         let mut is_displaced = self.is_displaced.clone();

@@ -100,7 +100,7 @@ impl<T> Delivery<T> {
         self.regain().await
     }
 
-    /// Restores the hold after a disconnect. Returns `false` if it is lost for good.
+    /// Restores the hold after a disconnect. Returns `false` if the lock is gone, and fails if the session has expired.
     async fn regain(&mut self) -> Result<bool, Error> {
         match self.held.regain().await {
             Err(Error::Lost { .. }) => Ok(false),

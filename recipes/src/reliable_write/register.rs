@@ -188,7 +188,7 @@ impl<'a> ZnodeCasRegister<'a> {
                 Err(error) if is_conflict(&error) => return Ok(false),
                 Err(source) if source.may_have_applied() => match self.check_lost_write(seen, data).await {
                     Ok(UnconfirmedWriteOutcome::NotApplied) => {
-                        debug!(path = self.path, "write was not applied; retrying")
+                        debug!(path = self.path, "write was not applied; retrying");
                     }
                     Ok(UnconfirmedWriteOutcome::Conflict) => return Ok(false),
                     unknown => {

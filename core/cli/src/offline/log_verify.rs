@@ -158,11 +158,7 @@ fn verify_directory(
 }
 
 /// Returns the zxid of the newest complete snapshot in `directory`.
-pub(super) fn newest_snapshot(
-    disk: &dyn Disk,
-    directory: &Path,
-    max_length: usize,
-) -> Result<Option<Zxid>, OfflineToolError> {
+fn newest_snapshot(disk: &dyn Disk, directory: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
     for file in storage::snapshot_files(disk, directory)?.iter().rev() {
         if is_complete(disk, file, max_length)? {
             return Ok(Some(file.zxid));
@@ -173,7 +169,7 @@ pub(super) fn newest_snapshot(
 
 /// Returns whether a snapshot was written completely. An uncompressed file needs only a check of its end; a compressed
 /// one must be read in full.
-fn is_complete(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<bool, OfflineToolError> {
+pub(super) fn is_complete(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<bool, OfflineToolError> {
     if !snapshot::appears_complete(disk, file)? {
         return Ok(false);
     }

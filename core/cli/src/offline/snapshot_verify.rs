@@ -11,7 +11,7 @@ use menagerie_core::wire::Zxid;
 use serde_json::json;
 
 use super::error::MAX_BUFFER_HINT;
-use super::log_verify::newest_snapshot;
+use super::log_verify::is_complete;
 use super::options::SnapshotVerifyOptions;
 use super::source::{self, CliSelectedSnapshotFile};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render};
@@ -95,10 +95,15 @@ fn verify(
     Ok(is_intact)
 }
 
-/// Returns the last zxid that the server recorded as durable in `snap_dir`, unless a snapshot there covers it.
+/// Returns the last zxid that the server recorded as durable in `snap_dir`, unless a complete snapshot there covers it.
 fn required_log_end(disk: &dyn Disk, snap_dir: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
     let Some(end) = storage::durable_zxids(disk, snap_dir)?.pop() else { return Ok(None) };
-    Ok((newest_snapshot(disk, snap_dir, max_length)? < Some(end)).then_some(end))
+    for file in storage::snapshot_files(disk, snap_dir)? {
+        if file.zxid >= end && is_complete(disk, &file, max_length)? {
+            return Ok(None);
+        }
+    }
+    Ok(Some(end))
 }
 
 fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: &Error, json: bool) -> io::Result<()> {

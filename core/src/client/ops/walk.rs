@@ -26,7 +26,7 @@ pub struct VisitedNode {
 /// A depth-first traversal of a subtree: parents before their children, and children in name order.
 ///
 /// It implements `Stream`, and [`TreeWalk::next`] works without importing a trait. It prefetches the children of the
-/// next 64 known znodes, and stores only those lists and the unvisited siblings along the current path.
+/// next 64 known znodes, and stores only the fetched lists and the unvisited siblings along the current path.
 ///
 /// A walk is not a snapshot. A znode that is deleted before its children have been fetched is skipped. A znode created
 /// during the walk is visited if its parent has not been listed yet.

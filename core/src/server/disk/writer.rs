@@ -367,10 +367,10 @@ impl DiskWriter {
         self.prepare_for(&operation);
         match operation {
             NonAppendDiskOperation::AcceptedEpoch(epoch) => {
-                self.timed(|writer| writer.store.set_accepted_epoch(epoch))?
+                self.timed(|writer| writer.store.set_accepted_epoch(epoch))?;
             }
             NonAppendDiskOperation::CurrentEpoch(epoch) => {
-                self.timed(|writer| writer.store.set_current_epoch(epoch))?
+                self.timed(|writer| writer.store.set_current_epoch(epoch))?;
             }
             NonAppendDiskOperation::HistoryLost { reason } => {
                 self.timed(|writer| writer.store.mark_history_lost(&reason))?;

@@ -78,7 +78,7 @@ pub(crate) async fn run(context: Arc<ServerContext>, mut ports: ClientPortListen
                 let shared = Arc::clone(&context);
                 match tls_mode {
                     ClientPortTlsMode::Plain => {
-                        context.spawn_client(serve(shared, next, plain(stream), remote, permit, slot))
+                        context.spawn_client(serve(shared, next, plain(stream), remote, permit, slot));
                     }
                     // The TLS handshake runs in a separate task, which keeps the future of a plaintext connection
                     // small.

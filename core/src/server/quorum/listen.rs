@@ -67,7 +67,7 @@ impl PeerListeners {
     }
 
     /// Opens the listeners at startup. Like ZooKeeper, a member with several addresses starts if it can bind each port
-    /// on one of them. The others are bound in the background.
+    /// on one of them. The others are bound in the background. A port that is in use still fails the start.
     pub(super) async fn start(self: Arc<Self>) -> Result<(), ServerError> {
         self.open(self.shared.settings.bind_attempts, true).await?;
         self.update_in_background();
@@ -84,17 +84,14 @@ impl PeerListeners {
     /// Opens and closes listeners to match this member's current addresses and role.
     ///
     /// Binding is tried `attempts` times, or forever if `attempts` is 0, because names and addresses may appear after
-    /// the server starts. Each attempt uses the latest member list.
+    /// the server starts. Each attempt uses the latest member list. For `is_one_address_enough`, see [`Self::start`].
     async fn open(&self, attempts: u32, is_one_address_enough: bool) -> Result<(), ServerError> {
         let mut open = self.open.lock().await;
         let mut attempt = 0_u32;
         loop {
             let Some(error) = self.open_missing(&mut open).await else { return Ok(()) };
             let is_port_open = |(port, ..): &PeerListenAddress| open.keys().any(|(bound, ..)| bound == port);
-            // A port that is in use points to a second server or a wrong configuration, not to a failed interface.
-            let is_in_use =
-                matches!(&error, ServerError::BindQuorum { source, .. } if source.kind() == io::ErrorKind::AddrInUse);
-            if is_one_address_enough && !is_in_use && self.wanted().iter().all(is_port_open) {
+            if is_one_address_enough && !is_in_use(&error) && self.wanted().iter().all(is_port_open) {
                 return Ok(());
             }
             attempt = attempt.saturating_add(1);
@@ -109,7 +106,7 @@ impl PeerListeners {
         }
     }
 
-    /// Tries once to bind each missing port. Returns the last error, if any.
+    /// Tries once to bind each missing port. Returns the first error for a port in use, or else the last error.
     async fn open_missing(&self, open: &mut BTreeMap<PeerListenAddress, DropGuard>) -> Option<ServerError> {
         let wanted = self.wanted();
         open.retain(|address, _| wanted.contains(address));
@@ -125,6 +122,7 @@ impl PeerListeners {
                     self.accept(*port, listener, closed.clone());
                     open.insert(address, closed.drop_guard());
                 }
+                Err(_) if failed.as_ref().is_some_and(is_in_use) => {}
                 Err(source) => failed = Some(self.bind_failed(&address, source)),
             }
         }
@@ -198,6 +196,11 @@ impl PeerListeners {
             }
         });
     }
+}
+
+/// Returns `true` if a port is in use, which points to a second server or a wrong configuration.
+fn is_in_use(error: &ServerError) -> bool {
+    matches!(error, ServerError::BindQuorum { source, .. } if source.kind() == io::ErrorKind::AddrInUse)
 }
 
 /// Performs the TLS handshake in a separate task, so that a slow peer does not block the accept loop, then calls

@@ -387,7 +387,7 @@ impl<'a> MasterTaskScheduler<'a> {
             MasterWorkerMultiOutcome::PrefixRejected { .. } => return Ok(Some(MasterDeposed)),
             MasterWorkerMultiOutcome::Unknown(_) => self.needs_listing = true,
             MasterWorkerMultiOutcome::Rejected { item, op, error } => {
-                self.on_rejection(&changes[item], op, &error).await
+                self.on_rejection(&changes[item], op, &error).await;
             }
             MasterWorkerMultiOutcome::TooLarge(limit) => {
                 if let PlannedMasterWrite::Repair(task) = &changes[0]

@@ -91,6 +91,8 @@ impl ClientConnection {
     pub(super) async fn finish_login_step(&mut self) {
         // A write permit that is granted during the wait would stay unused, and block other clients.
         self.host.permits.leave_queue();
+        // The client causes this wait, so it must not keep the session alive.
+        self.host.context.registry.set_read_paused(&self.host.handle, false);
         match std::mem::take(&mut self.login.delay_ms) {
             0 => self.verify_kerberos_token().await,
             delay_ms => tokio::time::sleep(Duration::from_millis(delay_ms.into())).await,

@@ -62,8 +62,14 @@ async fn two_spellings_of_an_address_share_a_listener() {
 #[tokio::test]
 async fn member_starts_with_one_of_its_addresses() {
     let (network, ports) = (network(), format!("{QUORUM_PORT}:{ELECTION_PORT}"));
-    // RFC 5737 reserves the second address for documentation.
-    let both: EnsembleConfig = format!("server.1={network}.1:{ports}|203.0.113.1:{ports}").parse().unwrap();
-    let settings = QuorumTransportSettings { bind_attempts: 1, ..settings(1, &both) };
-    start_transport(settings, Arc::new(|_| {}), Arc::default()).await.unwrap().stop().await;
+    let start = |addresses: String| {
+        // RFC 5737 reserves the last address for documentation.
+        let all: EnsembleConfig = format!("server.1={addresses}|203.0.113.1:{ports}").parse().unwrap();
+        let settings = QuorumTransportSettings { bind_attempts: 1, ..settings(1, &all) };
+        start_transport(settings, Arc::new(|_| {}), Arc::default())
+    };
+    let first = start(format!("{network}.1:{ports}")).await.unwrap();
+    let second = start(format!("{network}.1:{ports}|{network}.2:{ports}")).await;
+    assert!(second.is_err(), "a port that is in use must fail the start");
+    first.stop().await;
 }
