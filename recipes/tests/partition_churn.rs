@@ -23,7 +23,7 @@ const WRITES_AFTER_RECALL: usize = 3;
 
 /// A record of the members' work and fenced writes, which the test checks for violations of exclusive ownership.
 #[derive(Default)]
-struct OwnershipOracle {
+struct PartitionOwnershipOracle {
     /// The number of members currently working on each item.
     active: Mutex<BTreeMap<String, usize>>,
     max_active: AtomicUsize,
@@ -34,7 +34,7 @@ struct OwnershipOracle {
     stale: Mutex<Vec<String>>,
 }
 
-impl OwnershipOracle {
+impl PartitionOwnershipOracle {
     /// Attempts a fenced write of the share's token. If the server accepts it, checks that the overwritten token was
     /// not newer.
     async fn write(&self, share: &PartitionShareGuard, member: &'static str, record: &str) {
@@ -53,10 +53,10 @@ impl OwnershipOracle {
     }
 }
 
-struct ActiveWorkGuard(Arc<OwnershipOracle>, String);
+struct ActiveWorkGuard(Arc<PartitionOwnershipOracle>, String);
 
 impl ActiveWorkGuard {
-    fn enter(oracle: &Arc<OwnershipOracle>, item: &str) -> Self {
+    fn enter(oracle: &Arc<PartitionOwnershipOracle>, item: &str) -> Self {
         let mut active = lock_ignoring_poison(&oracle.active);
         let count = active.entry(item.to_owned()).or_default();
         *count += 1;
@@ -73,7 +73,7 @@ impl Drop for ActiveWorkGuard {
 
 /// Repeatedly writes the share's token to `record` until the item is recalled, and then `WRITES_AFTER_RECALL` more
 /// times.
-async fn work(share: PartitionShareGuard, member: &'static str, record: String, oracle: Arc<OwnershipOracle>) {
+async fn work(share: PartitionShareGuard, member: &'static str, record: String, oracle: Arc<PartitionOwnershipOracle>) {
     let _active = ActiveWorkGuard::enter(&oracle, share.item());
     let mut to_finish = WRITES_AFTER_RECALL;
     while to_finish > 0 {
@@ -95,7 +95,11 @@ struct ChurnMember {
 }
 
 impl ChurnMember {
-    async fn start(service: &TestService, name: &'static str, oracle: &Arc<OwnershipOracle>) -> TestResult<Self> {
+    async fn start(
+        service: &TestService,
+        name: &'static str,
+        oracle: &Arc<PartitionOwnershipOracle>,
+    ) -> TestResult<Self> {
         let (client, proxy) = service.client_with_proxy().await?;
         let partition = Partitioner::at(service.path("shards")).on(&client);
         let joining = partition.join(name, ITEMS).rebalance_delay(Duration::from_millis(5)).release_within(None);
@@ -133,7 +137,7 @@ enum PartitionerMemberFault {
 
 struct ChurnHarness {
     service: TestService,
-    oracle: Arc<OwnershipOracle>,
+    oracle: Arc<PartitionOwnershipOracle>,
     members: Vec<ChurnMember>,
     /// The proxies of stopped members, kept alive so that their cleanup requests still reach the server.
     proxies: Vec<FaultProxy>,
@@ -203,9 +207,9 @@ impl ChurnHarness {
     }
 }
 
-async fn churn(faults: &[PartitionerMemberFault]) -> TestResult<Arc<OwnershipOracle>> {
+async fn churn(faults: &[PartitionerMemberFault]) -> TestResult<Arc<PartitionOwnershipOracle>> {
     let service = TestService::start().await?;
-    let oracle = Arc::new(OwnershipOracle::default());
+    let oracle = Arc::new(PartitionOwnershipOracle::default());
     let client = service.client().await?;
     let records = service.path("records");
     for directory in [path::parent(&records), &records] {

@@ -114,7 +114,7 @@ enum LongRunningSubcommand {
     Master(tasks::MasterWorkerRootOptions),
     /// Run a command for each task of one kind
     #[command(after_help = WORKER_HELP)]
-    Worker(worker::WorkerCliOptions),
+    Worker(worker::TaskWorkerCliOptions),
 }
 
 #[derive(Subcommand)]

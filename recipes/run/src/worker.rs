@@ -30,7 +30,7 @@ const EXIT_PERMANENT_FAILURE: u8 = 65;
 
 /// The options of `worker`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct WorkerCliOptions {
+pub(crate) struct TaskWorkerCliOptions {
     /// The kind of task to execute
     kind: String,
 
@@ -64,7 +64,7 @@ pub(crate) async fn master(
 }
 
 pub(crate) async fn worker(
-    options: &WorkerCliOptions,
+    options: &TaskWorkerCliOptions,
     session: &RunCliSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {

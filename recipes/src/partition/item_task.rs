@@ -10,7 +10,9 @@ use menagerie_core::wire::path;
 use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
-use super::share::{PartitionShareGuard, PartitionShareOffer, PartitionShareRecallSignal, ShareReleaseResultSender};
+use super::share::{
+    PartitionShareGuard, PartitionShareRecallSignal, ShareReleaseResultSender, UndeliveredPartitionShare,
+};
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
 use crate::guard::held::HeldResource;
@@ -33,7 +35,7 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type PartitionShareOfferSender = mpsc::Sender<Result<PartitionShareOffer, Error>>;
+pub(super) type PartitionShareOfferSender = mpsc::Sender<Result<UndeliveredPartitionShare, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemLockTask {
@@ -116,7 +118,7 @@ impl PartitionItemLockTask {
         let _release_on_drop = PartitionItemLockGuard(Arc::downgrade(&held));
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
-        let offer = PartitionShareOffer::new(share);
+        let offer = UndeliveredPartitionShare::new(share);
         let reply = tokio::select! {
             biased;
             reply = async {

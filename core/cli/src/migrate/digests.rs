@@ -6,7 +6,7 @@ use super::survey::EnsembleSurvey;
 
 /// The result of comparing the digest histories of two servers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) struct DigestComparison {
+pub(super) struct MemberDigestsComparison {
     /// Number of zxids for which both servers have a digest.
     pub(super) common: usize,
     /// The last common zxid, if the digests differ there.
@@ -17,14 +17,14 @@ pub(super) struct DigestComparison {
 }
 
 /// Compares two digest histories, each a map from zxid to digest.
-pub(super) fn compare(left: &BTreeMap<u64, u64>, right: &BTreeMap<u64, u64>) -> DigestComparison {
+pub(super) fn compare(left: &BTreeMap<u64, u64>, right: &BTreeMap<u64, u64>) -> MemberDigestsComparison {
     let both = left.iter().filter_map(|(zxid, digest)| Some((*zxid, *digest, *right.get(zxid)?)));
     let (mut common, mut differs_at) = (0, None);
     for (zxid, left, right) in both {
         common += 1;
         differs_at = (left != right).then_some(zxid);
     }
-    DigestComparison { common, differs_at }
+    MemberDigestsComparison { common, differs_at }
 }
 
 /// Returns `(id, other_id, zxid)` for each pair of members whose trees differ.
@@ -57,9 +57,18 @@ mod tests {
     fn only_common_zxids_are_compared() {
         let tree = |pairs: &[(u64, u64)]| pairs.iter().copied().collect::<BTreeMap<_, _>>();
         let left = tree(&[(128, 1), (256, 2), (384, 3)]);
-        assert_eq!(compare(&left, &tree(&[(256, 2), (512, 9)])), DigestComparison { common: 1, differs_at: None });
-        assert_eq!(compare(&left, &tree(&[(256, 3), (384, 4)])), DigestComparison { common: 2, differs_at: Some(384) });
-        assert_eq!(compare(&left, &tree(&[(256, 3), (384, 3)])), DigestComparison { common: 2, differs_at: None });
-        assert_eq!(compare(&left, &tree(&[])), DigestComparison { common: 0, differs_at: None });
+        assert_eq!(
+            compare(&left, &tree(&[(256, 2), (512, 9)])),
+            MemberDigestsComparison { common: 1, differs_at: None }
+        );
+        assert_eq!(
+            compare(&left, &tree(&[(256, 3), (384, 4)])),
+            MemberDigestsComparison { common: 2, differs_at: Some(384) }
+        );
+        assert_eq!(
+            compare(&left, &tree(&[(256, 3), (384, 3)])),
+            MemberDigestsComparison { common: 2, differs_at: None }
+        );
+        assert_eq!(compare(&left, &tree(&[])), MemberDigestsComparison { common: 0, differs_at: None });
     }
 }

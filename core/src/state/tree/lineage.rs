@@ -34,7 +34,7 @@ impl DataTree {
     /// ignored, because they may never commit. Takes time linear in the size of the trees.
     pub fn lineage(&self, committed: Zxid, snapshot: &DataTree) -> SnapshotLineageCheckResult {
         let committed = committed.min(snapshot.last_zxid);
-        let mut walk = SnapshotLineageCheck { own: self, snapshot, committed, stack: vec![(ROOT, ROOT)] };
+        let mut walk = LeaderSnapshotLineageCheck { own: self, snapshot, committed, stack: vec![(ROOT, ROOT)] };
         let mut is_proven = true;
         while let Some((own_slot, other_slot)) = walk.stack.pop() {
             let (Some(own), Some(other)) = (self.arena.get(own_slot), snapshot.arena.get(other_slot)) else { continue };
@@ -48,7 +48,7 @@ impl DataTree {
     }
 }
 
-struct SnapshotLineageCheck<'a> {
+struct LeaderSnapshotLineageCheck<'a> {
     own: &'a DataTree,
     snapshot: &'a DataTree,
     committed: Zxid,
@@ -65,7 +65,7 @@ struct CommittedChildCounts {
     shared: i64,
 }
 
-impl SnapshotLineageCheck<'_> {
+impl LeaderSnapshotLineageCheck<'_> {
     /// Compares two versions of one znode. Returns `None` if they conflict.
     fn compare(&mut self, own: &StoredNode, other: &StoredNode) -> Option<CommittedChildCounts> {
         let (own_stat, other_stat, committed) = (own.stat(), other.stat(), self.committed);

@@ -15,10 +15,10 @@ const COUNT_DOWN: i64 = 1;
 /// The `latch` scenario: actors count down or wait. No waiter may pass before `COUNT` count-downs, and no two
 /// count-downs may merge into one.
 #[derive(Debug)]
-pub struct LatchScenario;
+pub struct CountDownLatchScenario;
 
 #[async_trait]
-impl RecipeScenario for LatchScenario {
+impl RecipeScenario for CountDownLatchScenario {
     fn name(&self) -> &'static str {
         "latch"
     }
@@ -87,14 +87,21 @@ mod tests {
     #[test]
     fn passing_too_early_is_found() {
         let two = "a latch/1 asked 1 1, b latch/1 asked 2 1, b latch/1 done 2 1, w latch/1 asked 4 0";
-        assert_eq!(LatchScenario.check(&history_of(&format!("{two}, c latch/1 asked 3 1, w latch/1 done 4 0"))), Ok(1));
-        assert!(LatchScenario.check(&history_of(&format!("{two}, w latch/1 done 4 0, c latch/1 asked 3 1"))).is_err());
+        assert_eq!(
+            CountDownLatchScenario.check(&history_of(&format!("{two}, c latch/1 asked 3 1, w latch/1 done 4 0"))),
+            Ok(1)
+        );
+        assert!(
+            CountDownLatchScenario
+                .check(&history_of(&format!("{two}, w latch/1 done 4 0, c latch/1 asked 3 1")))
+                .is_err()
+        );
     }
 
     #[test]
     fn merged_count_downs_are_found() {
         let both = "a latch/1 asked 1 1, b latch/1 asked 2 1, a latch/1 done 1 2";
-        assert_eq!(LatchScenario.check(&history_of(&format!("{both}, b latch/1 done 2 1"))), Ok(0));
-        assert!(LatchScenario.check(&history_of(&format!("{both}, b latch/1 done 2 2"))).is_err());
+        assert_eq!(CountDownLatchScenario.check(&history_of(&format!("{both}, b latch/1 done 2 1"))), Ok(0));
+        assert!(CountDownLatchScenario.check(&history_of(&format!("{both}, b latch/1 done 2 2"))).is_err());
     }
 }

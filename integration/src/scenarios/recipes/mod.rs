@@ -56,7 +56,7 @@ pub fn all(variant: Option<u64>) -> Vec<Box<dyn RecipeScenario>> {
         Box::new(queue::QueueScenario::new(variant)),
         Box::new(barrier::BarrierScenario),
         Box::new(double_barrier::DoubleBarrierScenario),
-        Box::new(latch::LatchScenario),
+        Box::new(latch::CountDownLatchScenario),
         Box::new(counter::CounterScenario::new(variant)),
         Box::new(counter::IdAllocatorScenario(counter::CounterScenario::new(variant))),
         Box::new(sequence::SequenceScenario),

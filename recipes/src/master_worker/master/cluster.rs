@@ -13,7 +13,7 @@ use menagerie_core::client::WatchedEventKind;
 use menagerie_core::wire::{Stat, Zxid};
 use tokio::time::Instant;
 
-use super::ready::{ReadyTaskQueues, ReadyTaskSortKey, TaskCrashRisk, TaskKindName, TaskName, WorkerName};
+use super::ready::{AssignableTaskQueues, ReadyTaskSortKey, TaskCrashRisk, TaskKindName, TaskName, WorkerName};
 use crate::master_worker::batch::MasterWorkerMultiOp;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord};
@@ -30,7 +30,7 @@ pub(super) struct MasterSchedulingState {
     holders: BTreeMap<TaskName, Vec<WorkerName>>,
     /// The tasks that are suspected of crashing workers, so that their risk is not `Normal`. Usually empty.
     pub(super) risks: BTreeMap<TaskName, TaskCrashRisk>,
-    pub(super) ready: ReadyTaskQueues,
+    pub(super) ready: AssignableTaskQueues,
     /// The times at which a task's delay ends or its result expires, each with the task's name.
     timers: BTreeSet<(Instant, TaskName)>,
     pub(super) stale_tasks: BTreeSet<TaskName>,
@@ -118,7 +118,7 @@ impl MasterSchedulingState {
             workers: BTreeMap::new(),
             holders: BTreeMap::new(),
             risks: BTreeMap::new(),
-            ready: ReadyTaskQueues::default(),
+            ready: AssignableTaskQueues::default(),
             timers: BTreeSet::new(),
             stale_tasks: BTreeSet::new(),
             unverified_tasks: BTreeSet::new(),

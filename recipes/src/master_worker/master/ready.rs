@@ -49,13 +49,13 @@ pub(super) struct ReadyTaskSortKey {
 }
 
 /// Maps each task to the time since which it has been ready.
-type ReadyTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
+type AssignableTaskQueue = BTreeMap<ReadyTaskSortKey, Instant>;
 
 /// One queue for each kind and each [`TaskCrashRisk`].
 #[derive(Debug, Default)]
-pub(super) struct ReadyTaskQueues(BTreeMap<TaskKindName, [ReadyTaskQueue; 3]>);
+pub(super) struct AssignableTaskQueues(BTreeMap<TaskKindName, [AssignableTaskQueue; 3]>);
 
-impl ReadyTaskQueues {
+impl AssignableTaskQueues {
     pub(super) fn insert(&mut self, kind: &TaskKindName, risk: TaskCrashRisk, rank: ReadyTaskSortKey, since: Instant) {
         self.0.entry(Arc::clone(kind)).or_default()[risk as usize].insert(rank, since);
     }
@@ -73,7 +73,8 @@ impl ReadyTaskQueues {
         queues.filter_map(|queue| queue.keys().next()).min().map(|rank| Arc::clone(&rank.task))
     }
 
-    /// Returns the kinds that had a ready task at the last [report](ReadyTaskQueues::report) or have had one since.
+    /// Returns the kinds that had a ready task at the last [report](AssignableTaskQueues::report) or have had one
+    /// since.
     pub(super) fn kinds(&self) -> impl Iterator<Item = &TaskKindName> {
         self.0.keys()
     }
@@ -98,7 +99,7 @@ impl ReadyTaskQueues {
     }
 }
 
-impl Drop for ReadyTaskQueues {
+impl Drop for AssignableTaskQueues {
     /// Resets the backlog metrics at the end of the master's term, because a gauge keeps its last value.
     fn drop(&mut self) {
         for kind in self.kinds() {
@@ -108,7 +109,7 @@ impl Drop for ReadyTaskQueues {
 }
 
 /// Returns the earliest ready time among the first tasks of each priority.
-fn oldest_head(queue: &ReadyTaskQueue) -> Option<Instant> {
+fn oldest_head(queue: &AssignableTaskQueue) -> Option<Instant> {
     let heads = std::iter::successors(queue.first_key_value(), |(rank, _)| {
         let priority = Reverse(rank.priority.0.checked_sub(1)?);
         queue.range(ReadyTaskSortKey { priority, czxid: Zxid(i64::MIN), task: TaskName::default() }..).next()
