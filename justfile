@@ -11,12 +11,21 @@ release_harness := "cargo run --release -p menagerie-integration --features syst
 verify:
     .ci/verify
 
-# Check the format, then run clippy and the tests of some packages: `just check menagerie-core menagerie`
+# Check the format, and run clippy and the tests of some packages: `just check menagerie-core menagerie`
 [group('check')]
 check *packages="menagerie-recipes":
-    cargo fmt --all --check
-    cargo clippy $(printf -- '-p %s ' {{packages}}) --all-targets -- -D warnings
-    cargo test $(printf -- '-p %s ' {{packages}})
+    #!/usr/bin/env bash
+    set -euo pipefail
+    read -ra selected <<<"$(printf -- '-p %s ' {{packages}})"
+    # The lints use the CPU time that the tests leave, and their output appears last. They need their own target
+    # directory, because Cargo locks it. Unlike a background job, a pipeline ends completely on Ctrl-C.
+    {
+        nice cargo fmt --all --check
+        nice cargo clippy --target-dir "${CARGO_TARGET_DIR:-target}/lint" "${selected[@]}" --all-targets -- -D warnings
+    } 2>&1 | {
+        trap cat EXIT
+        cargo test "${selected[@]}" </dev/null
+    }
 
 # Apply clippy's fixes and format the code (needs the Kerberos headers; see CONTRIBUTING.md)
 [group('check')]
