@@ -631,7 +631,7 @@ async fn malformed_vote_aborts_the_transaction() -> TestResult {
 
 /// Regression test: only one of several concurrent acknowledgements succeeded, and all the others started over.
 #[tokio::test]
-async fn concurrent_acknowledgements_rarely_conflict() -> TestResult {
+async fn concurrent_acknowledgements_need_few_retries() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
     let names: Vec<_> = (0..30).map(|number| number.to_string()).collect();

@@ -307,7 +307,7 @@ const MAX_QUOTA_TEXT_BYTES: usize = 1024;
 const MAX_RECOUNT_PASSES: u64 = 4;
 
 impl WriteValidator<'_> {
-    /// Fails with `BADARGUMENTS` once a multi exceeds `MAX_RECOUNT_PASSES`, because nothing else runs meanwhile.
+    /// Fails with `BADARGUMENTS` once a multi exceeds `MAX_RECOUNT_PASSES`, because counting blocks the replica.
     fn check_recounts(&self) -> Result<(), ErrorCode> {
         let max_tree_size = (self.tree.len() + self.pending.changed_znodes()) as u64;
         let is_allowed = self.pending.recounted_znodes() <= MAX_RECOUNT_PASSES * max_tree_size;

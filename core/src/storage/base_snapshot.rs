@@ -27,8 +27,8 @@ pub struct TruncationBaseSnapshot {
 /// treated like one that was started after `to`. `limit` is the maximum size of a string or buffer in bytes. `on_read`
 /// is called with the path of each file before it is read.
 ///
-/// A snapshot with no digest, or one at exactly `to`, is judged by the zxids of its znodes, which do not show a later
-/// ACL change.
+/// A snapshot with no digest, or whose digest has the zxid `to`, is judged by the zxids of its znodes, which do not
+/// show a later ACL change.
 ///
 /// # Errors
 /// Returns [`Error::CannotTruncate`] if there is no such snapshot, or [`Error::Io`].

@@ -139,7 +139,8 @@ pub struct SalvagedState {
 /// first invalid record or gap. Transactions after a gap are not applied, because the result would be a state that
 /// never existed. Corrupt records that the snapshot covers are skipped. Does not modify the disk.
 ///
-/// If that snapshot is fuzzy beyond the readable transactions, uses an older one that leads to the same zxid, if any.
+/// If that snapshot may contain changes from the lost transactions, replays the log from an older snapshot instead,
+/// provided that this reaches the same zxid.
 ///
 /// # Errors
 /// Returns [`Error::Io`].

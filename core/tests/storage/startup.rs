@@ -340,6 +340,8 @@ fn accepted_loss_prefers_an_exact_state_to_a_fuzzy_snapshot() {
         if !has_older_log {
             remove(&mem, LOGS[1]);
         }
+        let salvaged = storage::salvage(&shared(&mem), Path::new(SNAP), Path::new(LOG), &options().store.recover);
+        assert_eq!(salvaged.unwrap().is_fuzzy, !has_older_log);
         let data = start_after_accepted_loss(&mem).data;
         assert_eq!((data.last_zxid, dump(&data.tree) == exact), (LAST, has_older_log));
     }

@@ -98,7 +98,7 @@ impl PartitionShareStream {
     /// for the item again after the rebalance delay.
     ///
     /// The future is also dropped once it has released or dropped its share, so do that last. Code after
-    /// `share.release().await` does not run. To continue after a release, take the shares from this stream yourself.
+    /// `share.release().await` may never run. To continue after a release, take the shares from this stream yourself.
     ///
     /// This method returns only if the membership fails permanently, and the return value is the cause.
     ///

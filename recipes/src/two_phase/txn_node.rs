@@ -220,8 +220,8 @@ impl TwoPhaseTxnZnode {
             let multi = if is_last {
                 multi.delete(&self.path, Version::Is(state.stat.version))
             } else {
-                // Another voter's znode proves that this acknowledgement is not the last. With a random choice, about
-                // half of the concurrent acknowledgements succeed in each round.
+                // Another voter's znode proves that this acknowledgement is not the last. The choice is random, so
+                // that one voter's acknowledgement does not make all concurrent ones fail.
                 let (voter, _) = remaining[random::below(remaining.len() as u64) as usize];
                 let multi = multi.check(&self.participant_path(voter), Version::Any);
                 multi.set_data(&self.path, state.record.encode(), Version::Any)

@@ -78,7 +78,7 @@ fn session_identity_is_recorded_above_the_limit() {
 /// Regression test: a quota on `/zookeeper` refused identity records and rate limits. The data size limit refused rate
 /// limits too, so an operator could not slow down the client that had filled the tree.
 #[test]
-fn no_limit_refuses_the_servers_own_znodes() {
+fn reserved_znodes_are_exempt_from_quotas_and_the_data_limit() {
     let (mut member, session) = TestReplica::connected();
     let quota = "/zookeeper/quota/zookeeper";
     let limits = Some(Bytes::from("count=-1,bytes=-1=;countHardLimit=1"));

@@ -530,7 +530,8 @@ mod tests {
                     3 => drop(table.clear(table.key(path), watcher, mode)),
                     _ => assert!(table.set(path, watcher, mode).is_ok()),
                 }
-                let all = table.paths.iter().flat_map(WatchPathTable::iter).flat_map(|(_, watchers)| watchers.with_mode(u8::MAX).map(|watcher| watchers.modes(watcher)));
+                let paths = table.paths.iter().flat_map(WatchPathTable::iter);
+                let all = paths.flat_map(|(_, watchers)| watchers.with_mode(u8::MAX).map(|id| watchers.modes(id)));
                 assert_eq!(table.len(), all.map(watch_count).sum::<usize>());
             }
         }

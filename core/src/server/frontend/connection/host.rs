@@ -72,8 +72,8 @@ pub(super) struct ConnectionPipelineHost {
     pub(super) ids: Arc<[Id]>,
     /// The number of bytes that `ids` adds to each request sent to the leader.
     pub(super) ids_bytes: usize,
-    /// Whether a write to the client has failed. Its remaining requests still run, but this task no longer counts them
-    /// as heartbeats. A request that reaches a leader's replica still extends the session.
+    /// Whether a write to the client has failed. The client's remaining requests still run, but this task no longer
+    /// counts them as heartbeats. A request that reaches a leader's replica still extends the session.
     pub(super) is_disconnected: bool,
     /// Received bytes that have not been submitted to the pipeline.
     pub(super) input: BytesMut,
