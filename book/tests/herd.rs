@@ -16,8 +16,8 @@ use crate::sources::read;
 async fn naive_lock_wakes_all_waiters_and_sequential_lock_wakes_one() -> Result {
     let chapter = read("book/src/recipes/naive-lock.md")?;
     for waiting in [5, 20] {
-        let naive = count_wakeups(waiting, LockKind::Naive).await?;
-        let sequential = count_wakeups(waiting, LockKind::Sequential).await?;
+        let naive = count_wakeups(waiting, HerdTestLockAlgorithm::Naive).await?;
+        let sequential = count_wakeups(waiting, HerdTestLockAlgorithm::Sequential).await?;
         println!("{waiting} waiting: {naive} wake-ups with the naive lock, {sequential} with the sequential one");
         assert_eq!(naive, waiting * (waiting + 1) / 2);
         assert_eq!(sequential, waiting);
@@ -28,17 +28,17 @@ async fn naive_lock_wakes_all_waiters_and_sequential_lock_wakes_one() -> Result 
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum LockKind {
+enum HerdTestLockAlgorithm {
     Naive,
     Sequential,
 }
 
 /// Starts one holder and `waiting` waiters, and counts the wake-ups until all of them have held the lock.
-async fn count_wakeups(waiting: usize, lock: LockKind) -> Result<usize> {
+async fn count_wakeups(waiting: usize, lock: HerdTestLockAlgorithm) -> Result<usize> {
     let server = Server::start().await?;
     let holder = Client::connect(server.connect_string()).await?;
     holder.create("/locks", "", CreateMode::Persistent).await?;
-    let counters = Arc::new(WaiterCounters::default());
+    let counters = Arc::new(HerdEffectCounters::default());
     let held = acquire(&holder, lock, &counters).await?;
 
     let mut processes = Vec::new();
@@ -66,22 +66,22 @@ async fn count_wakeups(waiting: usize, lock: LockKind) -> Result<usize> {
 }
 
 /// Returns the total number of watches set once `served` waiters have acquired the lock and the rest are waiting again.
-fn expected_watches(lock: LockKind, waiting: usize, served: usize) -> usize {
+fn expected_watches(lock: HerdTestLockAlgorithm, waiting: usize, served: usize) -> usize {
     match lock {
-        LockKind::Naive => (0..=served).map(|served| waiting - served).sum(),
-        LockKind::Sequential => waiting,
+        HerdTestLockAlgorithm::Naive => (0..=served).map(|served| waiting - served).sum(),
+        HerdTestLockAlgorithm::Sequential => waiting,
     }
 }
 
 /// Counters shared by the waiters. They only increase, so polling cannot miss a state.
 #[derive(Default)]
-struct WaiterCounters {
+struct HerdEffectCounters {
     watched: AtomicUsize,
     woken: AtomicUsize,
     served: AtomicUsize,
 }
 
-impl WaiterCounters {
+impl HerdEffectCounters {
     async fn wait_for_watches(&self, count: usize) {
         while self.watched.load(Ordering::SeqCst) < count {
             tokio::time::sleep(Duration::from_millis(1)).await;
@@ -96,14 +96,18 @@ impl WaiterCounters {
 }
 
 /// Acquires the lock as shown in the book. Returns the znode to delete on release.
-async fn acquire(client: &Client, lock: LockKind, counters: &WaiterCounters) -> std::result::Result<String, Error> {
+async fn acquire(
+    client: &Client,
+    lock: HerdTestLockAlgorithm,
+    counters: &HerdEffectCounters,
+) -> std::result::Result<String, Error> {
     match lock {
-        LockKind::Naive => acquire_naive(client, counters).await,
-        LockKind::Sequential => acquire_sequential(client, counters).await,
+        HerdTestLockAlgorithm::Naive => acquire_naive(client, counters).await,
+        HerdTestLockAlgorithm::Sequential => acquire_sequential(client, counters).await,
     }
 }
 
-async fn acquire_naive(client: &Client, counters: &WaiterCounters) -> std::result::Result<String, Error> {
+async fn acquire_naive(client: &Client, counters: &HerdEffectCounters) -> std::result::Result<String, Error> {
     loop {
         match client.create("/locks/naive", "", CreateMode::Ephemeral).await {
             Ok(created) => return Ok(created.path),
@@ -117,7 +121,7 @@ async fn acquire_naive(client: &Client, counters: &WaiterCounters) -> std::resul
     }
 }
 
-async fn acquire_sequential(client: &Client, counters: &WaiterCounters) -> std::result::Result<String, Error> {
+async fn acquire_sequential(client: &Client, counters: &HerdEffectCounters) -> std::result::Result<String, Error> {
     let mine = client.create("/locks/n-", "", CreateMode::EphemeralSequential).await?.path;
     loop {
         let mut queue = client.get_children("/locks").await?;

@@ -11,8 +11,8 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::client::Client;
 use menagerie_core::replica::read::{self, ReadRequestCaller};
 use menagerie_core::replica::{
-    MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest, ReplyAndWatchEventSink,
-    RequestRoute, SharedReplicaState, route,
+    MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaInput, ReplicaOutput,
+    ReplyAndWatchEventSink, RequestRoute, SharedReplicaState, route,
 };
 use menagerie_core::security::sasl::{DigestLogin, DigestMd5Challenge, JaasConfig, SaslServiceKind, SaslUsers};
 use menagerie_core::server::ServerConfig;
@@ -20,7 +20,7 @@ use menagerie_core::server::config::FourLetterWhitelist;
 use menagerie_core::server::config::sasl::PrincipalMapping;
 use menagerie_core::state::auth::{self, AclVerdictCache, AuthConfig};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor, TreeChange, node_digest};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{Disk, LogReader, MemDisk, SnapshotFile, StorageRecoveryOptions, recover};
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
@@ -187,7 +187,14 @@ impl ReplicaHarness {
             }
             (RequestRoute::Replica, Some(op)) if op != OpCode::CloseSession => {
                 let ids = Arc::clone(&self.ids);
-                self.feed(ReplicaInput::Request(ReplicaRequest { conn: 1, session: self.session, ids, xid, op, body }));
+                self.feed(ReplicaInput::Request(ReplicaClientRequest {
+                    conn: 1,
+                    session: self.session,
+                    ids,
+                    xid,
+                    op,
+                    body,
+                }));
             }
             (RequestRoute::Auth, _) => {
                 if let Ok(packet) = AuthPacket::from_bytes(&body) {
@@ -331,7 +338,7 @@ pub(crate) fn snapshot_file(bytes: &[u8]) {
     let _ = snapshot::read_stream(bytes, Zxid(7), MAX_BYTES, 1);
     let Ok(image) = snapshot::read(&mem, &file, MAX_BYTES, 1) else { return };
     let cursor = SnapshotCursor::new(&image.tree);
-    let options = SnapshotOptions::default();
+    let options = SnapshotWriteOptions::default();
     let written = snapshot::write(&mem, Path::new(DIR), cursor, &image.sessions, &options, |visit| visit(&image.tree));
     assert!(written.is_ok());
     match snapshot::read(&mem, &file, MAX_BYTES, 2) {

@@ -26,11 +26,11 @@ struct CargoPackage {
     manifest_path: PathBuf,
     /// The registries that the package may be published to. `None` means any; `publish = false` gives an empty list.
     publish: Option<Vec<String>>,
-    dependencies: Vec<Dependency>,
+    dependencies: Vec<CargoDependency>,
 }
 
 #[derive(Deserialize)]
-struct Dependency {
+struct CargoDependency {
     name: String,
     req: String,
     path: Option<PathBuf>,

@@ -31,7 +31,7 @@ enum InjectedConnectionFault {
 
 /// The outcome of the acquisition if it is not cancelled.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum AcquireOutcome {
+enum ExpectedAcquireOutcome {
     /// The lock is free, and the acquisition returns a guard.
     Acquired,
     /// Another client holds the lock, and the acquisition returns `None`.
@@ -73,17 +73,17 @@ const MULTI_FAILURES: [InjectedConnectionFault; 3] = [
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_01_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_lock, AcquireOutcome::Acquired, &[&DROP_FAILURES]).await
+    sweep(acquire_lock, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_02_acquire_is_cancel_safe_with_lost_replies() -> TestResult {
-    sweep(acquire_lock, AcquireOutcome::Acquired, &[&QUEUE_FAILURES]).await
+    sweep(acquire_lock, ExpectedAcquireOutcome::Acquired, &[&QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn scenario_04_waiting_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_lock, AcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
+    sweep(acquire_lock, ExpectedAcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -92,7 +92,7 @@ async fn waiting_write_lock_is_cancel_safe() -> TestResult {
         let write = RwLock::write(path).on(client);
         Box::pin(async move { Ok(Some(Box::new(write.await?) as BoxedGuard)) })
     };
-    sweep(write, AcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
+    sweep(write, ExpectedAcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -101,7 +101,7 @@ async fn downgrade_is_cancel_safe() -> TestResult {
         let write = RwLock::write(path).on(client);
         Box::pin(async move { Ok(Some(Box::new(write.await?.downgrade().await?) as BoxedGuard)) })
     };
-    sweep(downgrade, AcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
+    sweep(downgrade, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -110,7 +110,7 @@ async fn try_upgrade_is_cancel_safe() -> TestResult {
         let read = RwLock::read(path).on(client);
         Box::pin(async move { Ok(read.await?.try_upgrade().await?.ok().map(|guard| Box::new(guard) as BoxedGuard)) })
     };
-    sweep(upgrade, AcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
+    sweep(upgrade, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -119,28 +119,28 @@ async fn try_acquire_of_a_held_lock_is_cancel_safe() -> TestResult {
         let lock = Lock::at(path).on(client);
         Box::pin(async move { Ok(lock.try_acquire().await?.map(|guard| Box::new(guard) as BoxedGuard)) })
     };
-    sweep(try_acquire, AcquireOutcome::Refused, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
+    sweep(try_acquire, ExpectedAcquireOutcome::Refused, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn exclusive_acquire_is_cancel_safe() -> TestResult {
     // `ExclusiveLock` never lists children, so skip the `GetChildren` fault.
-    sweep(acquire_exclusive, AcquireOutcome::Acquired, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
+    sweep(acquire_exclusive, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_exclusive_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_exclusive, AcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
+    sweep(acquire_exclusive, ExpectedAcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES[..3]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn semaphore_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_permits, AcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES[..2]]).await
+    sweep(acquire_permits, ExpectedAcquireOutcome::Acquired, &[&DROP_FAILURES, &MULTI_FAILURES[..2]]).await
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn waiting_semaphore_acquire_is_cancel_safe() -> TestResult {
-    sweep(acquire_permits, AcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
+    sweep(acquire_permits, ExpectedAcquireOutcome::Blocked, &[&DROP_FAILURES, &QUEUE_FAILURES]).await
 }
 
 fn acquire_lock(client: &Client, path: &str) -> AcquireFuture {
@@ -163,7 +163,7 @@ fn acquire_exclusive(client: &Client, path: &str) -> AcquireFuture {
 /// its own service.
 async fn sweep(
     acquire: fn(&Client, &str) -> AcquireFuture,
-    expected: AcquireOutcome,
+    expected: ExpectedAcquireOutcome,
     failures: &[&[InjectedConnectionFault]],
 ) -> TestResult {
     // Use one task per sweep. In a joined future, waking one sweep would also poll the others.
@@ -177,7 +177,7 @@ async fn sweep(
 
 async fn sweep_one(
     acquire: fn(&Client, &str) -> AcquireFuture,
-    expected: AcquireOutcome,
+    expected: ExpectedAcquireOutcome,
     failure: InjectedConnectionFault,
 ) -> TestResult {
     let (service, holder) = start_with_client().await?;
@@ -199,12 +199,12 @@ async fn drop_after(
     holder: &Client,
     acquire: fn(&Client, &str) -> AcquireFuture,
     path: &str,
-    expected: AcquireOutcome,
+    expected: ExpectedAcquireOutcome,
     failure: InjectedConnectionFault,
     polls: usize,
 ) -> TestResult<bool> {
-    let guard = if expected == AcquireOutcome::Acquired { None } else { Some(acquire(holder, path).await?) };
-    if expected == AcquireOutcome::Acquired
+    let guard = if expected == ExpectedAcquireOutcome::Acquired { None } else { Some(acquire(holder, path).await?) };
+    if expected == ExpectedAcquireOutcome::Acquired
         && matches!(failure, InjectedConnectionFault::Fault(ProxyFault::BeforeReply(OpCode::Create2)))
     {
         // Create the parent first, so that the lost reply belongs to the contender's create and not to a create that
@@ -221,7 +221,7 @@ async fn drop_after(
     if let InjectedConnectionFault::Fault(fault) = failure {
         proxy.inject(fault);
     }
-    let idle = if expected == AcquireOutcome::Blocked { IDLE_TIMEOUT } else { WAIT_TIMEOUT };
+    let idle = if expected == ExpectedAcquireOutcome::Blocked { IDLE_TIMEOUT } else { WAIT_TIMEOUT };
     let polled = poll_times(acquire(&client, path), polls, idle).await;
     if matches!(failure, InjectedConnectionFault::CutAtDrop) {
         proxy.cut();
@@ -230,12 +230,13 @@ async fn drop_after(
     let is_end = match polled {
         PollTimesOutcome::Ready(outcome) => {
             let guard = outcome.map_err(|error| format!("{error} {context}"))?;
-            let actual = if guard.is_some() { AcquireOutcome::Acquired } else { AcquireOutcome::Refused };
+            let actual =
+                if guard.is_some() { ExpectedAcquireOutcome::Acquired } else { ExpectedAcquireOutcome::Refused };
             assert_eq!(actual, expected, "{context}");
             true
         }
         PollTimesOutcome::LimitReached => false,
-        PollTimesOutcome::Idle if expected == AcquireOutcome::Blocked => true,
+        PollTimesOutcome::Idle if expected == ExpectedAcquireOutcome::Blocked => true,
         PollTimesOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
     };
     let tree = || contender_znodes(holder, path);

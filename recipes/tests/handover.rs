@@ -19,7 +19,7 @@ const CONTENDERS: usize = 200;
 
 /// The server's watch counters, as reported by `mntr`.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct WatchCounts {
+struct MntrWatchCounters {
     /// The number of watches currently set.
     watches: usize,
     /// The number of `NodeDeleted` events sent.
@@ -28,7 +28,7 @@ struct WatchCounts {
     other_events: usize,
 }
 
-impl WatchCounts {
+impl MntrWatchCounters {
     async fn fetch(service: &TestService) -> TestResult<Self> {
         let mut socket = TcpStream::connect(service.hosts()).await?;
         socket.write_all(b"mntr").await?;
@@ -40,7 +40,7 @@ impl WatchCounts {
             Ok(value.trim().parse::<usize>()?)
         };
         let events = |kind: &str| value(&format!("zk_sum_node_{kind}_watch_count"));
-        Ok(WatchCounts {
+        Ok(MntrWatchCounters {
             watches: value("zk_watch_count")?,
             delete_events: events("deleted")?,
             other_events: events("created")? + events("changed")? + events("children")?,
@@ -49,7 +49,7 @@ impl WatchCounts {
 
     /// Waits until the server has exactly `watches` watches, and returns the counters.
     async fn wait_for_watches(service: &TestService, description: &str, watches: usize) -> TestResult<Self> {
-        eventually(description, || WatchCounts::fetch(service), |counts| counts.watches == watches).await
+        eventually(description, || MntrWatchCounters::fetch(service), |counts| counts.watches == watches).await
     }
 }
 
@@ -74,7 +74,7 @@ async fn lock_handover_wakes_one_waiter_and_costs_two_requests() -> TestResult {
 
     // Each contender watches its own znode, and all but the first also watch their predecessor.
     let watches = 2 * CONTENDERS - 1;
-    let initial = WatchCounts::wait_for_watches(&service, "each contender has set its watches", watches).await?;
+    let initial = MntrWatchCounters::wait_for_watches(&service, "each contender has set its watches", watches).await?;
     let requests = |op| proxy.request_count(op);
     let (listings, reads, deletes) =
         (requests(OpCode::GetChildren), requests(OpCode::GetData), requests(OpCode::Delete));
@@ -86,12 +86,12 @@ async fn lock_handover_wakes_one_waiter_and_costs_two_requests() -> TestResult {
         guard = next?;
         assert_eq!(number, handover, "contenders must be served in queue order");
         // Each handover fires two watches, the old holder's and its successor's, and sets no new watch.
-        let expected = WatchCounts {
+        let expected = MntrWatchCounters {
             watches: watches - 2 * handover,
             delete_events: initial.delete_events + 2 * handover,
             other_events: initial.other_events,
         };
-        assert_eq!(WatchCounts::fetch(&service).await?, expected, "after {handover} handovers");
+        assert_eq!(MntrWatchCounters::fetch(&service).await?, expected, "after {handover} handovers");
         // Each woken contender lists the queue once.
         assert_eq!(requests(OpCode::GetChildren) - listings, handover, "each release must wake one waiter");
     }
@@ -121,12 +121,12 @@ async fn exclusive_lock_handover_wakes_all_waiters() -> TestResult {
     let mut release_tx = soon("a contender acquires the lock", holders.recv()).await?.ok_or("no holder")?;
     for _ in 0..HANDOVERS {
         // The holder also watches the lock znode.
-        let before = WatchCounts::wait_for_watches(&service, "all contenders watch the lock", alive).await?;
+        let before = MntrWatchCounters::wait_for_watches(&service, "all contenders watch the lock", alive).await?;
         let tries = proxy.request_count(OpCode::Create2);
         release_tx.send(()).map_err(|()| "the holder is gone")?;
         release_tx = soon("the next contender acquires the lock", holders.recv()).await?.ok_or("no holder")?;
         alive -= 1;
-        let after = WatchCounts::wait_for_watches(&service, "the losers watch the lock again", alive).await?;
+        let after = MntrWatchCounters::wait_for_watches(&service, "the losers watch the lock again", alive).await?;
         assert_eq!(after.delete_events - before.delete_events, alive + 1, "every contender must get an event");
         assert_eq!(proxy.request_count(OpCode::Create2) - tries, alive, "every waiter must retry the create");
     }

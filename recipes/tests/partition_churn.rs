@@ -53,19 +53,19 @@ impl PartitionOwnershipOracle {
     }
 }
 
-struct ActiveWorkGuard(Arc<PartitionOwnershipOracle>, String);
+struct PartitionItemWorkGuard(Arc<PartitionOwnershipOracle>, String);
 
-impl ActiveWorkGuard {
+impl PartitionItemWorkGuard {
     fn enter(oracle: &Arc<PartitionOwnershipOracle>, item: &str) -> Self {
         let mut active = lock_ignoring_poison(&oracle.active);
         let count = active.entry(item.to_owned()).or_default();
         *count += 1;
         oracle.max_active.fetch_max(*count, Ordering::SeqCst);
-        ActiveWorkGuard(Arc::clone(oracle), item.to_owned())
+        PartitionItemWorkGuard(Arc::clone(oracle), item.to_owned())
     }
 }
 
-impl Drop for ActiveWorkGuard {
+impl Drop for PartitionItemWorkGuard {
     fn drop(&mut self) {
         *lock_ignoring_poison(&self.0.active).entry(self.1.clone()).or_default() -= 1;
     }
@@ -74,7 +74,7 @@ impl Drop for ActiveWorkGuard {
 /// Repeatedly writes the share's token to `record` until the item is recalled, and then `WRITES_AFTER_RECALL` more
 /// times.
 async fn work(share: PartitionShareGuard, member: &'static str, record: String, oracle: Arc<PartitionOwnershipOracle>) {
-    let _active = ActiveWorkGuard::enter(&oracle, share.item());
+    let _active = PartitionItemWorkGuard::enter(&oracle, share.item());
     let mut to_finish = WRITES_AFTER_RECALL;
     while to_finish > 0 {
         if share.is_recalled() {
@@ -85,7 +85,7 @@ async fn work(share: PartitionShareGuard, member: &'static str, record: String, 
     }
 }
 
-struct ChurnMember {
+struct PartitionChurnTestMember {
     name: &'static str,
     client: Client,
     proxy: FaultProxy,
@@ -94,7 +94,7 @@ struct ChurnMember {
     task: JoinHandle<TestResult>,
 }
 
-impl ChurnMember {
+impl PartitionChurnTestMember {
     async fn start(
         service: &TestService,
         name: &'static str,
@@ -117,7 +117,7 @@ impl ChurnMember {
             }
             Ok(shares.leave().await?)
         });
-        Ok(ChurnMember { name, client, proxy, assignment, stop, task })
+        Ok(PartitionChurnTestMember { name, client, proxy, assignment, stop, task })
     }
 }
 
@@ -135,17 +135,17 @@ enum PartitionerMemberFault {
     Expire,
 }
 
-struct ChurnHarness {
+struct PartitionerChurnHarness {
     service: TestService,
     oracle: Arc<PartitionOwnershipOracle>,
-    members: Vec<ChurnMember>,
+    members: Vec<PartitionChurnTestMember>,
     /// The proxies of stopped members, kept alive so that their cleanup requests still reach the server.
     proxies: Vec<FaultProxy>,
 }
 
-impl ChurnHarness {
+impl PartitionerChurnHarness {
     async fn join(&mut self, name: &'static str) -> TestResult {
-        self.members.push(ChurnMember::start(&self.service, name, &self.oracle).await?);
+        self.members.push(PartitionChurnTestMember::start(&self.service, name, &self.oracle).await?);
         Ok(())
     }
 
@@ -177,7 +177,7 @@ impl ChurnHarness {
                 self.join(name).await?;
             }
             PartitionerMemberFault::Expire => {
-                let ChurnMember { client, proxy, .. } = &self.members[index];
+                let PartitionChurnTestMember { client, proxy, .. } = &self.members[index];
                 let session = client.bind_session();
                 soon("the session is established", session.states().wait_for(SessionState::is_connected)).await?;
                 proxy.partition().await;
@@ -218,7 +218,7 @@ async fn churn(faults: &[PartitionerMemberFault]) -> TestResult<Arc<PartitionOwn
     for item in ITEMS {
         client.create(&path::join(&records, item), "0", CreateMode::Persistent).await?;
     }
-    let mut churn = ChurnHarness { service, oracle, members: Vec::new(), proxies: Vec::new() };
+    let mut churn = PartitionerChurnHarness { service, oracle, members: Vec::new(), proxies: Vec::new() };
     for name in MEMBERS {
         churn.join(name).await?;
     }
@@ -234,7 +234,7 @@ async fn churn(faults: &[PartitionerMemberFault]) -> TestResult<Arc<PartitionOwn
     while !churn.members.is_empty() {
         churn.leave(0).await?;
     }
-    let ChurnHarness { service, oracle, .. } = &churn;
+    let PartitionerChurnHarness { service, oracle, .. } = &churn;
     let stale = lock_ignoring_poison(&oracle.stale).clone();
     assert!(stale.is_empty(), "{stale:?}");
     let writers = lock_ignoring_poison(&oracle.writers).clone();

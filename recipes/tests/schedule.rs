@@ -35,13 +35,13 @@ fn at(seconds: i64) -> Timestamp {
 type ScheduleRunnerTasks = JoinSet<Result<(), Error>>;
 
 /// A run that ends when the test sends its result.
-type UnfinishedScheduledRun = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
+type TickAndResultSender = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
 
 /// A schedule that ticks at the start of every hour of a manual clock.
 struct HourlyScheduleFixture {
     schedule: Schedule,
     clock: watch::Sender<Timestamp>,
-    started: (mpsc::Sender<UnfinishedScheduledRun>, mpsc::Receiver<UnfinishedScheduledRun>),
+    started: (mpsc::Sender<TickAndResultSender>, mpsc::Receiver<TickAndResultSender>),
     runners: ScheduleRunnerTasks,
 }
 
@@ -65,11 +65,11 @@ impl HourlyScheduleFixture {
         self.runners.spawn(async move { schedule.run_until(shutdown, handler).await });
     }
 
-    async fn next_run(&mut self) -> TestResult<UnfinishedScheduledRun> {
+    async fn next_run(&mut self) -> TestResult<TickAndResultSender> {
         Ok(soon("a run starts", self.started.1.recv()).await?.ok_or("the channel is closed")?)
     }
 
-    async fn run_at(&mut self, seconds: i64) -> TestResult<UnfinishedScheduledRun> {
+    async fn run_at(&mut self, seconds: i64) -> TestResult<TickAndResultSender> {
         self.clock.send_replace(at(seconds));
         self.next_run().await
     }

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::replica::{
-    ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaInput, ReplicaOutput, ReplicaRequest,
+    ConnId, MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaInput, ReplicaOutput,
     ReplyAndWatchEventSink, SharedReplicaState,
 };
 use menagerie_core::state::auth::AclVerdictCache;
@@ -59,7 +59,7 @@ pub(super) fn standalone_set_data(znodes: usize) -> BenchFn {
     Box::new(move || {
         xid = (xid + 1) % state::WORKING_SET as i32;
         let body = bodies[xid as usize].clone();
-        let request = ReplicaRequest { conn: 1, session, ids: ids.clone(), xid, op: OpCode::SetData, body };
+        let request = ReplicaClientRequest { conn: 1, session, ids: ids.clone(), xid, op: OpCode::SetData, body };
         replica.handle(NOW, ReplicaInput::Request(request));
         drain_outputs(&mut replica);
     })

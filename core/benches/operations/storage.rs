@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions, WrittenSnapshot};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions, WrittenSnapshot};
 use menagerie_core::storage::{Disk, MemDisk, SnapshotFile, TxnLog, TxnLogOptions};
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::jute::Encode;
@@ -39,7 +39,7 @@ pub(super) fn append() -> BenchFn {
 }
 
 fn write(disk: &MemDisk, tree: &DataTree) -> WrittenSnapshot {
-    let (cursor, options) = (SnapshotCursor::new(tree), SnapshotOptions::default());
+    let (cursor, options) = (SnapshotCursor::new(tree), SnapshotWriteOptions::default());
     snapshot::write(disk, Path::new(DIRECTORY), cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap()
 }
 

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, Compression, SnapshotWriteOptions};
 use menagerie_core::storage::{
     self, DAMAGED_FILE, Disk, LogIterator, RealDisk, StorageStartOptions, TxnLog, TxnLogOptions, WATERMARKS_FILE,
 };
@@ -109,7 +109,7 @@ fn truncate_refuses_the_snapshots_of_another_history() {
             Txn::Create(false, CreateTxn { path, data: None, acl: Acl::open(), ephemeral: false, parent_cversion: -1 });
         let header = TxnHeader { zxid: Zxid(zxid), kind: txn.kind().code(), ..TxnHeader::default() };
         tree.apply(&header, &txn, &mut Vec::new());
-        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
         snapshot::write(&RealDisk, &other, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
     }
     wait_for_inherited_files(home.path());
@@ -129,7 +129,7 @@ fn truncate_accepts_a_snapshot_after_a_multi_on_the_root() {
     fs::create_dir(&logs).unwrap();
     fs::create_dir(&snapshots).unwrap();
     let write_snapshot = |tree: &DataTree| {
-        let (cursor, options) = (SnapshotCursor::new(tree), SnapshotOptions::default());
+        let (cursor, options) = (SnapshotCursor::new(tree), SnapshotWriteOptions::default());
         snapshot::write(&RealDisk, &snapshots, cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap();
     };
     let mut tree = DataTree::new();
@@ -158,7 +158,7 @@ fn truncate_removes_transactions_that_are_in_two_logs() {
     let home = tempfile::tempdir().unwrap();
     let (dir, tree) = (home.path(), DataTree::new());
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
     snapshot::write(&RealDisk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
     for zxids in [1..=6, 4..=7] {
         let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
@@ -185,7 +185,7 @@ fn missing_end_of_an_epoch_is_a_gap() {
     let (dir, tree) = (home.path(), DataTree::new());
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let mut store = storage::start(&disk, dir, dir, &StorageStartOptions::default()).unwrap().store;
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
     snapshot::write(&RealDisk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
     for zxid in [Zxid::new(1, 1), Zxid::new(1, 2), Zxid::new(2, 1), Zxid::new(2, 2)] {
         let txn = Txn::Error { err: -4 };
@@ -240,7 +240,7 @@ fn truncate_moves_the_watermark_files_to_the_backup() {
 #[test]
 fn compressed_snapshot_may_have_any_name() {
     let (home, tree) = (tempfile::tempdir().unwrap(), DataTree::new());
-    let options = SnapshotOptions { compression: Some(Compression::Gzip), ..SnapshotOptions::default() };
+    let options = SnapshotWriteOptions { compression: Some(Compression::Gzip), ..SnapshotWriteOptions::default() };
     let cursor = SnapshotCursor::new(&tree);
     let written = snapshot::write(&RealDisk, home.path(), cursor, &BTreeMap::new(), &options, |visit| visit(&tree));
     let backup = home.path().join("zk.backup.gz");

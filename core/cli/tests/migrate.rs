@@ -13,7 +13,7 @@ use std::process::Stdio;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
 use menagerie_core::storage::RealDisk;
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Perms, Zxid};
 use rustix::process::Signal;
@@ -46,7 +46,7 @@ fn answer_four_letter_word(mut stream: TcpStream, id: usize, list: &str, edit: S
 
 /// Writes a snapshot, because a member cannot start from a data directory without one.
 fn write_snapshot(directory: &Path, tree: &DataTree) {
-    let (cursor, options) = (SnapshotCursor::new(tree), SnapshotOptions::default());
+    let (cursor, options) = (SnapshotCursor::new(tree), SnapshotWriteOptions::default());
     snapshot::write(&RealDisk, directory, cursor, &BTreeMap::new(), &options, |visit| visit(tree)).unwrap();
 }
 

@@ -26,14 +26,14 @@ use crate::wire::{ErrorCode, OpCode};
 /// only discards the reply, and a write may still be applied. An `add_auth` request is never cancelled.
 #[must_use = "a call that is dropped may not be sent"]
 pub struct Call<T> {
-    state: CallState,
+    state: ClientCallFutureState,
     decode_reply: ReplyDecoder<T>,
 }
 
 /// Function that converts the raw reply into the call's result.
 pub(super) type ReplyDecoder<T> = fn(&mut ReplyDecodeContext, RawCallResult) -> Result<T, Error>;
 
-enum CallState {
+enum ClientCallFutureState {
     Waiting(ReplyDecodeContext, oneshot::Receiver<RawCallResult>),
     Failed(Error),
     Done,
@@ -114,12 +114,12 @@ impl<T> Call<T> {
         result: oneshot::Receiver<RawCallResult>,
         decode_reply: ReplyDecoder<T>,
     ) -> Self {
-        Call { state: CallState::Waiting(meta, result), decode_reply }
+        Call { state: ClientCallFutureState::Waiting(meta, result), decode_reply }
     }
 
     /// Attaches the operations of the multi that this call sends.
     pub(super) fn with_operations(mut self, sent: SentMultiOps) -> Self {
-        if let CallState::Waiting(meta, _) = &mut self.state {
+        if let ClientCallFutureState::Waiting(meta, _) = &mut self.state {
             meta.multi_ops = Some(Box::new(sent));
         }
         self
@@ -127,7 +127,10 @@ impl<T> Call<T> {
 
     /// Returns a call that fails without being sent.
     pub(super) fn failed(error: Error) -> Self {
-        Call { state: CallState::Failed(error), decode_reply: |meta, _| Err(meta.error(ClientErrorCause::Closed)) }
+        Call {
+            state: ClientCallFutureState::Failed(error),
+            decode_reply: |meta, _| Err(meta.error(ClientErrorCause::Closed)),
+        }
     }
 }
 
@@ -151,7 +154,7 @@ impl Call<CreatedNode> {
     /// # Ok(()) }
     /// ```
     pub fn withdraw(&self) {
-        if let CallState::Waiting(ReplyDecodeContext { withdrawn: Some(withdrawn), .. }, _) = &self.state {
+        if let ClientCallFutureState::Waiting(ReplyDecodeContext { withdrawn: Some(withdrawn), .. }, _) = &self.state {
             withdrawn.store(true, Ordering::Relaxed);
         }
     }
@@ -162,18 +165,20 @@ impl<T> Future for Call<T> {
 
     fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
         let result = match &mut self.state {
-            CallState::Waiting(meta, result) => {
+            ClientCallFutureState::Waiting(meta, result) => {
                 let result = std::task::ready!(Pin::new(result).poll(context));
                 // The sender is dropped without a result only if the request was withdrawn before it was sent, or if
                 // the session task panicked.
                 let may_have_applied = meta.write && !meta.is_withdrawn();
                 Some(result.unwrap_or(Err(ClientErrorCause::ConnectionLoss { may_have_applied, reason: None })))
             }
-            CallState::Failed(_) | CallState::Done => None,
+            ClientCallFutureState::Failed(_) | ClientCallFutureState::Done => None,
         };
-        match (std::mem::replace(&mut self.state, CallState::Done), result) {
-            (CallState::Waiting(mut meta, _), Some(result)) => Poll::Ready((self.decode_reply)(&mut meta, result)),
-            (CallState::Failed(error), _) => Poll::Ready(Err(error)),
+        match (std::mem::replace(&mut self.state, ClientCallFutureState::Done), result) {
+            (ClientCallFutureState::Waiting(mut meta, _), Some(result)) => {
+                Poll::Ready((self.decode_reply)(&mut meta, result))
+            }
+            (ClientCallFutureState::Failed(error), _) => Poll::Ready(Err(error)),
             // Polled after completion, which is a bug in the caller. Stay pending instead of panicking.
             _ => Poll::Pending,
         }
@@ -184,9 +189,9 @@ impl<T> fmt::Debug for Call<T> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut out = f.debug_struct("Call");
         match &self.state {
-            CallState::Waiting(meta, _) => out.field("op", &meta.op).field("path", &meta.path),
-            CallState::Failed(error) => out.field("error", error),
-            CallState::Done => &mut out,
+            ClientCallFutureState::Waiting(meta, _) => out.field("op", &meta.op).field("path", &meta.path),
+            ClientCallFutureState::Failed(error) => out.field("error", error),
+            ClientCallFutureState::Done => &mut out,
         }
         .finish_non_exhaustive()
     }

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use super::task::published::SessionTaskStatus;
+use super::task::published::PublishedSessionStatus;
 use super::{Client, ClientUnavailableReason, ConnectFailure, HostConnectFailure, SessionState, WaitLabelGuard};
 use crate::wire::Zxid;
 
@@ -45,7 +45,7 @@ impl Client {
     ///
     /// Calls that the task has not received yet are not counted.
     pub fn status(&self) -> SessionStatus {
-        let SessionTaskStatus { session, server, .. } = self.shared().published();
+        let PublishedSessionStatus { session, server, .. } = self.shared().published();
         let state = self.state();
         SessionStatus {
             state,

@@ -7,7 +7,9 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use super::activity::{ClientDetails, ContendedLock, MemberReport, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP};
+use super::activity::{
+    ContendedLock, MemberReport, ReportedClientIdentity, SessionTrafficReport, TrafficRates, WATCH_EVENT_OP,
+};
 use super::split::CONFLICT_ADVICE;
 use super::text::duration;
 use crate::wire::path;
@@ -137,7 +139,7 @@ pub struct DiagnosticFinding {
     /// The znode involved.
     pub path: Option<String>,
     /// The client at fault: the reader, the writer or the lock holder.
-    pub client: Option<ClientDetails>,
+    pub client: Option<ReportedClientIdentity>,
 }
 
 impl DiagnosticFinding {
@@ -334,7 +336,7 @@ struct EnsemblePathTraffic<'a> {
     rates: TrafficRates,
     /// The part of the request rate that is for the znode itself, and not for its subtree.
     own_requests_per_s: f64,
-    writer: Option<&'a ClientDetails>,
+    writer: Option<&'a ReportedClientIdentity>,
 }
 
 type PathTrafficMap<'a> = BTreeMap<&'a str, EnsemblePathTraffic<'a>>;
@@ -433,7 +435,7 @@ fn stuck_locks(reports: &[&MemberReport]) -> Vec<DiagnosticFinding> {
 }
 
 /// Returns `client` with the address and identity that its own member reported, or unchanged if no report has them.
-fn complete(client: &ClientDetails, reports: &[&MemberReport]) -> ClientDetails {
+fn complete(client: &ReportedClientIdentity, reports: &[&MemberReport]) -> ReportedClientIdentity {
     let writers = reports.iter().flat_map(|report| &report.short.paths).filter_map(|entry| entry.writer.as_ref());
     let clients = reports.iter().flat_map(|report| &report.short.clients).map(|activity| &activity.client);
     let mut same = writers.chain(clients).filter(|other| other.session.is_some() && other.session == client.session);
@@ -441,7 +443,7 @@ fn complete(client: &ClientDetails, reports: &[&MemberReport]) -> ClientDetails 
 }
 
 /// Formats a client as `session 0x1 (10.0.0.7:4242, digest:app)`, without the hidden parts.
-fn describe(client: &ClientDetails) -> String {
+fn describe(client: &ReportedClientIdentity) -> String {
     let login = client.identity.as_deref().filter(|identity| client.address.is_none() || !identity.starts_with("ip:"));
     let details = client.address.as_deref().into_iter().chain(login).collect::<Vec<_>>().join(", ");
     match (&client.session, details.is_empty()) {
@@ -455,7 +457,7 @@ fn describe(client: &ClientDetails) -> String {
 /// Returns a sentence with the command that limits the client's rate, if its identity is known.
 ///
 /// Operators paste the command into a shell, so an identity with unusual characters is replaced by a placeholder.
-fn limit(client: Option<&ClientDetails>) -> String {
+fn limit(client: Option<&ReportedClientIdentity>) -> String {
     let Some(identity) = client.and_then(|client| client.identity.as_deref()) else { return String::new() };
     let is_plain = identity.chars().all(|c| c.is_ascii_alphanumeric() || ":._-@/=,".contains(c));
     format!(" Until then: `setlimit {} RATE`.", if is_plain { identity } else { "IDENTITY" })
@@ -498,16 +500,16 @@ mod tests {
         LatencyStats { count, p50_ms: ms, p99_ms: ms, max_ms: ms }
     }
 
-    fn client(number: u32) -> ClientDetails {
-        ClientDetails {
+    fn client(number: u32) -> ReportedClientIdentity {
+        ReportedClientIdentity {
             session: Some(format!("0x{number:x}")),
             address: Some(format!("10.0.0.{number}:4242")),
             identity: Some("digest:app".to_owned()),
         }
     }
 
-    fn session_only(number: u32) -> ClientDetails {
-        ClientDetails { session: client(number).session, ..ClientDetails::default() }
+    fn session_only(number: u32) -> ReportedClientIdentity {
+        ReportedClientIdentity { session: client(number).session, ..ReportedClientIdentity::default() }
     }
 
     /// Adds the traffic of one client to `report`, as reads, writes and watch events per second.
@@ -576,7 +578,7 @@ mod tests {
 
     #[test]
     fn suggested_command_omits_an_identity_with_shell_syntax() {
-        let client = ClientDetails { identity: Some("digest:$(id)".to_owned()), ..client(1) };
+        let client = ReportedClientIdentity { identity: Some("digest:$(id)".to_owned()), ..client(1) };
         assert!(limit(Some(&client)).contains(" IDENTITY "));
     }
 

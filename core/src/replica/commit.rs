@@ -14,7 +14,9 @@ use super::extension_writes;
 use super::io::FatalTxnApplyError;
 use super::read::{self, ReadRequestCaller};
 use super::reply::{DeferredReply, ReplyBatch, accept_response, event_frame, put_reply, sync_reply};
-use super::{PendingTxn, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, SharedReplicaState, TxnOrigin, work};
+use super::{
+    PendingTxn, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, SharedReplicaState, TxnOrigin, work,
+};
 use crate::state::auth::AclVerdictCache;
 use crate::state::session::{RELEASE_MARKER_SESSION, password};
 use crate::state::tree::{DataTree, NodeKind, TreeChange, TxnOutcome};
@@ -469,7 +471,7 @@ impl Replica {
     /// reply follows the events for all changes that it shows, and precedes any event from a watch that it sets.
     pub(super) fn send_deferred_reply(&mut self, tree: &DataTree, reply: DeferredReply) {
         let conn = match reply {
-            DeferredReply::Ready { conn, .. } | DeferredReply::Read(ReplicaRequest { conn, .. }) => conn,
+            DeferredReply::Ready { conn, .. } | DeferredReply::Read(ReplicaClientRequest { conn, .. }) => conn,
             DeferredReply::LocalSession(local) => return self.send_local_session_reply(tree, local),
             DeferredReply::UnblockReads(conn) => return self.unblock_reads(conn),
         };
@@ -484,7 +486,7 @@ impl Replica {
             DeferredReply::Ready { xid, answer, .. } => {
                 out.extend_from_slice(&sync_reply(xid, tree.last_zxid(), &answer));
             }
-            DeferredReply::Read(ReplicaRequest { session, xid, op, ids, body, .. }) => {
+            DeferredReply::Read(ReplicaClientRequest { session, xid, op, ids, body, .. }) => {
                 let caller = ReadRequestCaller { conn, session, ids: &ids, auth: &self.config.auth };
                 // The result can be ignored: only `setWatches` asks to close the connection, and the connection's task
                 // always serves that request itself.

@@ -1,6 +1,6 @@
 //! The inputs and outputs through which a caller drives a `Replica`.
 
-use super::{ConnId, ReplicaRequest};
+use super::{ConnId, ReplicaClientRequest};
 use crate::wire::Zxid;
 use crate::wire::jute::DecodeError;
 use crate::wire::proto::{ConnectRequest, ConnectResponse};
@@ -24,7 +24,7 @@ pub enum ReplicaInput {
     /// `OperatorAction` needs no session, and its reply has only an error code.
     Request(
         /// The client's request, with its connection, session and identities.
-        ReplicaRequest,
+        ReplicaClientRequest,
     ),
     /// Activity on client connections, which keeps their sessions alive.
     Touched(

@@ -15,8 +15,8 @@ use super::session_identity::creates_identity_record;
 use super::sessions::RequestAwaitingSessionClose;
 use super::validate::WriteValidator;
 use super::{
-    MonotonicAndWallTime, PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin,
-    work,
+    MonotonicAndWallTime, PendingTxn, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaOutput, SessionOwner,
+    TxnOrigin, work,
 };
 use crate::state::tree::{DataTree, NodeKind, ReaperCursor};
 use crate::wire::ensemble::EnsembleConfig;
@@ -82,7 +82,7 @@ impl Replica {
             Some(OpCode::CloseSession) => self.close_session(session, cxid, TxnOrigin::Internal),
             Some(op) if route(op.code()).0 == RequestRoute::Replica => {
                 let ids = ids.unwrap_or_default().into();
-                let txn = self.prepare(now, &ReplicaRequest { conn: 0, session, ids, xid: cxid, op, body });
+                let txn = self.prepare(now, &ReplicaClientRequest { conn: 0, session, ids, xid: cxid, op, body });
                 self.propose(now, session, cxid, txn, TxnOrigin::Internal);
             }
             _ => self.reject_forwarded(session, cxid, ErrorCode::Unimplemented),
@@ -162,8 +162,8 @@ fn decode_new_session(body: &Bytes) -> Result<(i32, Option<SessionPassword>), De
 const ENTRY_OVERHEAD: usize = 32 + 12;
 
 impl Replica {
-    pub(super) fn on_request(&mut self, now: MonotonicAndWallTime, request: ReplicaRequest) {
-        let ReplicaRequest { conn, session, xid, op, .. } = request;
+    pub(super) fn on_request(&mut self, now: MonotonicAndWallTime, request: ReplicaClientRequest) {
+        let ReplicaClientRequest { conn, session, xid, op, .. } = request;
         if self.local_owner(session) != Some(conn) {
             // The session has ended or moved to another connection, so close this one without a reply.
             self.outputs.push_back(ReplicaOutput::Close { conn });
@@ -214,7 +214,7 @@ impl Replica {
 
     /// Validates a write and converts it to a transaction. A failed write becomes a [`Txn::Error`]. If an operation in
     /// a multi fails, the result is a multi with an error code for each operation.
-    pub(super) fn prepare(&mut self, now: MonotonicAndWallTime, request: &ReplicaRequest) -> Txn {
+    pub(super) fn prepare(&mut self, now: MonotonicAndWallTime, request: &ReplicaClientRequest) -> Txn {
         self.prepare_with_steps(now, request).0
     }
 
@@ -223,7 +223,7 @@ impl Replica {
     fn prepare_with_steps(
         &mut self,
         now: MonotonicAndWallTime,
-        request: &ReplicaRequest,
+        request: &ReplicaClientRequest,
     ) -> (Txn, Option<Box<[MultiOpResultKind]>>) {
         let (mut steps, mut op_sizes) = (None, Vec::new());
         self.leading.pending.begin();
@@ -248,7 +248,7 @@ impl Replica {
     fn try_prepare(
         &mut self,
         now: MonotonicAndWallTime,
-        request: &ReplicaRequest,
+        request: &ReplicaClientRequest,
         steps: &mut Option<Box<[MultiOpResultKind]>>,
         op_sizes: &mut Vec<u64>,
     ) -> Result<Txn, ErrorCode> {
@@ -459,7 +459,7 @@ impl Replica {
             }
             self.leading.reaper.deleted += 1;
             tracing::info!(path, "deleting expired container or TTL znode");
-            let request = ReplicaRequest {
+            let request = ReplicaClientRequest {
                 conn: 0,
                 session: 0,
                 ids: [].into(),

@@ -9,7 +9,7 @@ use super::extension_writes::reply_steps;
 use super::reply::{DeferredReply, accept_response};
 use super::request::{DecodedWriteRequest, decode_body};
 use super::{
-    ConnId, MonotonicAndWallTime, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin,
+    ConnId, MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaOutput, SessionOwner, TxnOrigin,
 };
 use crate::wire::jute::Encode;
 use crate::wire::proto::{MultiOp, MultiRequest, PathRecord};
@@ -77,7 +77,7 @@ impl PendingRevalidations {
 
 /// A client request that a learner has received and not yet answered.
 #[derive(Debug)]
-pub(super) enum PendingLearnerRequest {
+pub(super) enum PendingRequestOnLearner {
     /// A forwarded write, waiting for its transaction to commit.
     Write {
         cxid: i32,
@@ -109,7 +109,7 @@ impl Replica {
     ///
     /// A malformed request is rejected locally. A sync is forwarded in its place, so that the error reply stays in
     /// request order.
-    pub(super) fn forward(&mut self, request: &ReplicaRequest) {
+    pub(super) fn forward(&mut self, request: &ReplicaClientRequest) {
         let plain = || (request.body.clone(), Vec::new(), None);
         let (body, create2, steps) = match request.op {
             OpCode::Sync => return self.forward_sync(request, decode_body(&request.body)),
@@ -135,18 +135,18 @@ impl Replica {
                 Ok(_) => plain(),
             },
         };
-        let ReplicaRequest { conn, session, xid, op, .. } = *request;
+        let ReplicaClientRequest { conn, session, xid, op, .. } = *request;
         let origin = TxnOrigin::Request { conn, xid, op, steps };
-        let forwarded = PendingLearnerRequest::Write { cxid: xid, origin, create2 };
+        let forwarded = PendingRequestOnLearner::Write { cxid: xid, origin, create2 };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, xid, op, body, Some(request.ids.to_vec()));
     }
 
     /// Forwards a sync, and replies with `answer` once all earlier requests are answered. The leader ignores a sync's
     /// path, so an empty one is sent.
-    fn forward_sync(&mut self, request: &ReplicaRequest, answer: Result<Option<String>, ErrorCode>) {
-        let ReplicaRequest { conn, session, xid, .. } = *request;
-        let sync = PendingLearnerRequest::Sync(DeferredReply::Ready { conn, xid, answer });
+    fn forward_sync(&mut self, request: &ReplicaClientRequest, answer: Result<Option<String>, ErrorCode>) {
+        let ReplicaClientRequest { conn, session, xid, .. } = *request;
+        let sync = PendingRequestOnLearner::Sync(DeferredReply::Ready { conn, xid, answer });
         self.learning.syncs.push_back(session);
         self.learning.forwarded.entry(session).or_default().push_back(sync);
         let path = PathRecord::default().to_bytes();
@@ -160,7 +160,7 @@ impl Replica {
         password: Option<SessionPassword>,
         origin: TxnOrigin,
     ) {
-        let forwarded = PendingLearnerRequest::Write { cxid: 0, origin, create2: Vec::new() };
+        let forwarded = PendingRequestOnLearner::Write { cxid: 0, origin, create2: Vec::new() };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         let mut body = BytesMut::new();
         timeout_ms.encode(&mut body);
@@ -187,11 +187,10 @@ impl Replica {
     /// `create2` operations of a multi in `record`.
     pub(super) fn forwarded_origin(&mut self, record: &mut TxnRecord) -> (TxnOrigin, Vec<DeferredReply>) {
         let TxnHeader { client_id, cxid, .. } = record.header;
-        let is_match =
-            |it: &mut PendingLearnerRequest| matches!(it, PendingLearnerRequest::Write { cxid: of, .. } if *of == cxid);
+        let is_match = |it: &mut PendingRequestOnLearner| matches!(it, PendingRequestOnLearner::Write { cxid: of, .. } if *of == cxid);
         let waiting = self.learning.forwarded.get_mut(&client_id);
         let found = waiting.and_then(|waiting| waiting.pop_front_if(is_match));
-        let Some(PendingLearnerRequest::Write { origin, create2, .. }) = found else {
+        let Some(PendingRequestOnLearner::Write { origin, create2, .. }) = found else {
             return (TxnOrigin::Internal, Vec::new());
         };
         if let Txn::Multi(txns) = &mut record.txn {
@@ -208,11 +207,11 @@ impl Replica {
     pub(super) fn on_synced(&mut self) {
         let Some(session) = self.learning.syncs.pop_front() else { return };
         let Some(waiting) = self.learning.forwarded.get_mut(&session) else { return };
-        let at = waiting.iter().position(|it| matches!(it, PendingLearnerRequest::Sync(_)));
+        let at = waiting.iter().position(|it| matches!(it, PendingRequestOnLearner::Sync(_)));
         if let Some(at) = at
-            && let Some(PendingLearnerRequest::Sync(sync)) = waiting.remove(at)
+            && let Some(PendingRequestOnLearner::Sync(sync)) = waiting.remove(at)
         {
-            waiting.insert(at, PendingLearnerRequest::Ready(sync));
+            waiting.insert(at, PendingRequestOnLearner::Ready(sync));
             let replies = self.learning.take_ready_replies(session);
             self.reply_now(replies);
         }
@@ -221,7 +220,7 @@ impl Replica {
     /// Queues `reply` behind the session's forwarded requests, or sends it now if there are none.
     pub(super) fn reply_after_forwarded(&mut self, session: i64, reply: DeferredReply) {
         match self.learning.forwarded.get_mut(&session) {
-            Some(waiting) => waiting.push_back(PendingLearnerRequest::Ready(reply)),
+            Some(waiting) => waiting.push_back(PendingRequestOnLearner::Ready(reply)),
             None => self.reply_now([reply]),
         }
     }

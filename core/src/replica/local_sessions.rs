@@ -13,7 +13,7 @@ use bytes::Bytes;
 
 use super::reply::{DeferredReply, LocalSessionReply, accept_response, close_reply};
 use super::request::{decode_body, null_as_empty};
-use super::{ConnId, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin};
+use super::{ConnId, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, TxnOrigin};
 use crate::state::session::SessionTouchError;
 use crate::state::tree::DataTree;
 use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest};
@@ -82,8 +82,8 @@ impl Replica {
 
     /// Closes or upgrades a local session if `request` requires it. Returns whether the request has been handled
     /// completely, which is never the case for a global session.
-    pub(super) fn handle_local_session_request(&mut self, request: &ReplicaRequest) -> bool {
-        let ReplicaRequest { conn, session, xid, op, .. } = *request;
+    pub(super) fn handle_local_session_request(&mut self, request: &ReplicaClientRequest) -> bool {
+        let ReplicaClientRequest { conn, session, xid, op, .. } = *request;
         match self.clients.local.touch(session, self.now.monotonic_ms) {
             Ok(()) => {}
             Err(SessionTouchError::Unknown) => return false,

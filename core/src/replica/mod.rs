@@ -69,7 +69,7 @@ pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
 #[cfg(feature = "server")]
 pub(crate) use reply::accept_response;
-pub use request::{ReplicaRequest, RequestRoute, route};
+pub use request::{ReplicaClientRequest, RequestRoute, route};
 pub use shared::{ReplicaCounters, ReplyAndWatchEventSink, SharedReplicaState, TreeIntegrityStatus};
 
 /// The id of a client connection to this member.

@@ -14,10 +14,10 @@
 
 use bytes::Bytes;
 
-use super::learner::PendingLearnerRequest;
+use super::learner::PendingRequestOnLearner;
 use super::reply::error_reply;
 use super::request::decode_body;
-use super::{ConnId, Replica, ReplicaOutput, ReplicaRequest, TxnOrigin, rate_limits};
+use super::{ConnId, Replica, ReplicaClientRequest, ReplicaOutput, TxnOrigin, rate_limits};
 use crate::state::session::SessionTouchError;
 use crate::wire::jute::Encode;
 use crate::wire::proto::OperatorAction;
@@ -30,7 +30,7 @@ const ACTION_CXID: i32 = i32::MIN + 2;
 
 impl Replica {
     /// Handles an action that this member's server has submitted.
-    pub(super) fn on_action(&mut self, request: &ReplicaRequest) {
+    pub(super) fn on_action(&mut self, request: &ReplicaClientRequest) {
         let conn = request.conn;
         if self.role == ZabRole::Looking || !self.may_propose() {
             return self.answer_action(conn, ErrorCode::ConnectionLoss);
@@ -53,7 +53,7 @@ impl Replica {
             Some(_) => return self.answer_action(conn, ErrorCode::UnknownSession),
             None => return self.answer_action(conn, ErrorCode::Unimplemented),
         };
-        let forwarded = PendingLearnerRequest::Write { cxid: ACTION_CXID, origin, create2: Vec::new() };
+        let forwarded = PendingRequestOnLearner::Write { cxid: ACTION_CXID, origin, create2: Vec::new() };
         self.learning.forwarded.entry(session).or_default().push_back(forwarded);
         self.send_to_leader(session, ACTION_CXID, op, body, Some(request.ids.to_vec()));
     }
@@ -111,7 +111,7 @@ impl Replica {
 
     fn write_limit(&mut self, identity: &str, per_second: Option<u32>, ids: &[Id]) -> Result<Txn, ErrorCode> {
         let body = rate_limits::write(&self.shared.tree(), &self.leading.pending, identity, per_second)?.to_bytes();
-        let request = ReplicaRequest { conn: 0, session: 0, ids: ids.into(), xid: 0, op: OpCode::Multi, body };
+        let request = ReplicaClientRequest { conn: 0, session: 0, ids: ids.into(), xid: 0, op: OpCode::Multi, body };
         let txn = self.prepare(self.now, &request);
         let Txn::Multi(txns) = &txn else { return Ok(txn) };
         let failure = txns.iter().find_map(|txn| match txn {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use super::request::decode_body;
 use super::validate::WriteValidator;
-use super::{Replica, ReplicaRequest};
+use super::{Replica, ReplicaClientRequest};
 use crate::state::tree::CONFIG_PATH;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MAX_SERVER_ID, MemberVotingRole};
 use crate::wire::jute::Decode;
@@ -58,7 +58,7 @@ impl ReconfigRejection {
 
 impl Replica {
     /// Logs why the reconfig `request` failed with `code`.
-    pub(super) fn log_rejected_reconfig(&mut self, request: &ReplicaRequest, code: ErrorCode) {
+    pub(super) fn log_rejected_reconfig(&mut self, request: &ReplicaClientRequest, code: ErrorCode) {
         let (now_ms, leading) = (self.now.monotonic_ms, &mut self.leading);
         if now_ms >= leading.reconfig_warnings_reset_ms {
             (leading.reconfig_warnings_reset_ms, leading.reconfig_warnings) = (now_ms + 1_000, 0);

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use bytes::{Bytes, BytesMut};
 
 use super::shared::ReplyAndWatchEventSink;
-use super::{ConnId, ReplicaRequest};
+use super::{ConnId, ReplicaClientRequest};
 use crate::wire::jute::{Encode, JuteWrite};
 use crate::wire::proto::{ConnectResponse, ReplyHeader, WatcherEvent, xid};
 use crate::wire::txn::SessionPassword;
@@ -29,7 +29,7 @@ pub(super) enum DeferredReply {
     /// A reply whose content is already known: the path of a sync, or the error code of a rejected request.
     Ready { conn: ConnId, xid: i32, answer: Result<Option<String>, ErrorCode> },
     /// A read, which is executed when its reply is due.
-    Read(ReplicaRequest),
+    Read(ReplicaClientRequest),
     /// The reply to resuming or closing a local session. A close takes effect when its reply is due.
     LocalSession(LocalSessionReply),
     /// Not a reply: unblocks the reads of a connection that resumed its session while a write was pending.

@@ -18,7 +18,7 @@ use crate::wire::{CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode};
 
 /// A client request for the replica to handle.
 #[derive(Debug, Clone)]
-pub struct ReplicaRequest {
+pub struct ReplicaClientRequest {
     /// The connection that sent the request. 0 for a request that a learner forwarded or that the replica made itself.
     pub conn: ConnId,
     /// The connection's session id.

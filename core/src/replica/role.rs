@@ -8,17 +8,17 @@
 use std::collections::{BTreeMap, VecDeque};
 
 use super::leader::{ContainerAndTtlReaper, RevalidationReply};
-use super::learner::{PendingLearnerRequest, PendingRevalidations, SessionTouchTimer};
+use super::learner::{PendingRequestOnLearner, PendingRevalidations, SessionTouchTimer};
 use super::local_sessions::RecentlyClosedSessions;
 use super::reply::{DeferredReply, accept_response, close_reply, error_reply};
-use super::session_protection::SessionPasswordProtection;
+use super::session_protection::UnguessablePasswordMode;
 use super::sessions::SessionCloseQueue;
 use super::validate::QuotaWarningLimiter;
 use super::{
-    ConnId, MonotonicAndWallTime, PendingTxn, Replica, ReplicaConfig, ReplicaOutput, ReplicaRequest, RequestRoute,
-    SessionOwner, TxnOrigin, route,
+    ConnId, MonotonicAndWallTime, PendingTxn, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaOutput,
+    RequestRoute, SessionOwner, TxnOrigin, route,
 };
-use crate::state::session::{DeterministicIdMap, SessionPasswords, SessionTracker, derive_password};
+use crate::state::session::{DeterministicIdMap, SessionPasswordTable, SessionTracker, derive_password};
 use crate::state::tree::PendingTree;
 use crate::wire::jute::BytesPacker;
 use crate::wire::proto::ConnectRequest;
@@ -56,7 +56,7 @@ impl Replica {
         let clients = std::mem::replace(&mut self.clients, SessionAndConnectionTables::new(&self.config));
         self.shared.set_local_session_count(0);
         self.shared.local_identities().clear();
-        *self.shared.local_passwords() = SessionPasswords::default();
+        *self.shared.local_passwords() = SessionPasswordTable::default();
         let learning = std::mem::replace(&mut self.learning, ReplicaLearnerState::new(self.now, &self.config));
         self.leading = ReplicaLeaderState::new(self.now, &self.config, PendingTree::new(&self.shared.tree()));
         let waiting = learning.revalidating.into_values().map(|waiting| waiting.conn);
@@ -162,7 +162,7 @@ pub(super) struct ReplicaLeaderState {
     pub(super) close_queue: SessionCloseQueue,
     pub(super) closed_sessions: RecentlyClosedSessions,
     pub(super) reaper: ContainerAndTtlReaper,
-    pub(super) protection: SessionPasswordProtection,
+    pub(super) protection: UnguessablePasswordMode,
 }
 
 impl ReplicaLeaderState {
@@ -182,7 +182,7 @@ impl ReplicaLeaderState {
             close_queue: SessionCloseQueue::default(),
             closed_sessions: RecentlyClosedSessions::default(),
             reaper: ContainerAndTtlReaper::new(now, config),
-            protection: SessionPasswordProtection::Off { has_warned: false },
+            protection: UnguessablePasswordMode::Off { has_warned: false },
         }
     }
 }
@@ -191,7 +191,7 @@ impl ReplicaLeaderState {
 #[derive(Debug)]
 pub(super) struct ReplicaLearnerState {
     /// Each session's requests that are waiting for the leader, in request order.
-    pub(super) forwarded: BTreeMap<i64, VecDeque<PendingLearnerRequest>>,
+    pub(super) forwarded: BTreeMap<i64, VecDeque<PendingRequestOnLearner>>,
     /// The session id of each forwarded sync, in the order in which the leader will answer them.
     pub(super) syncs: VecDeque<i64>,
     pub(super) revalidating: PendingRevalidations,
@@ -218,8 +218,8 @@ impl ReplicaLearnerState {
     pub(super) fn take_ready_replies(&mut self, session: i64) -> Vec<DeferredReply> {
         let Some(waiting) = self.forwarded.get_mut(&session) else { return Vec::new() };
         let mut replies = Vec::new();
-        while let Some(PendingLearnerRequest::Ready(reply)) =
-            waiting.pop_front_if(|it| matches!(it, PendingLearnerRequest::Ready(_)))
+        while let Some(PendingRequestOnLearner::Ready(reply)) =
+            waiting.pop_front_if(|it| matches!(it, PendingRequestOnLearner::Ready(_)))
         {
             replies.push(reply);
         }
@@ -287,7 +287,7 @@ impl Replica {
     fn end_read_only(&mut self) {
         let clients = std::mem::replace(&mut self.clients, SessionAndConnectionTables::new(&self.config));
         self.outputs.extend(clients.connections.sorted().map(|(conn, _)| ReplicaOutput::Close { conn }));
-        *self.shared.local_passwords() = SessionPasswords::default();
+        *self.shared.local_passwords() = SessionPasswordTable::default();
         self.outputs.push_back(ReplicaOutput::ReadOnly(false));
     }
 
@@ -322,8 +322,8 @@ impl Replica {
     }
 
     /// Handles a request in read-only mode. Anything other than a read or `closeSession` fails with `NOTREADONLY`.
-    pub(super) fn on_read_only_request(&mut self, request: ReplicaRequest) {
-        let ReplicaRequest { conn, session, xid, op, .. } = request;
+    pub(super) fn on_read_only_request(&mut self, request: ReplicaClientRequest) {
+        let ReplicaClientRequest { conn, session, xid, op, .. } = request;
         if route(op.code()).0 == RequestRoute::Read {
             return self.reply_now([DeferredReply::Read(request)]);
         }

@@ -10,7 +10,7 @@
 use bytes::Bytes;
 use sha2::{Digest, Sha256};
 
-use super::{MonotonicAndWallTime, Replica, ReplicaRequest, SharedReplicaState, TxnOrigin};
+use super::{MonotonicAndWallTime, Replica, ReplicaClientRequest, SharedReplicaState, TxnOrigin};
 use crate::state::session::SessionTouchError;
 use crate::wire::jute::Encode;
 use crate::wire::proto::CreateRequest;
@@ -74,7 +74,7 @@ pub(super) fn hidden_child(path: &str) -> Option<&'static str> {
 
 /// Returns whether `request` is a member's own write that creates an identity record or [`RECORDS_PATH`]. Any client
 /// can choose the xid, so the super user's identity is required too.
-pub(super) fn creates_identity_record(request: &ReplicaRequest) -> bool {
+pub(super) fn creates_identity_record(request: &ReplicaClientRequest) -> bool {
     request.xid == RECORD_CXID && request.ids.iter().any(|id| id.scheme == "super")
 }
 
@@ -85,7 +85,7 @@ fn record_path(session: i64) -> String {
 impl Replica {
     /// Records the identity of the session of `request`, whose body is a [`HashedSessionIdentity`]. The first identity
     /// of a session is never replaced.
-    pub(super) fn record_identity(&mut self, now: MonotonicAndWallTime, request: &ReplicaRequest) {
+    pub(super) fn record_identity(&mut self, now: MonotonicAndWallTime, request: &ReplicaClientRequest) {
         let session = request.session;
         // A session in read-only mode is unknown to the ensemble.
         if self.role == crate::zab::ZabRole::Looking || self.local_owner(session) != Some(request.conn) {
@@ -127,7 +127,7 @@ impl Replica {
         let body = CreateRequest { path, data: Some(data), acl, flags: mode.flags() }.to_bytes();
         let (op, ids) = (OpCode::Create, vec![Id::new("super", "")]);
         if self.is_leader() {
-            let request = ReplicaRequest { conn: 0, session, ids: ids.into(), xid: RECORD_CXID, op, body };
+            let request = ReplicaClientRequest { conn: 0, session, ids: ids.into(), xid: RECORD_CXID, op, body };
             let txn = self.prepare(now, &request);
             self.propose(now, session, RECORD_CXID, txn, TxnOrigin::Internal);
         } else {

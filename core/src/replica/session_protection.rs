@@ -1,4 +1,4 @@
-//! Decides when new sessions get unguessable passwords. [`crate::state::session::SessionPasswords`] stores them.
+//! Decides when new sessions get unguessable passwords. [`crate::state::session::SessionPasswordTable`] stores them.
 //!
 //! The member that opens a session derives a password from its own random secret. The leader puts that password into
 //! the `createSession` transaction if it is protecting sessions, so protection uses no zxid of its own.
@@ -21,7 +21,7 @@ use crate::wire::txn::{SessionPassword, Txn};
 
 /// The kind of password that a leader gives to new sessions.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum SessionPasswordProtection {
+pub(super) enum UnguessablePasswordMode {
     /// ZooKeeper's passwords. `has_warned` is set once the first such session has been logged.
     Off { has_warned: bool },
     /// Unguessable passwords.
@@ -34,10 +34,10 @@ pub(super) enum SessionPasswordProtection {
     Draining { sessions: BTreeSet<i64>, until_ms: u64 },
 }
 
-impl SessionPasswordProtection {
+impl UnguessablePasswordMode {
     /// Records that the client of `session` needs no new password, because it has one or because the session has ended.
     pub(super) fn mark_drained(&mut self, session: i64) {
-        if let SessionPasswordProtection::Draining { sessions, .. } = self {
+        if let UnguessablePasswordMode::Draining { sessions, .. } = self {
             sessions.remove(&session);
         }
     }
@@ -49,8 +49,8 @@ impl Replica {
     pub(super) fn inherit_session_protection(&mut self) {
         let is_protecting = self.shared.tree().session_passwords().is_protecting();
         if self.is_leader() {
-            let off = SessionPasswordProtection::Off { has_warned: false };
-            self.set_session_protection(if is_protecting { SessionPasswordProtection::On } else { off });
+            let off = UnguessablePasswordMode::Off { has_warned: false };
+            self.set_session_protection(if is_protecting { UnguessablePasswordMode::On } else { off });
             self.update_session_protection();
         } else if is_protecting && !self.peer.leader_protects_sessions() {
             self.send_to_leader(RELEASE_MARKER_SESSION, 0, OpCode::CloseSession, Bytes::new(), None);
@@ -65,35 +65,35 @@ impl Replica {
         }
         let can_protect = self.config.session_secret.is_some() && !self.peer.has_unprotecting_learner();
         match &self.leading.protection {
-            SessionPasswordProtection::Off { .. } if can_protect && self.peer.all_members_protect_sessions() => {
+            UnguessablePasswordMode::Off { .. } if can_protect && self.peer.all_members_protect_sessions() => {
                 tracing::debug!("new sessions get unguessable passwords");
-                self.set_session_protection(SessionPasswordProtection::On);
+                self.set_session_protection(UnguessablePasswordMode::On);
                 // Other members normally learn of the change from a `createSession` transaction. Local sessions have
                 // none, so commit a marker transaction.
                 if self.config.local_sessions_enabled {
                     self.propose_close(self.now, PROTECT_MARKER_SESSION, 0, TxnOrigin::Internal);
                 }
             }
-            SessionPasswordProtection::On if !can_protect => {
+            UnguessablePasswordMode::On if !can_protect => {
                 tracing::warn!(
                     "returning to guessable session passwords, because a member runs ZooKeeper or has \
                      session.zookeeperPasswords=true; clients will reconnect"
                 );
-                self.set_session_protection(SessionPasswordProtection::ReleaseProposed);
+                self.set_session_protection(UnguessablePasswordMode::ReleaseProposed);
                 self.propose_close(self.now, RELEASE_MARKER_SESSION, 0, TxnOrigin::Internal);
             }
-            SessionPasswordProtection::Draining { sessions, until_ms }
+            UnguessablePasswordMode::Draining { sessions, until_ms }
                 if sessions.is_empty() || *until_ms <= self.now.monotonic_ms =>
             {
                 tracing::info!("all clients have ZooKeeper's session passwords");
-                self.set_session_protection(SessionPasswordProtection::Off { has_warned: true });
+                self.set_session_protection(UnguessablePasswordMode::Off { has_warned: true });
             }
             _ => {}
         }
     }
 
-    fn set_session_protection(&mut self, protection: SessionPasswordProtection) {
-        self.peer.delay_unprotecting_learners(!matches!(protection, SessionPasswordProtection::Off { .. }));
+    fn set_session_protection(&mut self, protection: UnguessablePasswordMode) {
+        self.peer.delay_unprotecting_learners(!matches!(protection, UnguessablePasswordMode::Off { .. }));
         self.leading.protection = protection;
     }
 
@@ -109,7 +109,7 @@ impl Replica {
     pub(super) fn protect_local_session(&mut self, session: i64) {
         self.update_session_protection();
         let is_protecting = if self.is_leader() {
-            self.leading.protection == SessionPasswordProtection::On
+            self.leading.protection == UnguessablePasswordMode::On
         } else {
             self.shared.tree().session_passwords().is_protecting()
         };
@@ -122,7 +122,7 @@ impl Replica {
     /// the member that opens the session, only while this leader gives out unguessable passwords.
     pub(super) fn create_session_txn(&mut self, timeout_ms: i32, offered: Option<SessionPassword>) -> Txn {
         self.update_session_protection();
-        if let SessionPasswordProtection::Off { has_warned } = &mut self.leading.protection
+        if let UnguessablePasswordMode::Off { has_warned } = &mut self.leading.protection
             && !std::mem::replace(has_warned, true)
             && self.config.session_secret.is_some()
         {
@@ -131,7 +131,7 @@ impl Replica {
                  has session.zookeeperPasswords=true"
             );
         }
-        let password = offered.filter(|_| self.leading.protection == SessionPasswordProtection::On);
+        let password = offered.filter(|_| self.leading.protection == UnguessablePasswordMode::On);
         // A timeout equal to the marker would make the next leader close the session.
         Txn::CreateSession { timeout_ms: timeout_ms.max(CLOSING_MARKER_TIMEOUT_MS + 1), password }
     }
@@ -148,9 +148,9 @@ impl Replica {
                 self.outputs.push_back(ReplicaOutput::Close { conn });
             }
         }
-        if self.leading.protection == SessionPasswordProtection::ReleaseProposed {
+        if self.leading.protection == UnguessablePasswordMode::ReleaseProposed {
             let until_ms = self.now.monotonic_ms + u64::try_from(self.config.max_session_timeout_ms).unwrap_or(0);
-            self.leading.protection = SessionPasswordProtection::Draining { sessions, until_ms };
+            self.leading.protection = UnguessablePasswordMode::Draining { sessions, until_ms };
         }
     }
 }

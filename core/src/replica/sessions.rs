@@ -7,9 +7,9 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use bytes::Bytes;
 
-use super::learner::{PendingLearnerRequest, PendingRevalidation};
+use super::learner::{PendingRequestOnLearner, PendingRevalidation};
 use super::reply::{DeferredReply, accept_response};
-use super::{ConnId, MonotonicAndWallTime, Replica, ReplicaOutput, ReplicaRequest, SessionOwner, TxnOrigin};
+use super::{ConnId, MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaOutput, SessionOwner, TxnOrigin};
 use crate::wire::Zxid;
 use crate::wire::proto::{ConnectRequest, ConnectResponse, PASSWORD_LENGTH};
 use crate::wire::quorum::ForwardedRequest;
@@ -154,7 +154,7 @@ impl Replica {
     fn block_reads_behind_pending_writes(&mut self, conn: ConnId, session: i64) {
         let unblock = DeferredReply::UnblockReads(conn);
         if let Some(forwarded) = self.learning.forwarded.get_mut(&session) {
-            forwarded.push_back(PendingLearnerRequest::Ready(unblock));
+            forwarded.push_back(PendingRequestOnLearner::Ready(unblock));
         } else if let Some(last) = self.leading.proposals.iter_mut().rfind(|it| it.record.header.client_id == session) {
             last.deferred.push(unblock);
         } else {
@@ -241,7 +241,7 @@ impl PendingSessionClose {
 #[derive(Debug)]
 pub(super) enum RequestAwaitingSessionClose {
     /// A request from a client of this member.
-    Local(ReplicaRequest),
+    Local(ReplicaClientRequest),
     /// A request forwarded by a learner.
     Forwarded(LinkId, ForwardedRequest),
     /// An attempt to resume the session on this member.

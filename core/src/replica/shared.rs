@@ -13,7 +13,7 @@ use super::ConnId;
 use super::extension_state::OfferedExtensionsState;
 use super::fairness::SessionFairnessTracker;
 use crate::state::auth::AclVerdictCache;
-use crate::state::session::SessionPasswords;
+use crate::state::session::SessionPasswordTable;
 use crate::state::tree::{DataTree, SnapshotLineageCheckResult, TreeChange};
 use crate::state::watch::WatchTable;
 use crate::wire::proto::ConnectRequest;
@@ -65,7 +65,7 @@ pub struct SharedReplicaState {
     /// session keeps its entry, because its record reaches the tree only later.
     local_identities: Mutex<BTreeMap<i64, Option<Bytes>>>,
     /// The passwords of the sessions that were opened here as local sessions. An upgraded session keeps its entry.
-    local_passwords: Mutex<SessionPasswords>,
+    local_passwords: Mutex<SessionPasswordTable>,
     /// The connections whose reads must wait for a write from an earlier connection of the same session.
     blocked_readers: Mutex<BTreeSet<ConnId>>,
     sink: Box<dyn ReplyAndWatchEventSink>,
@@ -238,7 +238,7 @@ impl SharedReplicaState {
         self.with_passwords(tree, session, |passwords| passwords.issue(session))
     }
 
-    fn with_passwords<T>(&self, tree: &DataTree, session: i64, read: impl FnOnce(&SessionPasswords) -> T) -> T {
+    fn with_passwords<T>(&self, tree: &DataTree, session: i64, read: impl FnOnce(&SessionPasswordTable) -> T) -> T {
         let local = self.local_passwords();
         read(if local.contains(session) { &local } else { tree.session_passwords() })
     }
@@ -311,7 +311,7 @@ impl SharedReplicaState {
         self.local_identities.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn local_passwords(&self) -> MutexGuard<'_, SessionPasswords> {
+    pub(super) fn local_passwords(&self) -> MutexGuard<'_, SessionPasswordTable> {
         self.local_passwords.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

@@ -6,7 +6,7 @@ use std::sync::mpsc::{self, Receiver, Sender};
 
 use tokio::sync::{Notify, oneshot};
 
-use crate::replica::{ConnId, ReplicaRequest};
+use crate::replica::{ConnId, ReplicaClientRequest};
 use crate::server::quorum::PeerInputBatch;
 use crate::state::tree::DataTree;
 use crate::wire::Zxid;
@@ -62,7 +62,7 @@ pub(crate) enum EventLoopInput {
     /// A client's connect request.
     Connect { conn: ConnId, request: ConnectRequest },
     /// Requests from one connection, in order. `sent_ms` is the monotonic time at which they were queued.
-    Requests { requests: Vec<ReplicaRequest>, sent_ms: u64 },
+    Requests { requests: Vec<ReplicaClientRequest>, sent_ms: u64 },
     /// A client connection closed.
     Disconnected(ConnId),
     /// Zab inputs from the quorum transport, a log reader thread or the store of received snapshots.

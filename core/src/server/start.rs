@@ -14,9 +14,9 @@ use tokio_util::task::TaskTracker;
 use super::config::directories::{disk, version_dir};
 use super::config::dynamic_config::DynamicConfigFiles;
 use super::config::exposure;
-use super::context::actions::OperatorActionState;
+use super::context::actions::OperatorActionContext;
 use super::context::client_tls::ClientTlsAcceptor;
-use super::context::damage::{self, DataLossReporter};
+use super::context::damage::{self, DataLossStatusPublisher};
 use super::context::registry::{ConnectionRegistry, ReplyAndWatchEventRouter};
 use super::context::stored_membership;
 use super::context::throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
@@ -322,7 +322,7 @@ fn assemble(
 ) -> Result<Server, ServerError> {
     let ServerStartupResources { executor, address, secure_address, tls, clock, metrics, events, event_receiver } =
         resources;
-    let (reporter, damage) = DataLossReporter::new(recovered.loss.clone());
+    let (reporter, damage) = DataLossStatusPublisher::new(recovered.loss.clone());
     let (registry, failed) = (Arc::new(ConnectionRegistry::default()), CancellationToken::new());
     let (audit, audit_thread) = open_audit(&config)?;
     let sink = ReplyAndWatchEventRouter::new(&registry, &config.auth, &metrics, &audit);
@@ -370,7 +370,7 @@ fn assemble(
         write_throttle,
         large_requests: Arc::new(LargeRequestLimiter::new(&config.throttle)),
         connect_requests: ConnectRequestThrottle::new(config.throttle.connect_requests.clone()),
-        actions: OperatorActionState::default(),
+        actions: OperatorActionContext::default(),
         trace_mask: AtomicI64::new(DEFAULT_TRACE_MASK),
         stop: CancellationToken::new(),
         tasks: TaskTracker::new(),

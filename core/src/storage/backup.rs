@@ -6,7 +6,7 @@ use std::path::Path;
 use super::disk::Disk;
 use super::error::Error;
 use super::file_names::SnapshotFile;
-use super::snapshot::{self, LoadedSnapshotImage, SnapshotOptions, WrittenSnapshot};
+use super::snapshot::{self, LoadedSnapshotImage, SnapshotWriteOptions, WrittenSnapshot};
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::wire::txn::{Txn, TxnHeader};
 use crate::wire::{OpCode, Zxid};
@@ -22,7 +22,7 @@ pub struct Backup {
 
 /// Options for restoring a backup as the start of a new history.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub struct RestoreOptions {
+pub struct BackupRestoreOptions {
     /// Whether to drop all sessions and their ephemeral znodes.
     pub without_ephemerals: bool,
     /// Number of epochs to add to the backup's epoch. Must exceed the number of elections since the backup was taken,
@@ -30,9 +30,9 @@ pub struct RestoreOptions {
     pub epochs_ahead: u32,
 }
 
-impl Default for RestoreOptions {
+impl Default for BackupRestoreOptions {
     fn default() -> Self {
-        RestoreOptions { without_ephemerals: false, epochs_ahead: 1000 }
+        BackupRestoreOptions { without_ephemerals: false, epochs_ahead: 1000 }
     }
 }
 
@@ -104,7 +104,7 @@ impl Backup {
     /// # Errors
     /// Returns [`Error::Io`] if the file cannot be written.
     pub fn write(&self, disk: &dyn Disk, dir: &Path, last_zxid: bool) -> Result<WrittenSnapshot, Error> {
-        let options = SnapshotOptions { last_zxid, ..SnapshotOptions::default() };
+        let options = SnapshotWriteOptions { last_zxid, ..SnapshotWriteOptions::default() };
         snapshot::write(disk, dir, SnapshotCursor::new(&self.tree), &self.sessions, &options, |visit| visit(&self.tree))
     }
 
@@ -118,7 +118,7 @@ impl Backup {
     ///
     /// # Errors
     /// Returns [`BackupError::InvalidEpochsAhead`] if `options.epochs_ahead` is 0 or too large.
-    pub fn start_new_history(&mut self, options: RestoreOptions) -> Result<(), BackupError> {
+    pub fn start_new_history(&mut self, options: BackupRestoreOptions) -> Result<(), BackupError> {
         let backup_zxid = self.tree.last_zxid();
         let epoch = backup_zxid.epoch().saturating_add(options.epochs_ahead);
         if options.epochs_ahead == 0 || epoch >= RESTORE_EPOCH_LIMIT {

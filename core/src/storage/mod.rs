@@ -58,7 +58,7 @@ mod txn_log;
 mod watermarks;
 
 pub use aside::move_aside;
-pub use backup::{Backup, BackupError, RestoreOptions, remove_orphaned_ephemerals};
+pub use backup::{Backup, BackupError, BackupRestoreOptions, remove_orphaned_ephemerals};
 pub use backup_restore::{
     commit_restore, commit_staged_restore, discard_staged_restore, finish_restore, stage_restore,
 };

@@ -217,7 +217,7 @@ mod tests {
 
     use super::*;
     use crate::state::tree::{DataTree, SnapshotCursor};
-    use crate::storage::snapshot::{self, SnapshotOptions};
+    use crate::storage::snapshot::{self, SnapshotWriteOptions};
     use crate::storage::{MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions, recover};
     use crate::wire::jute::Encode;
     use crate::wire::txn::{Txn, TxnHeader, TxnRecord};
@@ -245,7 +245,7 @@ mod tests {
     fn write_snapshot(disk: &MemDisk, zxid: Zxid) {
         let (mut tree, record) = (DataTree::new(), record(zxid));
         tree.apply(&record.header, &record.txn, &mut Vec::new());
-        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
         snapshot::write(disk, Path::new("/d"), cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
     }
 

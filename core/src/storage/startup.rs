@@ -8,10 +8,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use super::backup::{Backup, RestoreOptions};
+use super::backup::{Backup, BackupRestoreOptions};
 use super::epochs::{read_epochs, set_history_lost};
 use super::file_names::{install_name, log_files, snapshot_files};
-use super::watermarks::{DurableZxidWatermarks, WatermarkFileWriter};
+use super::watermarks::{DurableZxidWatermarks, ZxidWatermarkFileWriter};
 use super::{
     Disk, EpochFile, Error, LogAndSnapshotStore, LogAndSnapshotStoreOptions, LogReader, RecoveredData, RecoveryReport,
     commit_marker, damage, disk, install, recovery,
@@ -252,7 +252,7 @@ impl StorageStartupContext<'_> {
         let oldest_snapshot = snapshot_files(disk, self.snap_dir)?.first().map(|file| file.zxid);
         let oldest = oldest_log.into_iter().chain(oldest_snapshot).min().unwrap_or(Zxid::ZERO);
         marks.ends.retain(|end| *end >= oldest);
-        let mut writer = WatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
+        let mut writer = ZxidWatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
         match writer.replace() {
             // A server must be able to start on a full disk, so that it can purge. Its first write tries again.
             Err(Error::Io { source, .. }) if source.kind() == io::ErrorKind::StorageFull => {}
@@ -264,7 +264,7 @@ impl StorageStartupContext<'_> {
     fn open_lost(&self, reason: String) -> Result<StorageStartupOutput, Error> {
         let marks = self.watermarks()?;
         let (accepted, current) = self.known_epochs(&marks)?;
-        let writer = WatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
+        let writer = ZxidWatermarkFileWriter::new(Arc::clone(self.disk), self.snap_dir, marks);
         let data = RecoveredData {
             tree: DataTree::with_seed(self.options.store.recover.seed),
             sessions: BTreeMap::new(),
@@ -300,7 +300,7 @@ impl StorageStartupContext<'_> {
             let snapshots = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid);
             let highest_used = logs.chain(snapshots).fold(marks.last(), Zxid::max);
             let epochs_ahead = highest_used.epoch().saturating_sub(last.epoch()) + 1;
-            let _ = state.start_new_history(RestoreOptions { without_ephemerals: false, epochs_ahead });
+            let _ = state.start_new_history(BackupRestoreOptions { without_ephemerals: false, epochs_ahead });
         }
         let reason = "the operator has accepted a loss, and the files are being replaced";
         damage::record(disk, snap_dir, Zxid::ZERO, reason)?;

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::base_snapshot::{base_snapshot, check_replay};
 use super::discarded::{DiscardedHistoryDir, DiscardedHistoryRetention, TRUNCATED};
 use super::install::{self, ReceivedSnapshot};
-use super::watermarks::WatermarkFileWriter;
+use super::watermarks::ZxidWatermarkFileWriter;
 use super::{
     Disk, EpochFile, Error, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions, commit_marker, damage,
     log_files, move_aside, recovery,
@@ -41,7 +41,7 @@ pub struct LogAndSnapshotStore {
     options: LogAndSnapshotStoreOptions,
     log: TxnLog,
     /// `None` unless the store was opened by [`start`](super::start).
-    watermarks: Option<WatermarkFileWriter>,
+    watermarks: Option<ZxidWatermarkFileWriter>,
     /// The accepted epoch of a member whose loss is evident only from its damaged files. The loss is recorded in the
     /// epoch files before the first epoch write or snapshot installation, which could remove that evidence.
     unrecorded_loss: Option<u32>,
@@ -75,7 +75,7 @@ impl LogAndSnapshotStore {
     }
 
     /// Makes the store maintain the watermarks. `unrecorded_loss` is the accepted epoch if the history is lost.
-    pub(super) fn with_watermarks(self, watermarks: WatermarkFileWriter, unrecorded_loss: Option<u32>) -> Self {
+    pub(super) fn with_watermarks(self, watermarks: ZxidWatermarkFileWriter, unrecorded_loss: Option<u32>) -> Self {
         LogAndSnapshotStore { watermarks: Some(watermarks), unrecorded_loss, ..self }
     }
 
@@ -114,7 +114,7 @@ impl LogAndSnapshotStore {
             store.sync_log()?;
             store.log.roll()?;
             // A snapshot follows, after which recovery no longer reads this log to refresh its watermarks.
-            store.update_watermarks(WatermarkFileWriter::sync)
+            store.update_watermarks(ZxidWatermarkFileWriter::sync)
         })
     }
 
@@ -278,7 +278,7 @@ impl LogAndSnapshotStore {
     /// Syncs the log and then raises the watermarks, so that they cover every transaction that may be acknowledged.
     fn sync_log(&mut self) -> Result<(), Error> {
         self.log.sync()?;
-        self.update_watermarks(WatermarkFileWriter::write)
+        self.update_watermarks(ZxidWatermarkFileWriter::write)
     }
 
     fn record_loss(&mut self) -> Result<(), Error> {
@@ -297,7 +297,7 @@ impl LogAndSnapshotStore {
 
     fn update_watermarks(
         &mut self,
-        update: impl FnOnce(&mut WatermarkFileWriter) -> Result<(), Error>,
+        update: impl FnOnce(&mut ZxidWatermarkFileWriter) -> Result<(), Error>,
     ) -> Result<(), Error> {
         self.watermarks.as_mut().map_or(Ok(()), update)
     }

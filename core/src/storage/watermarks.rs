@@ -101,7 +101,7 @@ pub fn durable_zxids(disk: &dyn Disk, snap_dir: &Path) -> Result<Vec<Zxid>, Erro
 
 /// Keeps the watermark file up to date. Call its writing methods only when all noted transactions are durable.
 #[derive(Debug)]
-pub(super) struct WatermarkFileWriter {
+pub(super) struct ZxidWatermarkFileWriter {
     disk: Arc<dyn Disk>,
     path: PathBuf,
     marks: DurableZxidWatermarks,
@@ -111,13 +111,13 @@ pub(super) struct WatermarkFileWriter {
     changed_from: Option<usize>,
 }
 
-impl WatermarkFileWriter {
+impl ZxidWatermarkFileWriter {
     /// Creates a writer for `marks`. Performs no I/O.
     pub(super) fn new(disk: Arc<dyn Disk>, snap_dir: &Path, marks: DurableZxidWatermarks) -> Self {
-        WatermarkFileWriter { disk, path: snap_dir.join(WATERMARKS_FILE), marks, file: None, changed_from: None }
+        ZxidWatermarkFileWriter { disk, path: snap_dir.join(WATERMARKS_FILE), marks, file: None, changed_from: None }
     }
 
-    /// Notes the new end of the log. [`WatermarkFileWriter::write`] records it once it is durable.
+    /// Notes the new end of the log. [`ZxidWatermarkFileWriter::write`] records it once it is durable.
     pub(super) fn note(&mut self, zxid: Zxid) {
         if zxid > self.marks.last() {
             self.marks.raise(zxid);

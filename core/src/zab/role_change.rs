@@ -4,7 +4,7 @@
 use bytes::Bytes;
 
 use crate::wire::ensemble::EnsembleConfig;
-use crate::zab::leader::LeadershipTransferStep;
+use crate::zab::leader::LeadershipTransferDecision;
 use crate::zab::learner::Learner;
 use crate::zab::peer::{ZabPeer, ZabRoleState, ZabShutdownState};
 use crate::zab::{LeadershipTransferError, ProposeError, RoleExitReason, ServerId};
@@ -52,7 +52,7 @@ impl ZabPeer {
     /// steps down, and votes for the successor if that follower has the whole log.
     pub(in crate::zab) fn conclude_transfer(&mut self, now_ms: u64) {
         let ZabRoleState::Leading(leader) = &mut self.state else { return };
-        let LeadershipTransferStep::StepDown { successor } = leader.advance_transfer(&self.core) else { return };
+        let LeadershipTransferDecision::StepDown { successor } = leader.advance_transfer(&self.core) else { return };
         self.election.nominee = successor;
         self.restart_election(now_ms, RoleExitReason::Transferred);
         self.election.nominee = None;

@@ -30,7 +30,7 @@ const NO_NODE: i32 = -101;
 
 /// The state of the fake service, as its clients observe it.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-struct FakeServiceState {
+struct FakeEnsembleState {
     is_up: bool,
     /// The last zxid that the servers have.
     zxid: i64,
@@ -39,11 +39,11 @@ struct FakeServiceState {
     has_znodes: bool,
 }
 
-const HEALTHY: FakeServiceState = FakeServiceState { is_up: true, zxid: 0x57, session: 7, has_znodes: true };
+const HEALTHY: FakeEnsembleState = FakeEnsembleState { is_up: true, zxid: 0x57, session: 7, has_znodes: true };
 
 /// A connector that simulates all servers of the service.
 #[derive(Debug)]
-struct FakeServers(watch::Sender<FakeServiceState>);
+struct FakeServers(watch::Sender<FakeEnsembleState>);
 
 impl Connect for FakeServers {
     fn connect(&self, _host: HostPort) -> ConnectFuture {
@@ -60,12 +60,12 @@ impl Connect for FakeServers {
 }
 
 impl FakeServers {
-    fn start(service: FakeServiceState) -> Arc<Self> {
+    fn start(service: FakeEnsembleState) -> Arc<Self> {
         Arc::new(FakeServers(watch::Sender::new(service)))
     }
 
     /// Changes the service's state and drops all connections.
-    fn set_state(&self, service: FakeServiceState) {
+    fn set_state(&self, service: FakeEnsembleState) {
         self.0.send_replace(service);
     }
 
@@ -81,7 +81,7 @@ impl FakeServers {
 }
 
 /// Serves one connection until the service's state changes.
-async fn serve(mut changes: watch::Receiver<FakeServiceState>, stream: DuplexStream) {
+async fn serve(mut changes: watch::Receiver<FakeEnsembleState>, stream: DuplexStream) {
     let service = *changes.borrow_and_update();
     tokio::select! {
         _ = changes.changed() => {}
@@ -89,7 +89,7 @@ async fn serve(mut changes: watch::Receiver<FakeServiceState>, stream: DuplexStr
     }
 }
 
-async fn answer(service: FakeServiceState, mut stream: DuplexStream) {
+async fn answer(service: FakeEnsembleState, mut stream: DuplexStream) {
     let mut first = [0; 4];
     if stream.read_exact(&mut first).await.is_err() {
         return;
@@ -142,7 +142,7 @@ async fn connected(servers: &Arc<FakeServers>) -> (Client, LogCapture, tracing::
 async fn outage_is_logged_periodically_until_the_client_reconnects() {
     let servers = FakeServers::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
-    servers.set_state(FakeServiceState { is_up: false, ..HEALTHY });
+    servers.set_state(FakeEnsembleState { is_up: false, ..HEALTHY });
     let wait_label = client.label_wait("lock /jobs");
     let call = client.exists("/a");
     tokio::time::sleep(TIMEOUT).await;
@@ -179,7 +179,7 @@ async fn servers_behind_the_client_are_reported() {
     for zxid in [0x0, 0x56] {
         let servers = FakeServers::start(HEALTHY);
         let (client, lines, _guard) = connected(&servers).await;
-        servers.set_state(FakeServiceState { zxid, session: 8, ..HEALTHY });
+        servers.set_state(FakeEnsembleState { zxid, session: 8, ..HEALTHY });
         tokio::time::sleep(TIMEOUT).await;
         let logged = warnings(&lines);
         let older = format!("one:1: the server is behind this client: its last zxid is 0x{zxid:x}");
@@ -190,7 +190,7 @@ async fn servers_behind_the_client_are_reported() {
         assert_eq!((other.session_id(), client.state()), (8, SessionState::Suspended));
 
         // Once the servers' zxid has passed the client's, they report the unknown session as expired.
-        servers.set_state(FakeServiceState { zxid: 0x60, session: 8, ..HEALTHY });
+        servers.set_state(FakeEnsembleState { zxid: 0x60, session: 8, ..HEALTHY });
         client.states().ended().await;
         assert!(
             matches!(client.unavailable_reason(), Some(ClientUnavailableReason::Expired { is_early: false, .. })),
@@ -206,7 +206,7 @@ async fn servers_behind_the_client_are_reported() {
 async fn early_session_expiry_is_reported_as_possible_data_loss() {
     let servers = FakeServers::start(HEALTHY);
     let (client, lines, _guard) = connected(&servers).await;
-    servers.set_state(FakeServiceState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
+    servers.set_state(FakeEnsembleState { zxid: 0x1_0000_0000, session: 8, ..HEALTHY });
     assert_eq!(client.states().ended().await, SessionState::Expired);
     let logged = warnings(&lines);
     assert!(
@@ -223,7 +223,7 @@ async fn early_session_expiry_is_reported_as_possible_data_loss() {
 async fn missing_chroot_is_reported() {
     let lines = LogCapture::default();
     let _guard = set_subscriber(lines.clone());
-    let servers = FakeServers::start(FakeServiceState { has_znodes: false, ..HEALTHY });
+    let servers = FakeServers::start(FakeEnsembleState { has_znodes: false, ..HEALTHY });
     let client = servers.client("one:1,two:2/app").await;
     let error = client.get_data("/a").await.unwrap_err();
     assert!(error.is_no_node());
@@ -247,7 +247,7 @@ async fn missing_chroot_is_reported() {
 /// Regression test: a program started without a server got no error for 15 s, its session timeout.
 #[tokio::test(start_paused = true)]
 async fn a_refused_connection_is_reported_at_once() {
-    let servers = FakeServers::start(FakeServiceState { is_up: false, ..HEALTHY });
+    let servers = FakeServers::start(FakeEnsembleState { is_up: false, ..HEALTHY });
     // A duplicate host must not delay the error.
     let builder = servers.builder("one:1,two:2,two:2");
     let began = Instant::now();
@@ -268,7 +268,7 @@ async fn a_refused_connection_is_reported_at_once() {
 async fn established_client_keeps_retrying_refused_connections() {
     let servers = FakeServers::start(HEALTHY);
     let client = servers.client("one:1").await;
-    servers.set_state(FakeServiceState { is_up: false, ..HEALTHY });
+    servers.set_state(FakeEnsembleState { is_up: false, ..HEALTHY });
     let session = client.session().unwrap();
     let resuming = servers.builder("one:1").resume(session).connect();
     let (read, resumed, ()) = tokio::join!(client.exists("/"), resuming, async {
@@ -280,7 +280,7 @@ async fn established_client_keeps_retrying_refused_connections() {
 
 #[tokio::test(start_paused = true)]
 async fn connect_timeout_and_close_errors_include_the_cause() {
-    let servers = FakeServers::start(FakeServiceState { is_up: false, ..HEALTHY });
+    let servers = FakeServers::start(FakeEnsembleState { is_up: false, ..HEALTHY });
     let builder = servers.builder("one:1").wait_for_servers();
     let error = builder.connect().await.unwrap_err();
     let text = "no session within the connect timeout: no server available: one:1: connection refused";
@@ -289,7 +289,7 @@ async fn connect_timeout_and_close_errors_include_the_cause() {
 
     servers.set_state(HEALTHY);
     let (client, _lines, _guard) = connected(&servers).await;
-    servers.set_state(FakeServiceState { is_up: false, ..HEALTHY });
+    servers.set_state(FakeEnsembleState { is_up: false, ..HEALTHY });
     let error = client.close().await.unwrap_err().to_string();
     assert!(error.contains("connection refused"), "{error}");
 }
@@ -297,7 +297,7 @@ async fn connect_timeout_and_close_errors_include_the_cause() {
 /// Regression test: with a session timeout of `Duration::MAX`, two seconds without a server ended the client.
 #[tokio::test(start_paused = true)]
 async fn longest_session_timeout_survives_an_outage() {
-    let servers = FakeServers::start(FakeServiceState { is_up: false, ..HEALTHY });
+    let servers = FakeServers::start(FakeEnsembleState { is_up: false, ..HEALTHY });
     let client = servers.builder("one:1").session_timeout(Duration::MAX).connect_lazily().unwrap();
     tokio::time::sleep(Duration::from_secs(5)).await;
     servers.set_state(HEALTHY);

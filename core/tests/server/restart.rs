@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::server::{Server, ServerConfig, ServerError};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, Compression, SnapshotWriteOptions};
 use menagerie_core::storage::{Disk, RealDisk, accept_loss, snapshot_files};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::quorum::{ElectionGreeting, ServerState, VoteNotification};
@@ -77,7 +77,7 @@ async fn orphaned_ephemeral_cleanup_does_not_delete_a_recreated_znode() {
     tree.apply(&header, &Txn::Create(false, orphan), &mut Vec::new());
     let version = directory.path().join("version-2");
     std::fs::create_dir_all(&version).unwrap();
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
     snapshot::write(&RealDisk, &version, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
 
     let (server, client) = start(config(directory.path())).await;

@@ -9,9 +9,9 @@ use std::path::Path;
 use std::sync::Arc;
 
 use menagerie_core::state::tree::SnapshotCursor;
-use menagerie_core::storage::snapshot::{self, Compression, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, Compression, SnapshotWriteOptions};
 use menagerie_core::storage::{
-    self, Backup, BackupError, Disk, MemDisk, RestoreOptions, StorageRecoveryOptions, TxnLog, TxnLogOptions,
+    self, Backup, BackupError, BackupRestoreOptions, Disk, MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions,
 };
 use menagerie_core::wire::Zxid;
 
@@ -39,7 +39,7 @@ fn fuzzy_snapshot_is_accepted_only_on_request() {
     let ((disk, [dir, _]), mut history) = (disk(), TxnGenerator::new());
     let cursor = SnapshotCursor::new(&history.tree);
     history.step(&step(1));
-    let options = SnapshotOptions { compression: Some(Compression::Gzip), ..SnapshotOptions::default() };
+    let options = SnapshotWriteOptions { compression: Some(Compression::Gzip), ..SnapshotWriteOptions::default() };
     let file =
         snapshot::write(&disk, dir, cursor, &history.sessions, &options, |visit| visit(&history.tree)).unwrap().path;
     assert!(matches!(read(&disk, &file), Err(BackupError::Fuzzy)));
@@ -51,20 +51,26 @@ fn restored_zxid_depends_on_the_state_and_old_membership_is_cleared() {
     let zxids = [(4, false), (4, false), (4, true), (5, false)].map(|(steps, without_ephemerals)| {
         let mut backup = backup(steps);
         backup.tree.set_config(b"server.1=old:1:2", Zxid(1), 1);
-        backup.start_new_history(RestoreOptions { without_ephemerals, ..RestoreOptions::default() }).unwrap();
+        backup
+            .start_new_history(BackupRestoreOptions { without_ephemerals, ..BackupRestoreOptions::default() })
+            .unwrap();
         assert_eq!(backup.tree.node("/zookeeper/config").unwrap().data(), Some(&b""[..]));
         backup.tree.last_zxid()
     });
     assert_eq!((zxids[0], BTreeSet::from(zxids).len()), (zxids[1], 3));
     for epochs_ahead in [0, u32::MAX] {
-        assert!(backup(4).start_new_history(RestoreOptions { epochs_ahead, ..RestoreOptions::default() }).is_err());
+        assert!(
+            backup(4)
+                .start_new_history(BackupRestoreOptions { epochs_ahead, ..BackupRestoreOptions::default() })
+                .is_err()
+        );
     }
 }
 
 #[test]
 fn a_crash_during_a_restore_leaves_the_old_state_or_the_new_one() {
     let mut new = backup(3);
-    new.start_new_history(RestoreOptions::default()).unwrap();
+    new.start_new_history(BackupRestoreOptions::default()).unwrap();
     let crashes: [fn(u64) -> u64; 3] = [|_| 0, |of| of / 2, |of| of.saturating_sub(1)];
     let mut finished = 0;
     for (failing, crash) in (0..60).flat_map(|failing| crashes.map(|crash| (failing, crash))) {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{self, Backup, Disk, MemDisk, StorageRecoveryOptions, TxnLog, TxnLogOptions};
 use menagerie_core::wire::jute::{Encode, JuteWrite};
 use menagerie_core::wire::persistence::{FORMAT_VERSION, FileHeader, SNAPSHOT_MAGIC};
@@ -55,7 +55,7 @@ fn backup_with_missing_acls_is_accepted_only_on_request() {
     // Dropping an ACL and setting it again gives it a key that the cursor's table lacks.
     history.step(&GeneratedClientOp::SetAcl { node: 1, acl: 0 });
     history.step(&GeneratedClientOp::SetAcl { node: 1, acl: 3 });
-    let (sessions, options) = (&history.sessions, SnapshotOptions::default());
+    let (sessions, options) = (&history.sessions, SnapshotWriteOptions::default());
     let own = snapshot::write(&disk, Path::new(DIR), cursor, sessions, &options, |visit| visit(&history.tree)).unwrap();
     for file in [own.path.as_path(), Path::new(FILE)] {
         let error = Backup::read(&disk, file, 1 << 20, 0, false).unwrap_err().to_string();

@@ -292,7 +292,7 @@ fn check_fuzzy_snapshot(
     let sessions = history.sessions.clone();
     let mut during = during.into_iter();
     // Use batches of two znodes, so that even a small tree changes many times during the snapshot.
-    let options = snapshot::SnapshotOptions { batch_nodes: 2, ..snapshot::SnapshotOptions::default() };
+    let options = snapshot::SnapshotWriteOptions { batch_nodes: 2, ..snapshot::SnapshotWriteOptions::default() };
     snapshot::write(disk.as_ref(), Path::new(DIR), cursor, &sessions, &options, |visit| {
         if let Some((step, count)) = during.next() {
             (0..count).for_each(|_| record(&mut history, &step));
@@ -332,7 +332,7 @@ fn snapshot_ahead_of_the_log_waits_for_the_log_or_aborts() {
         history.step(&GeneratedClientOp::Create { parent: 0, name, kind: 0, data: None, acl: 0 });
     }
     let write = |is_logged: bool| {
-        let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotOptions::default());
+        let (cursor, options) = (SnapshotCursor::new(&history.tree), snapshot::SnapshotWriteOptions::default());
         let (mut calls, with_tree) = (Vec::new(), |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree));
         let (dir, sessions) = (Path::new(DIR), &history.sessions);
         let written = snapshot::write_once_logged(disk.as_ref(), dir, cursor, sessions, &options, with_tree, |zxid| {

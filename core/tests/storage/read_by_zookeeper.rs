@@ -175,8 +175,8 @@ fn write_history(disk: &Arc<dyn Disk>, dir: &Path) -> TxnGenerator {
     let policy = SnapshotPolicy { max_txns: 100, ..SnapshotPolicy::default() };
     let mut trigger = SnapshotTrigger::new(policy, 7);
     let fresh = SnapshotCursor::new(&history.tree);
-    let options = snapshot::SnapshotOptions { batch_nodes: 3, ..snapshot::SnapshotOptions::default() };
-    let exact = snapshot::SnapshotOptions::default();
+    let options = snapshot::SnapshotWriteOptions { batch_nodes: 3, ..snapshot::SnapshotWriteOptions::default() };
+    let exact = snapshot::SnapshotWriteOptions::default();
     snapshot::write(disk.as_ref(), dir, fresh, &history.sessions, &exact, |visit| visit(&history.tree)).unwrap();
     let mut number = 0usize;
     let mut next = |history: &mut TxnGenerator, log: &mut TxnLog| {

@@ -333,7 +333,7 @@ fn accepted_loss_prefers_an_exact_state_to_a_fuzzy_snapshot() {
         let entry = history.entry(&GeneratedClientOp::Set { node: 0, data: Some(b"lost".to_vec()) });
         let mut store = start(&mem).store;
         store.append(history.zxid, &entry).and_then(|()| store.sync()).unwrap();
-        let format = snapshot::SnapshotOptions::default();
+        let format = snapshot::SnapshotWriteOptions::default();
         snapshot::write(&mem, Path::new(SNAP), cursor, &history.sessions, &format, |visit| visit(&history.tree))
             .unwrap();
         remove(&mem, "/logs/log.300000005");

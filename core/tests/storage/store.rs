@@ -26,7 +26,7 @@ use traced_disk::TracedDisk;
 const LOG: &str = "/logs/version-2";
 const LAST: i64 = 12;
 
-type DurableStoreDump = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
+type RecoveredStateDump = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
 
 /// A store with the transactions up to [`LAST`] in two log files, and snapshots at zxids 0 and 8. One more transaction
 /// is appended but not synced.
@@ -36,7 +36,7 @@ struct StoreFixture {
     log_dir: &'static str,
     store: LogAndSnapshotStore,
     /// The expected state after each transaction, indexed by zxid.
-    states: Vec<DurableStoreDump>,
+    states: Vec<RecoveredStateDump>,
 }
 
 impl StoreFixture {
@@ -76,7 +76,7 @@ impl StoreFixture {
         files
     }
 
-    fn install(&mut self, link: u64, image: &LeaderSnapshot) -> Result<(), Error> {
+    fn install(&mut self, link: u64, image: &SnapSyncFixture) -> Result<(), Error> {
         let options = StorageRecoveryOptions::default();
         let received =
             receive_snapshot(&self.disk, Path::new(SNAP), link, image.zxid, &mut &image.bytes[..], &options)?;
@@ -102,24 +102,24 @@ fn step(at: i64) -> GeneratedClientOp {
     }
 }
 
-fn state_of(history: &TxnGenerator) -> DurableStoreDump {
+fn state_of(history: &TxnGenerator) -> RecoveredStateDump {
     (history.zxid, dump(&history.tree), history.sessions.clone())
 }
 
-fn state(recovered: &RecoveredData) -> DurableStoreDump {
+fn state(recovered: &RecoveredData) -> RecoveredStateDump {
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
     assert!(recovered.report.gaps.is_empty());
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
 }
 
 /// A snapshot as a leader streams it in a SNAP sync.
-struct LeaderSnapshot {
+struct SnapSyncFixture {
     zxid: Zxid,
     bytes: Vec<u8>,
-    state: DurableStoreDump,
+    state: RecoveredStateDump,
 }
 
-impl LeaderSnapshot {
+impl SnapSyncFixture {
     /// Builds a snapshot of a tree after `steps` transactions that follow zxid `from`. Its history is unrelated to the
     /// fixture's.
     fn new(from: Zxid, steps: i64) -> Self {
@@ -131,7 +131,7 @@ impl LeaderSnapshot {
         let mut bytes = Vec::new();
         let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
         snapshot::write_stream(&mut bytes, SnapshotCursor::new(&history.tree), &history.sessions, with_tree).unwrap();
-        LeaderSnapshot { zxid: history.zxid, bytes, state: state_of(&history) }
+        SnapSyncFixture { zxid: history.zxid, bytes, state: state_of(&history) }
     }
 }
 
@@ -146,7 +146,7 @@ const CRASH_POLICIES: [fn(u64) -> u64; 4] = [|_| 0, |all| all, |all| all / 2, |a
 fn at_every_operation(
     log_dir: &'static str,
     act: impl Fn(&mut StoreFixture) -> Result<(), Error>,
-    check: impl Fn(&StoreFixture, bool, DurableStoreDump),
+    check: impl Fn(&StoreFixture, bool, RecoveredStateDump),
 ) -> u64 {
     for failing in 0.. {
         let mut is_done = false;
@@ -182,7 +182,7 @@ fn at_every_operation(
 fn snapshot_install_is_atomic_at_every_crash_point() {
     for log_dir in [SNAP, LOG] {
         for (from, steps) in [(Zxid::ZERO, 0), (Zxid::ZERO, 4), (Zxid(8), 0), (Zxid::new(2, 0), 20)] {
-            let image = LeaderSnapshot::new(from, steps);
+            let image = SnapSyncFixture::new(from, steps);
             let points = at_every_operation(
                 log_dir,
                 |fixture| fixture.install(7, &image),
@@ -231,12 +231,12 @@ fn logged(fixture: &StoreFixture, suffixes: &[&str]) -> BTreeSet<i64> {
 #[test]
 fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
     let check = |suffixes: &'static [&'static str]| {
-        move |fixture: &StoreFixture, _: bool, _: DurableStoreDump| {
+        move |fixture: &StoreFixture, _: bool, _: RecoveredStateDump| {
             assert!(logged(fixture, suffixes).is_superset(&(1..=LAST).collect()));
         }
     };
     at_every_operation(LOG, |fixture| fixture.store.truncate(Zxid(3)), check(&["", "/truncated.3"]));
-    let image = LeaderSnapshot::new(Zxid(50), 9);
+    let image = SnapSyncFixture::new(Zxid(50), 9);
     let directories = &["", "/replaced.3b", "/replaced.3b.2", "/replaced.3b.3"];
     at_every_operation(LOG, |fixture| fixture.install(7, &image), check(directories));
 }
@@ -296,9 +296,9 @@ fn only_the_latest_superseded_data_is_kept() {
         fixture.store.truncate(Zxid(to)).unwrap();
         assert_eq!(logged(&fixture, &["/truncated.latest"]), [to + 1].into());
     }
-    fixture.install(1, &LeaderSnapshot::new(Zxid(50), 9)).unwrap();
+    fixture.install(1, &SnapSyncFixture::new(Zxid(50), 9)).unwrap();
     assert_eq!(logged(&fixture, &["/replaced.latest"]), (1..=9).collect());
-    fixture.install(2, &LeaderSnapshot::new(Zxid(60), 9)).unwrap();
+    fixture.install(2, &SnapSyncFixture::new(Zxid(60), 9)).unwrap();
     let replaced = Path::new(SNAP).join("replaced.latest");
     assert_eq!(fixture.disk.list(&replaced).unwrap(), ["snapshot.3b"]);
     purge_superseded(&fixture.mem, Path::new(SNAP), Path::new(LOG)).unwrap();
@@ -343,7 +343,7 @@ fn reload_returns_the_latest_written_state() {
     assert_eq!(state(&fixture.store.reload().unwrap()), state_of(&history));
     fixture.store.roll().unwrap();
 
-    let image = LeaderSnapshot::new(Zxid::new(3, 0), 5);
+    let image = SnapSyncFixture::new(Zxid::new(3, 0), 5);
     fixture.install(1, &image).unwrap();
     assert_eq!(fixture.files(), ["snapshot.300000005"]);
     assert_eq!(state(&fixture.store.reload().unwrap()), image.state);
@@ -368,7 +368,7 @@ fn fuzzy_snapshot_without_a_digest_is_not_a_truncation_base() {
         for change in &later {
             history.step(change);
         }
-        let options = snapshot::SnapshotOptions { digest: false, ..snapshot::SnapshotOptions::default() };
+        let options = snapshot::SnapshotWriteOptions { digest: false, ..snapshot::SnapshotWriteOptions::default() };
         let written = snapshot::write(&disk, dir, cursor, &history.sessions, &options, |visit| visit(&history.tree));
         paths.push(written.unwrap().path);
     }
@@ -416,7 +416,7 @@ fn impossible_truncation_changes_nothing_and_asks_for_a_snapshot() {
     assert!(refused.needs_snapshot() && refused.to_string().contains("from 0x8 to 0xa"), "{refused}");
     let after: Vec<String> = before.into_iter().filter(|name| name != "snapshot.0" && name != "log.6").collect();
     assert_eq!(fixture.files(), after);
-    let image = LeaderSnapshot::new(Zxid::new(1, 0), 3);
+    let image = SnapSyncFixture::new(Zxid::new(1, 0), 3);
     fixture.install(1, &image).unwrap();
     assert_eq!(state(&fixture.store.reload().unwrap()), image.state);
 }
@@ -441,7 +441,7 @@ fn truncation_removes_a_fuzzy_snapshot_with_later_transactions() {
     (1..=8).for_each(|at| drop(history.step(&step(at))));
     let cursor = SnapshotCursor::new(&history.tree);
     (9..=11).for_each(|at| drop(history.step(&step(at))));
-    let options = snapshot::SnapshotOptions::default();
+    let options = snapshot::SnapshotWriteOptions::default();
     let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&history.tree);
     snapshot::write(fixture.disk.as_ref(), Path::new(SNAP), cursor, &history.sessions, &options, with_tree).unwrap();
     fixture.store.truncate(Zxid(11)).unwrap();
@@ -454,7 +454,7 @@ fn truncation_removes_a_fuzzy_snapshot_with_later_transactions() {
 #[test]
 fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
     let fixture = StoreFixture::new(SNAP);
-    let (image, before) = (LeaderSnapshot::new(Zxid(50), 9), fixture.files());
+    let (image, before) = (SnapSyncFixture::new(Zxid(50), 9), fixture.files());
     let options = StorageRecoveryOptions::default();
     let receive = |mut bytes: &[u8], options: &StorageRecoveryOptions| {
         let received = receive_snapshot(&fixture.disk, Path::new(SNAP), 3, image.zxid, &mut bytes, options);
@@ -484,7 +484,7 @@ fn receiving_a_snapshot_stops_at_its_end_and_cleans_up_if_torn() {
 #[test]
 fn received_snapshot_survives_truncation_and_reload() {
     let mut fixture = StoreFixture::new(SNAP);
-    let image = LeaderSnapshot::new(Zxid(50), 9);
+    let image = SnapSyncFixture::new(Zxid(50), 9);
     let (disk, options) = (Arc::clone(&fixture.disk), StorageRecoveryOptions::default());
     let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
     fixture.store.truncate(Zxid(4)).unwrap();
@@ -501,7 +501,7 @@ fn each_step_is_durable_before_the_next_one_depends_on_it() {
     let fixture = StoreFixture::new(LOG);
     let traced = TracedDisk { disk: fixture.mem.clone(), trace: Arc::default() };
     let (disk, trace): (Arc<dyn Disk>, _) = (Arc::new(traced.clone()), traced.trace);
-    let (image, options) = (LeaderSnapshot::new(Zxid(50), 9), StorageRecoveryOptions::default());
+    let (image, options) = (SnapSyncFixture::new(Zxid(50), 9), StorageRecoveryOptions::default());
     let mut store = open(&disk, LOG);
     let received = receive_snapshot(&disk, Path::new(SNAP), 3, image.zxid, &mut &image.bytes[..], &options).unwrap();
     let steps = |trace: &mut Vec<String>| std::mem::take(trace);

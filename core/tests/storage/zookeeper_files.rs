@@ -165,7 +165,11 @@ fn zookeeper_logs_are_rewritten_byte_for_byte() {
     }
 }
 
-fn written(tree: &DataTree, sessions: &BTreeMap<i64, i32>, options: &snapshot::SnapshotOptions) -> (MemDisk, Vec<u8>) {
+fn written(
+    tree: &DataTree,
+    sessions: &BTreeMap<i64, i32>,
+    options: &snapshot::SnapshotWriteOptions,
+) -> (MemDisk, Vec<u8>) {
     let mem = MemDisk::new();
     mem.create_dir_all(Path::new(DIR)).unwrap();
     let cursor = SnapshotCursor::new(tree);
@@ -179,11 +183,11 @@ fn written(tree: &DataTree, sessions: &BTreeMap<i64, i32>, options: &snapshot::S
 /// trailer that 3.9.5 appends.
 #[test]
 fn initial_snapshot_matches_zookeeper_byte_for_byte() {
-    let options = snapshot::SnapshotOptions::default();
+    let options = snapshot::SnapshotWriteOptions::default();
     let (_, actual) = written(&DataTree::new(), &BTreeMap::new(), &options);
     let original = fs::read(vectors().join("snapshot.0")).unwrap();
     assert_eq!(Bytes::from(actual), Bytes::from(original.clone()));
-    let options = snapshot::SnapshotOptions { last_zxid: true, ..options };
+    let options = snapshot::SnapshotWriteOptions { last_zxid: true, ..options };
     let (_, actual) = written(&DataTree::new(), &BTreeMap::new(), &options);
     let mut newer = original;
     newer.extend_from_slice(&hex("0000000000000000 00000000bde83f6d 000000012f"));
@@ -196,7 +200,7 @@ fn snapshots_are_read_with_and_without_optional_trailers() {
     let recovered = restore(&disk);
     let expected = support::dump(&recovered.tree);
     for (digest, last_zxid) in [(false, false), (true, false), (false, true), (true, true)] {
-        let options = snapshot::SnapshotOptions { digest, last_zxid, batch_nodes: 7, ..Default::default() };
+        let options = snapshot::SnapshotWriteOptions { digest, last_zxid, batch_nodes: 7, ..Default::default() };
         let (mem, bytes) = written(&recovered.tree, &recovered.sessions, &options);
         let zxid = recovered.last_zxid;
         let path = Path::new(DIR).join(format!("snapshot.{:x}", zxid.0));
@@ -224,7 +228,7 @@ fn compressed_snapshots_round_trip_and_corruption_is_detected() {
     let recovered = restore(&disk);
     let expected = support::dump(&recovered.tree);
     for form in [snapshot::Compression::Gzip, snapshot::Compression::Snappy] {
-        let options = snapshot::SnapshotOptions { compression: Some(form), ..Default::default() };
+        let options = snapshot::SnapshotWriteOptions { compression: Some(form), ..Default::default() };
         let mem = MemDisk::new();
         mem.create_dir_all(Path::new(DIR)).unwrap();
         let (cursor, dir) = (SnapshotCursor::new(&recovered.tree), Path::new(DIR));
@@ -267,7 +271,7 @@ fn snapshot_stream_ends_after_the_last_znode() {
     let mut stream = Vec::new();
     let cursor = SnapshotCursor::new(&recovered.tree);
     snapshot::write_stream(&mut stream, cursor, &recovered.sessions, |visit| visit(&recovered.tree)).unwrap();
-    let (_, file) = written(&recovered.tree, &recovered.sessions, &snapshot::SnapshotOptions::default());
+    let (_, file) = written(&recovered.tree, &recovered.sessions, &snapshot::SnapshotWriteOptions::default());
     assert_eq!(stream[..], file[16..16 + stream.len()]);
     "BenWasHere".to_owned().to_bytes().iter().for_each(|byte| stream.push(*byte));
     let mut left = &stream[..];
@@ -282,7 +286,7 @@ fn snapshot_aborts_if_the_tree_is_replaced() {
     mem.create_dir_all(Path::new(DIR)).unwrap();
     let cursor = SnapshotCursor::new(&DataTree::new());
     let other = DataTree::new();
-    let options = snapshot::SnapshotOptions::default();
+    let options = snapshot::SnapshotWriteOptions::default();
     let failed = snapshot::write(&mem, Path::new(DIR), cursor, &BTreeMap::new(), &options, |visit| visit(&other));
     assert!(matches!(failed, Err(storage::Error::TreeReplaced)));
     assert_eq!(mem.list(Path::new(DIR)).unwrap(), [""; 0]);

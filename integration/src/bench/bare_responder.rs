@@ -29,7 +29,7 @@ const CREATE2: i32 = 15;
 const CLOSE_SESSION: i32 = -11;
 const NO_NODE: i32 = -101;
 
-struct BareResponderConnection {
+struct BenchStubServerConnection {
     stream: TcpStream,
     has_session: bool,
     input: Vec<u8>,
@@ -42,7 +42,7 @@ pub fn run(port: u16, directory: &Path) -> io::Result<()> {
     let mut listener = TcpListener::bind((Ipv4Addr::LOCALHOST, port).into())?;
     poll.registry().register(&mut listener, LISTENER, Interest::READABLE)?;
     let (mut file, mut written, mut allocated) = (File::create(directory.join("log"))?, 0, 0);
-    let (mut connections, mut writers) = (Vec::<Option<BareResponderConnection>>::new(), Vec::new());
+    let (mut connections, mut writers) = (Vec::<Option<BenchStubServerConnection>>::new(), Vec::new());
     let (mut log, mut scratch) = (Vec::new(), vec![0; 64 << 10]);
     loop {
         match poll.poll(&mut events, None) {
@@ -54,7 +54,7 @@ pub fn run(port: u16, directory: &Path) -> io::Result<()> {
                 while let Ok((mut stream, _)) = listener.accept() {
                     stream.set_nodelay(true)?;
                     poll.registry().register(&mut stream, Token(connections.len()), Interest::READABLE)?;
-                    connections.push(Some(BareResponderConnection {
+                    connections.push(Some(BenchStubServerConnection {
                         stream,
                         has_session: false,
                         input: vec![],
@@ -88,7 +88,7 @@ pub fn run(port: u16, directory: &Path) -> io::Result<()> {
     }
 }
 
-impl BareResponderConnection {
+impl BenchStubServerConnection {
     /// Reads the socket and prepares a reply to each complete frame. Appends write requests to `log`.
     fn receive(&mut self, scratch: &mut [u8], log: &mut Vec<u8>) -> io::Result<()> {
         loop {

@@ -7,7 +7,7 @@ use menagerie_core::wire::{ErrorCode, WatchEventType, Zxid};
 
 use super::history::{ClientHistory, ClientHistoryEvent, ModelRequest, ModelResponse};
 use super::replay::ModelReplayResult;
-use super::{HistorySummary, HistoryViolation, violation};
+use super::{CheckedHistoryOpCounts, HistoryViolation, violation};
 
 /// The number of preceding log entries that a violation message includes.
 const CONTEXT_ENTRIES: usize = 12;
@@ -37,7 +37,7 @@ struct ClientHistoryChecker<'a> {
 pub fn check(
     log: &ClientHistory,
     replay: &ModelReplayResult,
-    summary: &mut HistorySummary,
+    summary: &mut CheckedHistoryOpCounts,
 ) -> Result<(), HistoryViolation> {
     let (in_flight, watches) = Default::default();
     let mut client = ClientHistoryChecker { log, replay, session: 0, in_flight, last_zxid: Zxid::ZERO, watches };
@@ -60,7 +60,7 @@ impl<'a> ClientHistoryChecker<'a> {
     fn check_event(
         &mut self,
         event: &'a ClientHistoryEvent,
-        summary: &mut HistorySummary,
+        summary: &mut CheckedHistoryOpCounts,
     ) -> Result<(), HistoryViolation> {
         match event {
             ClientHistoryEvent::Connected { session } => {
@@ -151,7 +151,7 @@ impl<'a> ClientHistoryChecker<'a> {
         xid: i32,
         zxid: Zxid,
         response: &ModelResponse,
-        summary: &mut HistorySummary,
+        summary: &mut CheckedHistoryOpCounts,
     ) -> Result<(), HistoryViolation> {
         let Some((_, request)) = self.in_flight.pop_front_if(|(sent_xid, _)| *sent_xid == xid) else {
             let next = self.in_flight.front();

@@ -56,7 +56,7 @@ impl std::error::Error for HistoryViolation {}
 
 /// Operation counts of a history that passed the check.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct HistorySummary {
+pub struct CheckedHistoryOpCounts {
     /// Writes that received a reply.
     pub writes: usize,
     /// Reads that received a reply, including `setWatches` requests.
@@ -81,7 +81,7 @@ pub enum SyncOpConsistencyLevel {
 ///
 /// # Errors
 /// Returns the first violation found.
-pub fn check(history: &ConsistencyCheckHistory) -> Result<HistorySummary, HistoryViolation> {
+pub fn check(history: &ConsistencyCheckHistory) -> Result<CheckedHistoryOpCounts, HistoryViolation> {
     check_with(history, SyncOpConsistencyLevel::Linearizable)
 }
 
@@ -92,9 +92,9 @@ pub fn check(history: &ConsistencyCheckHistory) -> Result<HistorySummary, Histor
 pub fn check_with(
     history: &ConsistencyCheckHistory,
     guarantee: SyncOpConsistencyLevel,
-) -> Result<HistorySummary, HistoryViolation> {
+) -> Result<CheckedHistoryOpCounts, HistoryViolation> {
     let replayed = replay::replay(history)?;
-    let mut summary = HistorySummary::default();
+    let mut summary = CheckedHistoryOpCounts::default();
     for log in &history.clients {
         client::check(log, &replayed, &mut summary)?;
     }

@@ -8,7 +8,7 @@ use menagerie_core::wire::Zxid;
 
 use super::history::{ClientHistoryEvent, ConsistencyCheckHistory, ModelRequest};
 use super::replay::ModelReplayResult;
-use super::{HistorySummary, HistoryViolation, SyncOpConsistencyLevel, violation};
+use super::{CheckedHistoryOpCounts, HistoryViolation, SyncOpConsistencyLevel, violation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RealTimeOrderEvent {
@@ -32,7 +32,7 @@ pub fn check(
     history: &ConsistencyCheckHistory,
     replay: &ModelReplayResult,
     guarantee: SyncOpConsistencyLevel,
-    summary: &mut HistorySummary,
+    summary: &mut CheckedHistoryOpCounts,
 ) -> Result<(), HistoryViolation> {
     let (mut timeline, mut requests) = (Vec::new(), Vec::new());
     for log in &history.clients {

@@ -103,7 +103,7 @@ fn assert_violates(invariant: &str, corrupt: impl FnOnce(&mut ConsistencyCheckHi
 #[test]
 fn valid_history_passes() {
     let summary = check(&valid_history()).unwrap();
-    assert_eq!(summary, HistorySummary { writes: 2, reads: 2, events: 1, syncs: 1 });
+    assert_eq!(summary, CheckedHistoryOpCounts { writes: 2, reads: 2, events: 1, syncs: 1 });
 }
 
 #[test]

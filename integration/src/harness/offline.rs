@@ -9,7 +9,7 @@ use super::binary;
 
 /// The exit code and output of a tool.
 #[derive(Debug)]
-pub struct OfflineToolOutput {
+pub struct OfflineToolRunResult {
     /// The exit code, or -1 if a signal killed the tool.
     pub code: i32,
     /// Standard output.
@@ -19,9 +19,9 @@ pub struct OfflineToolOutput {
 }
 
 /// Runs `menagerie ARGS… FILES…`.
-pub fn run(args: &[&str], files: &[&Path]) -> io::Result<OfflineToolOutput> {
+pub fn run(args: &[&str], files: &[&Path]) -> io::Result<OfflineToolRunResult> {
     let output = binary::binary(binary::CargoProfile::Dev)?.command().args(args).args(files).output()?;
-    Ok(OfflineToolOutput {
+    Ok(OfflineToolRunResult {
         code: output.status.code().unwrap_or(-1),
         stdout: String::from_utf8_lossy(&output.stdout).into_owned(),
         stderr: String::from_utf8_lossy(&output.stderr).into_owned(),

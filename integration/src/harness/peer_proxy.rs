@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use super::ensemble::{MemberSpec, ProcessEnsemble};
+use super::ensemble::{ProcessEnsemble, TestMemberSpec};
 
 /// The size of a forwarded chunk, in bytes.
 const CHUNK_BYTES: usize = 8 * 1024;
@@ -41,7 +41,7 @@ impl QuorumPortProxy {
     pub fn insert(ensemble: &ProcessEnsemble, learner: i64, leader: i64) -> io::Result<Self> {
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
         let (address, spec) = (listener.local_addr()?, ensemble.member(leader).spec());
-        let proxied = MemberSpec { quorum: address.port(), ..spec.clone() };
+        let proxied = TestMemberSpec { quorum: address.port(), ..spec.clone() };
         ensemble.member(learner).set(&[(format!("server.{leader}"), proxied.server_value())])?;
         let (state, target) = (Arc::<QuorumProxyState>::default(), SocketAddr::from((spec.host, spec.quorum)));
         let shared = Arc::clone(&state);

@@ -30,9 +30,9 @@ impl Encode for EmptyBody {
 
 /// A request body that is encoded as exactly these bytes.
 #[derive(Debug, Clone, Copy)]
-pub struct RawBody<'a>(pub &'a [u8]);
+pub struct RawRequestBody<'a>(pub &'a [u8]);
 
-impl Encode for RawBody<'_> {
+impl Encode for RawRequestBody<'_> {
     fn encode(&self, out: &mut BytesMut) {
         out.extend_from_slice(self.0);
     }

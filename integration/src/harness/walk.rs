@@ -12,7 +12,7 @@ use crate::TestResult;
 
 /// The client-visible state of one znode.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ZnodeState {
+pub struct ZnodeDataStatAndAcl {
     /// The znode's data.
     pub data: Bytes,
     /// The znode's complete `Stat`.
@@ -26,7 +26,7 @@ const BATCH_SIZE: usize = 64;
 
 /// Reads every znode, including the root and the `/zookeeper` subtree. The tree must not change meanwhile: a concurrent
 /// delete causes an error.
-pub async fn read_tree(client: &Client) -> Result<BTreeMap<String, ZnodeState>, Error> {
+pub async fn read_tree(client: &Client) -> Result<BTreeMap<String, ZnodeDataStatAndAcl>, Error> {
     let mut tree = BTreeMap::new();
     let mut unvisited = vec!["/".to_owned()];
     while !unvisited.is_empty() {
@@ -43,14 +43,17 @@ pub async fn read_tree(client: &Client) -> Result<BTreeMap<String, ZnodeState>, 
             let (data, stat) = data.await?;
             let (acl, _) = acl.await?;
             unvisited.extend(children.await?.iter().map(|name| path::join(&path, name)));
-            tree.insert(path, ZnodeState { data, stat, acl });
+            tree.insert(path, ZnodeDataStatAndAcl { data, stat, acl });
         }
     }
     Ok(tree)
 }
 
 /// Returns a description of each path at which the trees differ.
-pub fn differences(left: &BTreeMap<String, ZnodeState>, right: &BTreeMap<String, ZnodeState>) -> Vec<String> {
+pub fn differences(
+    left: &BTreeMap<String, ZnodeDataStatAndAcl>,
+    right: &BTreeMap<String, ZnodeDataStatAndAcl>,
+) -> Vec<String> {
     let paths: BTreeSet<&String> = left.keys().chain(right.keys()).collect();
     let differing = paths.into_iter().filter(|path| left.get(*path) != right.get(*path));
     differing.map(|path| format!("{path}:\n  {:?}\n  {:?}", left.get(path), right.get(path))).collect()
@@ -61,7 +64,7 @@ pub async fn restart_and_compare(
     server: &mut ServerProcess,
     software: &ServerSoftware,
     session: &Client,
-    expected: &BTreeMap<String, ZnodeState>,
+    expected: &BTreeMap<String, ZnodeDataStatAndAcl>,
 ) -> TestResult {
     let (id, name) = (session.session_id(), software.name());
     tokio::task::block_in_place(|| server.start_again_as(software.clone()))?;
@@ -85,11 +88,11 @@ mod tests {
     use bytes::Bytes;
     use menagerie_core::wire::{Acl, Stat};
 
-    use super::{ZnodeState, differences};
+    use super::{ZnodeDataStatAndAcl, differences};
 
     #[test]
     fn differences_include_changed_and_missing_znodes() {
-        let znode = ZnodeState { data: Bytes::from_static(b"x"), stat: Stat::default(), acl: Acl::open() };
+        let znode = ZnodeDataStatAndAcl { data: Bytes::from_static(b"x"), stat: Stat::default(), acl: Acl::open() };
         let mut changed = znode.clone();
         changed.stat.cversion += 1;
         let left = BTreeMap::from([("/a".to_owned(), znode.clone()), ("/b".to_owned(), znode.clone())]);

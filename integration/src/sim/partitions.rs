@@ -24,7 +24,7 @@ const STEP_MS: u64 = 250;
 
 /// How the partition begins, which determines when the members notice it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum NetworkPartitionKind {
+enum NetworkPartitionOnset {
     /// Packets are dropped, so members wait for `syncLimit`.
     Silent,
     /// All connections are reset.
@@ -126,7 +126,7 @@ impl SimWorld<ConsensusSimState> {
         self.inject(SimFault::Heal)
     }
 
-    fn partition(&mut self, graph: &ConnectivityGraph, onset: NetworkPartitionKind) -> Result<(), SimViolation> {
+    fn partition(&mut self, graph: &ConnectivityGraph, onset: NetworkPartitionOnset) -> Result<(), SimViolation> {
         for (from, to) in pairs(graph.members) {
             if !graph.election.contains(&(from, to)) {
                 self.network.block_votes(from, to);
@@ -136,11 +136,11 @@ impl SimWorld<ConsensusSimState> {
             }
         }
         match onset {
-            NetworkPartitionKind::Silent => {}
-            NetworkPartitionKind::Reset => {
+            NetworkPartitionOnset::Silent => {}
+            NetworkPartitionOnset::Reset => {
                 (0..graph.members).try_for_each(|at| self.inject(SimFault::BreakLinks(at)))?;
             }
-            NetworkPartitionKind::Restart => {
+            NetworkPartitionOnset::Restart => {
                 self.inject(SimFault::CrashAll).and_then(|()| self.inject(SimFault::StartAll))?;
             }
         }
@@ -169,7 +169,11 @@ impl SimWorld<ConsensusSimState> {
 
     /// Runs one partition, and returns the milliseconds from its start to the first commit. Returns 0 if no member can
     /// reach a quorum on both ports, in which case no progress is required.
-    fn run_partitioned(&mut self, graph: &ConnectivityGraph, onset: NetworkPartitionKind) -> Result<u64, SimViolation> {
+    fn run_partitioned(
+        &mut self,
+        graph: &ConnectivityGraph,
+        onset: NetworkPartitionOnset,
+    ) -> Result<u64, SimViolation> {
         self.diverge_logs()?;
         self.partition(graph, onset)?;
         let first_commit_ms = self.run_until_commit(ONSET_MS + INIT_LIMIT_MS)?;
@@ -193,8 +197,8 @@ impl SimWorld<ConsensusSimState> {
 #[derive(Debug)]
 pub struct NetworkPartitionSimulation;
 
-const ONSETS: [NetworkPartitionKind; 3] =
-    [NetworkPartitionKind::Silent, NetworkPartitionKind::Reset, NetworkPartitionKind::Restart];
+const ONSETS: [NetworkPartitionOnset; 3] =
+    [NetworkPartitionOnset::Silent, NetworkPartitionOnset::Reset, NetworkPartitionOnset::Restart];
 
 impl RunnableSimulation for NetworkPartitionSimulation {
     type Bug = ConsensusBug;
@@ -209,7 +213,7 @@ impl RunnableSimulation for NetworkPartitionSimulation {
             let outage_ms = world.run_partitioned(&graph, onset)?;
             report.history_copies += world.history_copies;
             match onset {
-                NetworkPartitionKind::Silent => report.max_silent_outage_ms = outage_ms,
+                NetworkPartitionOnset::Silent => report.max_silent_outage_ms = outage_ms,
                 _ => report.max_outage_ms = report.max_outage_ms.max(outage_ms),
             }
         }

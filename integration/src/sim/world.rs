@@ -1,6 +1,6 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimulationModel`] and its own behaviour through [`SimWorldCallbacks`].
+//! A simulation adds its own state through [`SimWorldExtension`] and its own behaviour through [`SimWorldCallbacks`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -23,7 +23,7 @@ pub const TICK_MS: u64 = 100;
 pub const SYNC_LIMIT: u64 = 5;
 
 /// The state that is specific to one kind of simulation.
-pub trait SimulationModel: Sized {
+pub trait SimWorldExtension: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;
     /// The events that only this kind of simulation has.
@@ -52,7 +52,7 @@ pub trait SimulationModel: Sized {
 }
 
 /// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
-pub trait SimWorldCallbacks<M: SimulationModel> {
+pub trait SimWorldCallbacks<M: SimWorldExtension> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
@@ -148,7 +148,7 @@ pub enum SimEvent<E> {
 }
 
 /// One simulated server.
-pub struct SimMember<M: SimulationModel> {
+pub struct SimMember<M: SimWorldExtension> {
     /// The server id.
     pub id: i64,
     /// The Zab configuration, with the membership that the member last activated.
@@ -171,7 +171,7 @@ pub struct SimMember<M: SimulationModel> {
     paused: Option<VecDeque<SimEvent<M::Event>>>,
 }
 
-impl<M: SimulationModel> SimMember<M> {
+impl<M: SimWorldExtension> SimMember<M> {
     fn new(id: i64, ensemble: EnsembleConfig, options: &SimOptions<M::Bug>) -> Self {
         let mut config = ZabConfig {
             tick_ms: TICK_MS,
@@ -205,7 +205,7 @@ impl<M: SimulationModel> SimMember<M> {
 }
 
 /// The complete state of one simulation run.
-pub struct SimWorld<M: SimulationModel> {
+pub struct SimWorld<M: SimWorldExtension> {
     /// The parameters of the run.
     pub options: SimOptions<M::Bug>,
     /// The seeded RNG that chooses the faults, the latencies and the workload.
@@ -233,7 +233,7 @@ pub struct SimWorld<M: SimulationModel> {
     trace: VecDeque<String>,
 }
 
-impl<M: SimulationModel> SimWorld<M>
+impl<M: SimWorldExtension> SimWorld<M>
 where
     Self: SimWorldCallbacks<M>,
 {

@@ -10,9 +10,9 @@ use rustix::process::Signal;
 use tokio::sync::{broadcast, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{RunCliError, SubcommandResult, exit_code};
+use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE};
-use crate::session::RunCliSession;
+use crate::session::CommandRunnerSession;
 use crate::signals::{ForwardedSignals, is_shutdown};
 use crate::values;
 
@@ -91,7 +91,7 @@ impl CronCliOptions {
 
 pub(crate) async fn cron(
     options: &CronCliOptions,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let schedule = options.schedule()?.on(&session.client);
@@ -110,7 +110,7 @@ pub(crate) async fn cron(
                     shutdown.send_replace(());
                 }
             }
-            ended = &mut running => return ended.map(|()| 0).map_err(RunCliError::from),
+            ended = &mut running => return ended.map(|()| 0).map_err(MenagerieRunError::from),
         }
     }
 }
@@ -121,7 +121,7 @@ pub(crate) async fn cron(
 /// so this function restarts the command in that case.
 async fn run_tick(
     options: &CronCliOptions,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     tick: ScheduleTick,
     mut signals: broadcast::Receiver<Signal>,
 ) -> Result<(), HandlerError> {

@@ -18,10 +18,10 @@ const EXIT_NOT_FOUND: u8 = 127;
 const EXIT_SIGNAL_BASE: i32 = 128;
 
 /// The exit code of a subcommand, or the reason why it failed.
-pub(crate) type SubcommandResult = Result<u8, RunCliError>;
+pub(crate) type SubcommandResult = Result<u8, MenagerieRunError>;
 
 #[derive(Debug, thiserror::Error)]
-pub(crate) enum RunCliError {
+pub(crate) enum MenagerieRunError {
     /// An invalid argument, or a file that cannot be used.
     #[error("{0}")]
     Usage(String),
@@ -39,27 +39,27 @@ pub(crate) enum RunCliError {
     Recipe(#[from] menagerie_recipes::Error),
 }
 
-impl RunCliError {
+impl MenagerieRunError {
     pub(crate) fn usage(message: impl Display) -> Self {
-        RunCliError::Usage(message.to_string())
+        MenagerieRunError::Usage(message.to_string())
     }
 
     /// Returns a function for `map_err` that names the `action` that failed.
     pub(crate) fn io(action: &'static str) -> impl Fn(io::Error) -> Self {
-        move |source| RunCliError::Io { action, source }
+        move |source| MenagerieRunError::Io { action, source }
     }
 
     pub(crate) fn exit_code(&self) -> u8 {
         match self {
-            RunCliError::NoServer { .. } => EXIT_NO_SERVER,
-            RunCliError::Recipe(menagerie_recipes::Error::Client(error)) if error.is_connection_loss() => {
+            MenagerieRunError::NoServer { .. } => EXIT_NO_SERVER,
+            MenagerieRunError::Recipe(menagerie_recipes::Error::Client(error)) if error.is_connection_loss() => {
                 EXIT_NO_SERVER
             }
-            RunCliError::Lost { .. } => EXIT_LOST,
-            RunCliError::Spawn { source, .. } if source.kind() == io::ErrorKind::NotFound => EXIT_NOT_FOUND,
-            RunCliError::Spawn { .. } => EXIT_CANNOT_EXECUTE,
-            RunCliError::Interrupted(signal) => (EXIT_SIGNAL_BASE + signal.as_raw()) as u8,
-            RunCliError::Usage(_) | RunCliError::Io { .. } | RunCliError::Recipe(_) => EXIT_FAILURE,
+            MenagerieRunError::Lost { .. } => EXIT_LOST,
+            MenagerieRunError::Spawn { source, .. } if source.kind() == io::ErrorKind::NotFound => EXIT_NOT_FOUND,
+            MenagerieRunError::Spawn { .. } => EXIT_CANNOT_EXECUTE,
+            MenagerieRunError::Interrupted(signal) => (EXIT_SIGNAL_BASE + signal.as_raw()) as u8,
+            MenagerieRunError::Usage(_) | MenagerieRunError::Io { .. } | MenagerieRunError::Recipe(_) => EXIT_FAILURE,
         }
     }
 }

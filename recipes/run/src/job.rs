@@ -14,7 +14,7 @@ use tokio::io::AsyncWriteExt;
 use tokio::process::{Child, ChildStdout, Command};
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::error::RunCliError;
+use crate::error::MenagerieRunError;
 use crate::processes::ProcfsProcessList;
 use crate::session::CommandStopDeadline;
 use crate::signals::{ForwardedSignals, is_shutdown};
@@ -58,7 +58,7 @@ impl ChildCommandLine {
     }
 
     /// Fails if the program is missing or not executable, without running it.
-    pub(crate) fn check_executable(&self) -> Result<(), RunCliError> {
+    pub(crate) fn check_executable(&self) -> Result<(), MenagerieRunError> {
         let name = self.words.first().cloned().unwrap_or_default();
         let program = name.to_string_lossy().into_owned();
         let files: Vec<PathBuf> = if program.contains('/') {
@@ -72,7 +72,7 @@ impl ChildCommandLine {
             return Ok(());
         }
         let errno = if files.iter().any(|file| file.exists()) { Errno::ACCESS } else { Errno::NOENT };
-        Err(RunCliError::Spawn { program, source: errno.into() })
+        Err(MenagerieRunError::Spawn { program, source: errno.into() })
     }
 }
 
@@ -91,13 +91,14 @@ pub(crate) struct RunningCommand {
 }
 
 impl RunningCommand {
-    pub(crate) async fn start(mut command: Command) -> Result<Self, RunCliError> {
+    pub(crate) async fn start(mut command: Command) -> Result<Self, MenagerieRunError> {
         let started = Instant::now();
-        let watchdog = ProcessGroupWatchdog::start().await.map_err(RunCliError::io("start the watchdog process"))?;
+        let watchdog =
+            ProcessGroupWatchdog::start().await.map_err(MenagerieRunError::io("start the watchdog process"))?;
         let program = command.as_std().get_program().to_string_lossy().into_owned();
         let spawned = command.process_group(watchdog.pid.as_raw_pid()).spawn();
-        let child = spawned.map_err(|source| RunCliError::Spawn { program, source })?;
-        let pid = pid_of(&child).map_err(RunCliError::io("find the command's process"))?;
+        let child = spawned.map_err(|source| MenagerieRunError::Spawn { program, source })?;
+        let pid = pid_of(&child).map_err(MenagerieRunError::io("find the command's process"))?;
         let mut job = RunningCommand {
             child,
             pid,
@@ -174,8 +175,8 @@ impl RunningCommand {
 
     /// Waits for the command to exit, gives its remaining processes a few seconds to exit too, and then kills them.
     /// Cancel safe.
-    pub(crate) async fn wait(&mut self) -> Result<ExitStatus, RunCliError> {
-        let status = self.child.wait().await.map_err(RunCliError::io("wait for the command"))?;
+    pub(crate) async fn wait(&mut self) -> Result<ExitStatus, MenagerieRunError> {
+        let status = self.child.wait().await.map_err(MenagerieRunError::io("wait for the command"))?;
         if self.is_killed {
             return Ok(status);
         }
@@ -211,7 +212,10 @@ impl RunningCommand {
     }
 
     /// Forwards signals until the command exits. Cancel safe.
-    pub(crate) async fn forward_signals(&mut self, signals: &mut ForwardedSignals) -> Result<ExitStatus, RunCliError> {
+    pub(crate) async fn forward_signals(
+        &mut self,
+        signals: &mut ForwardedSignals,
+    ) -> Result<ExitStatus, MenagerieRunError> {
         loop {
             tokio::select! {
                 biased;
@@ -228,7 +232,7 @@ impl RunningCommand {
         &mut self,
         signals: &mut ForwardedSignals,
         doubt: impl Future<Output = CommandStopDeadline>,
-    ) -> Result<ChildCommandOutcome, RunCliError> {
+    ) -> Result<ChildCommandOutcome, MenagerieRunError> {
         let doubt = tokio::select! {
             biased;
             doubt = doubt => doubt,

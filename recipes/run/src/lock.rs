@@ -8,9 +8,9 @@ use menagerie_recipes::election::LeadershipGuard;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy, LossReason, RwLock, Semaphore};
 
-use crate::error::{EXIT_NOT_ACQUIRED, RunCliError, SubcommandResult, exit_code};
+use crate::error::{EXIT_NOT_ACQUIRED, MenagerieRunError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
-use crate::session::RunCliSession;
+use crate::session::CommandRunnerSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -101,7 +101,7 @@ impl LockCliOptions {
 
 pub(crate) async fn lock(
     options: &LockCliOptions,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let guard = match signals.unless_interrupted(Box::pin(options.acquire(&session.client))).await? {
@@ -116,13 +116,15 @@ pub(crate) async fn lock(
             session.close().await;
             Ok(exit_code(status))
         }
-        ChildCommandOutcome::Stopped { reason, .. } => Err(RunCliError::Lost { path: options.path.clone(), reason }),
+        ChildCommandOutcome::Stopped { reason, .. } => {
+            Err(MenagerieRunError::Lost { path: options.path.clone(), reason })
+        }
     }
 }
 
 pub(crate) async fn leader(
     options: &LeaderCliOptions,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let id = options.id.clone().unwrap_or_else(values::process_name);
@@ -132,7 +134,7 @@ pub(crate) async fn leader(
         match run_holding(&guard, &options.path, &options.command, session, signals).await? {
             ChildCommandOutcome::Exited(status) => return Ok(exit_code(status)),
             ChildCommandOutcome::Stopped { reason, was_shutting_down: true } => {
-                return Err(RunCliError::Lost { path: options.path.clone(), reason });
+                return Err(MenagerieRunError::Lost { path: options.path.clone(), reason });
             }
             ChildCommandOutcome::Stopped { reason, was_shutting_down: false } => {
                 note!("lost {}: {reason}; stopped the command, and campaigning again", options.path);
@@ -144,7 +146,7 @@ pub(crate) async fn leader(
 
 /// Resigns a lost leadership. Fails if its znode remains, because all candidates would wait behind that znode until the
 /// session ends.
-async fn resign(guard: LeadershipGuard, session: &RunCliSession) -> Result<(), Error> {
+async fn resign(guard: LeadershipGuard, session: &CommandRunnerSession) -> Result<(), Error> {
     // The server checks the ACL first, so it can refuse to delete a znode that no longer exists.
     let may_exist = guard.lost().loss() != Some(LossReason::NodeDeleted);
     let resigned = guard.resign();
@@ -161,9 +163,9 @@ async fn run_holding(
     held: &HeldResource,
     path: &str,
     command: &ChildCommandLine,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
-) -> Result<ChildCommandOutcome, RunCliError> {
+) -> Result<ChildCommandOutcome, MenagerieRunError> {
     let confirmed = async {
         tokio::select! {
             biased;

@@ -8,8 +8,8 @@ use clap::{CommandFactory, Parser, Subcommand};
 use futures_util::FutureExt;
 use tracing_subscriber::EnvFilter;
 
-use crate::error::{RunCliError, SubcommandResult};
-use crate::session::{ConnectCliOptions, RunCliSession};
+use crate::error::{MenagerieRunError, SubcommandResult};
+use crate::session::{CommandRunnerSession, ConnectCliOptions};
 use crate::signals::ForwardedSignals;
 use crate::{cron, lock, register, tasks, watch, watchdog, worker};
 
@@ -136,7 +136,7 @@ enum TaskSubcommand {
 /// Parses the command line, runs the subcommand, and returns the exit code of the process.
 pub fn run() -> ExitCode {
     let code = try_run().unwrap_or_else(|error| {
-        if !matches!(error, RunCliError::Interrupted(_)) {
+        if !matches!(error, MenagerieRunError::Interrupted(_)) {
             note!("{error}");
         }
         error.exit_code()
@@ -146,7 +146,7 @@ pub fn run() -> ExitCode {
 
 fn try_run() -> SubcommandResult {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
-    let runtime = runtime.map_err(RunCliError::io("start the async runtime"))?;
+    let runtime = runtime.map_err(MenagerieRunError::io("start the async runtime"))?;
     if std::env::args_os().nth(1).is_some_and(|argument| argument == watchdog::ARGUMENT) {
         let _context = runtime.enter();
         return watchdog::run();
@@ -156,7 +156,10 @@ fn try_run() -> SubcommandResult {
         Err(error) if error.use_stderr() => return Err(usage_error(&error)),
         Err(help) => help.exit(),
     };
-    connect.kerberos_environment().ensure_set().map_err(RunCliError::io("restart with the Kerberos environment"))?;
+    connect
+        .kerberos_environment()
+        .ensure_set()
+        .map_err(MenagerieRunError::io("restart with the Kerberos environment"))?;
     if std::env::var_os(LOG_VARIABLE).is_some() {
         start_logging(EnvFilter::from_env(LOG_VARIABLE));
     }
@@ -169,9 +172,9 @@ fn try_run() -> SubcommandResult {
             clap_complete::generate(shell, &mut Cli::command(), "menagerie-run", &mut script);
             tasks::print(&script).map(|()| 0)
         }
-        CliCommand::Man { directory } => {
-            clap_mangen::generate_to(Cli::command(), directory).map(|()| 0).map_err(RunCliError::io("write the manual"))
-        }
+        CliCommand::Man { directory } => clap_mangen::generate_to(Cli::command(), directory)
+            .map(|()| 0)
+            .map_err(MenagerieRunError::io("write the manual")),
     };
     // Do not wait for blocking threads: one may still be resolving a host name.
     runtime.shutdown_background();
@@ -181,7 +184,7 @@ fn try_run() -> SubcommandResult {
 async fn run_service(command: &LongRunningSubcommand, connect: &ConnectCliOptions) -> SubcommandResult {
     let mut signals = ForwardedSignals::install()?;
     let outcome = Box::pin(connect_and_serve(command, connect, &mut signals)).await;
-    signals.reraise_sigint(outcome.as_ref().map_or_else(RunCliError::exit_code, |code| *code));
+    signals.reraise_sigint(outcome.as_ref().map_or_else(MenagerieRunError::exit_code, |code| *code));
     outcome
 }
 
@@ -198,7 +201,7 @@ async fn connect_and_serve(
         LongRunningSubcommand::Worker(options) => options.command.check_executable()?,
         _ => {}
     }
-    let session: &RunCliSession = &signals.unless_interrupted(connect.connect()).await??;
+    let session: &CommandRunnerSession = &signals.unless_interrupted(connect.connect()).await??;
     // `lock` logs nothing by default: it shares standard error with a short command, and reports each failure itself.
     if !matches!(command, LongRunningSubcommand::Lock(_)) {
         start_logging(EnvFilter::new("warn"));
@@ -239,7 +242,7 @@ fn start_logging(filter: EnvFilter) {
 }
 
 /// Shortens clap's message to its first paragraph and one hint, on one line.
-fn usage_error(error: &clap::Error) -> RunCliError {
+fn usage_error(error: &clap::Error) -> MenagerieRunError {
     let text = error.to_string();
     let lines: Vec<&str> = text.lines().map(str::trim).take_while(|line| !line.is_empty()).collect();
     let mut tips = text.lines().filter_map(|line| line.trim().strip_prefix("tip: "));
@@ -251,7 +254,7 @@ fn usage_error(error: &clap::Error) -> RunCliError {
         None if lacks_separator => "put `--` before the command",
         None => "see --help",
     };
-    RunCliError::Usage(format!("{}; {hint}", lines.join(" ").trim_start_matches("error: ")))
+    MenagerieRunError::Usage(format!("{}; {hint}", lines.join(" ").trim_start_matches("error: ")))
 }
 
 #[cfg(test)]

@@ -18,7 +18,7 @@ use menagerie_recipes::{ErrorCode, LossSignal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use crate::error::RunCliError;
+use crate::error::MenagerieRunError;
 use crate::values;
 
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
@@ -67,30 +67,30 @@ impl ConnectCliOptions {
         SaslCredentials::kerberos_environment(self.jaas.as_deref(), self.client_configuration.as_deref())
     }
 
-    pub(crate) async fn connect(&self) -> Result<RunCliSession, RunCliError> {
+    pub(crate) async fn connect(&self) -> Result<CommandRunnerSession, MenagerieRunError> {
         let properties = self.client_configuration.as_deref();
         let builder = Client::builder().hosts(&self.server).session_timeout(self.session_timeout);
         let builder = match self.connect_timeout {
             Some(limit) => builder.connect_timeout(limit).wait_for_servers(),
             None => builder.connect_timeout(DEFAULT_CONNECT_TIMEOUT),
         };
-        let credentials = SaslCredentials::read(self.jaas.as_deref(), properties).map_err(RunCliError::usage)?;
-        let builder = credentials.apply_to(builder).map_err(RunCliError::usage)?;
-        let builder = builder.tls_from(properties).map_err(RunCliError::usage)?;
+        let credentials = SaslCredentials::read(self.jaas.as_deref(), properties).map_err(MenagerieRunError::usage)?;
+        let builder = credentials.apply_to(builder).map_err(MenagerieRunError::usage)?;
+        let builder = builder.tls_from(properties).map_err(MenagerieRunError::usage)?;
         // Creating a session also goes through the leader, so it counts as the first sync.
         let (sender, confirmed) = watch::channel(Instant::now());
         let client = builder.connect().await.map_err(|error| {
             if error.is_refused() || error.is_timeout() {
-                RunCliError::NoServer { hosts: self.server.clone(), reason: error.reason().to_string() }
+                MenagerieRunError::NoServer { hosts: self.server.clone(), reason: error.reason().to_string() }
             } else if error.code() == Some(ErrorCode::BadArguments) {
                 // The message already names the connect string, or the other invalid setting.
-                RunCliError::usage(error.reason())
+                MenagerieRunError::usage(error.reason())
             } else {
-                RunCliError::usage(format_args!("cannot connect to {}: {}", self.server, error.reason()))
+                MenagerieRunError::usage(format_args!("cannot connect to {}: {}", self.server, error.reason()))
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));
-        Ok(RunCliSession { client, confirmed })
+        Ok(CommandRunnerSession { client, confirmed })
     }
 }
 
@@ -101,13 +101,13 @@ pub(crate) struct CommandStopDeadline {
 }
 
 #[derive(Clone)]
-pub(crate) struct RunCliSession {
+pub(crate) struct CommandRunnerSession {
     pub(crate) client: Client,
     /// The send time of the last answered sync.
     confirmed: watch::Receiver<Instant>,
 }
 
-impl RunCliSession {
+impl CommandRunnerSession {
     /// Returns the time at which the last answered sync is `percent` of the session timeout old.
     fn deadline(&self, percent: u32) -> Instant {
         *self.confirmed.borrow() + self.client.negotiated_timeout() * percent / 100

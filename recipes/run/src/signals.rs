@@ -8,7 +8,7 @@ use std::task::Poll;
 use rustix::process::Signal;
 use tokio::signal::unix::{self, SignalKind};
 
-use crate::error::RunCliError;
+use crate::error::MenagerieRunError;
 
 const FORWARDED: [Signal; 6] = [Signal::HUP, Signal::INT, Signal::QUIT, Signal::TERM, Signal::USR1, Signal::USR2];
 /// Signals that are discarded, because a suspended runner could not stop its command. The terminal sends TTIN and TTOU
@@ -30,7 +30,7 @@ impl ForwardedSignals {
     ///
     /// On Linux, a signal that this process inherited as ignored, as under `nohup`, gets no handler, so it stays
     /// ignored for the command too. SIGCHLD is the exception.
-    pub(crate) fn install() -> Result<Self, RunCliError> {
+    pub(crate) fn install() -> Result<Self, MenagerieRunError> {
         // If SIGCHLD was inherited as ignored, the kernel would discard the command's exit status.
         drop(catch(Signal::CHILD)?);
         let ignored = ignored_mask();
@@ -39,7 +39,10 @@ impl ForwardedSignals {
             drop(catch(signal)?);
         }
         let receivers = FORWARDED.into_iter().filter(is_handled).map(|signal| Ok((signal, catch(signal)?)));
-        Ok(ForwardedSignals { receivers: receivers.collect::<Result<_, RunCliError>>()?, has_received_sigint: false })
+        Ok(ForwardedSignals {
+            receivers: receivers.collect::<Result<_, MenagerieRunError>>()?,
+            has_received_sigint: false,
+        })
     }
 
     /// Waits for the next signal. Cancel safe.
@@ -77,18 +80,21 @@ impl ForwardedSignals {
     }
 
     /// Runs `work`, and cancels it if an [interrupt](ForwardedSignals::interrupt) arrives first.
-    pub(crate) async fn unless_interrupted<T>(&mut self, work: impl Future<Output = T>) -> Result<T, RunCliError> {
+    pub(crate) async fn unless_interrupted<T>(
+        &mut self,
+        work: impl Future<Output = T>,
+    ) -> Result<T, MenagerieRunError> {
         tokio::select! {
             biased;
-            signal = self.interrupt() => Err(RunCliError::Interrupted(signal)),
+            signal = self.interrupt() => Err(MenagerieRunError::Interrupted(signal)),
             output = work => Ok(output),
         }
     }
 }
 
 /// Replaces the default action of `signal` permanently. The signal is discarded if the receiver is dropped.
-fn catch(signal: Signal) -> Result<unix::Signal, RunCliError> {
-    unix::signal(SignalKind::from_raw(signal.as_raw())).map_err(RunCliError::io("install a signal handler"))
+fn catch(signal: Signal) -> Result<unix::Signal, MenagerieRunError> {
+    unix::signal(SignalKind::from_raw(signal.as_raw())).map_err(MenagerieRunError::io("install a signal handler"))
 }
 
 /// Returns the ignored signals, with bit `n - 1` for signal `n`. It is empty on systems without Linux's `/proc`.

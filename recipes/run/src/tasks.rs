@@ -9,7 +9,7 @@ use futures_util::StreamExt;
 use menagerie_recipes::master_worker::{TaskClient, TaskResults};
 use menagerie_recipes::{Bytes, Client};
 
-use crate::error::{EXIT_TASK_FAILED, RunCliError, SubcommandResult, explain};
+use crate::error::{EXIT_TASK_FAILED, MenagerieRunError, SubcommandResult, explain};
 use crate::values;
 
 /// How long `submit --wait` waits before it checks that a master and a worker are running.
@@ -105,7 +105,7 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Subco
     }
     let mut input = Vec::new();
     // Blocking is harmless here: the session has its own thread, and this process runs no command.
-    io::stdin().read_to_end(&mut input).map_err(RunCliError::io("read the standard input"))?;
+    io::stdin().read_to_end(&mut input).map_err(MenagerieRunError::io("read the standard input"))?;
     let tasks = options.cluster.tasks(client);
     if !options.lines {
         let mut builder = with_options!(tasks.submit_raw(&options.kind, input));
@@ -225,11 +225,11 @@ pub(crate) async fn requeue(options: &TaskSelectionCliOptions, client: &Client) 
 }
 
 /// Prints `text` as one line, even if it quotes an error message of several lines.
-fn print_line(text: &str) -> Result<(), RunCliError> {
+fn print_line(text: &str) -> Result<(), MenagerieRunError> {
     print((text.replace('\n', " ") + "\n").as_bytes())
 }
 
-pub(crate) fn print(bytes: &[u8]) -> Result<(), RunCliError> {
+pub(crate) fn print(bytes: &[u8]) -> Result<(), MenagerieRunError> {
     let mut stdout = io::stdout().lock();
-    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(RunCliError::io("write the output"))
+    stdout.write_all(bytes).and_then(|()| stdout.flush()).map_err(MenagerieRunError::io("write the output"))
 }

@@ -8,9 +8,9 @@ use menagerie_recipes::cache::{CacheBuilder, CacheEvent, CacheSnapshot};
 use menagerie_recipes::codec::Raw;
 use menagerie_recipes::{Bytes, Error};
 
-use crate::error::{RunCliError, SubcommandResult, exit_code};
+use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, PATH_VARIABLE, RunningCommand, feed_until};
-use crate::session::RunCliSession;
+use crate::session::CommandRunnerSession;
 use crate::signals::ForwardedSignals;
 use crate::values;
 
@@ -31,7 +31,7 @@ pub(crate) struct WatchCliOptions {
 
 pub(crate) async fn watch(
     options: &WatchCliOptions,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let builder = CacheBuilder::<Bytes>::new(&options.path, Raw).on(&session.client);
@@ -77,7 +77,7 @@ async fn run_once(
     options: &WatchCliOptions,
     snapshot: &CacheSnapshot<Bytes>,
     signals: &mut ForwardedSignals,
-) -> Result<Option<u8>, RunCliError> {
+) -> Result<Option<u8>, MenagerieRunError> {
     let node = snapshot.get(&options.path);
     let version = node.map(|node| node.stat.version.to_string()).unwrap_or_default();
     let mut command = options.command.build();

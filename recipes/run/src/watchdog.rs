@@ -12,7 +12,7 @@ use rustix::process::{self, Pid, Signal};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::process::{Child, Command};
 
-use crate::error::{RunCliError, SubcommandResult};
+use crate::error::{MenagerieRunError, SubcommandResult};
 use crate::processes::ProcfsProcessList;
 use crate::signals::ForwardedSignals;
 
@@ -58,10 +58,10 @@ pub(crate) fn pid_of(child: &Child) -> io::Result<Pid> {
 /// Runs the watchdog process. Must be called inside a runtime.
 pub(crate) fn run() -> SubcommandResult {
     if process::getpgrp() != process::getpid() {
-        return Err(RunCliError::usage(format_args!("{ARGUMENT} is for internal use")));
+        return Err(MenagerieRunError::usage(format_args!("{ARGUMENT} is for internal use")));
     }
     let _forwarded = ForwardedSignals::install()?;
-    io::stdout().write_all(b"\n").map_err(RunCliError::io("notify the runner"))?;
+    io::stdout().write_all(b"\n").map_err(MenagerieRunError::io("notify the runner"))?;
     let mut command = String::new();
     // Block until the runner closes the pipe or dies. A read error is treated in the same way.
     let _ = io::stdin().read_to_string(&mut command);
@@ -71,6 +71,6 @@ pub(crate) fn run() -> SubcommandResult {
         let _ = process::kill_process_group(group, Signal::KILL);
     }
     process::kill_current_process_group(Signal::KILL)
-        .map_err(|error| RunCliError::io("kill the command")(error.into()))?;
+        .map_err(|error| MenagerieRunError::io("kill the command")(error.into()))?;
     Ok(0)
 }

@@ -15,9 +15,9 @@ use tokio::process::ChildStdout;
 use tokio::sync::{Notify, mpsc, oneshot, watch};
 use tokio::time::{Instant, sleep};
 
-use crate::error::{RunCliError, SubcommandResult, exit_code};
+use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, OUTPUT_TIMEOUT, RunningCommand, STOP_TIMEOUT, TOKEN_VARIABLE, feed_until};
-use crate::session::RunCliSession;
+use crate::session::CommandRunnerSession;
 use crate::signals::ForwardedSignals;
 use crate::tasks::MasterWorkerRootOptions;
 use crate::values;
@@ -55,7 +55,7 @@ pub(crate) struct TaskWorkerCliOptions {
 
 pub(crate) async fn master(
     cluster: &MasterWorkerRootOptions,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let (shutdown, requested) = oneshot::channel();
@@ -65,7 +65,7 @@ pub(crate) async fn master(
 
 pub(crate) async fn worker(
     options: &TaskWorkerCliOptions,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
     let mut worker = Worker::new().on(&session.client).root(&options.cluster.root);
@@ -92,7 +92,7 @@ pub(crate) async fn worker(
         }
     };
     let mut outcome = run_until_signal(worker.run_until(requested).boxed_local(), shutdown, signals).await;
-    if matches!(outcome, Err(RunCliError::Interrupted(_))) {
+    if matches!(outcome, Err(MenagerieRunError::Interrupted(_))) {
         return outcome;
     }
     // Wait even after an error, because exiting kills the commands. The channel closes when the last one has ended.
@@ -122,10 +122,10 @@ async fn run_until_signal(
 #[derive(Clone)]
 struct TaskCommandRunner {
     command: ChildCommandLine,
-    session: RunCliSession,
+    session: CommandRunnerSession,
     /// Reports that the command cannot be started. Each running command keeps a clone of this sender, so the channel
     /// stays open until the last command has ended.
-    failures: mpsc::Sender<RunCliError>,
+    failures: mpsc::Sender<MenagerieRunError>,
     /// Requests the shutdown of the worker.
     stop: Arc<Notify>,
 }
@@ -188,7 +188,10 @@ impl TaskCommandRunner {
 }
 
 /// Waits for the command to exit. Stops it once the sender of `cancelled` is dropped.
-async fn wait_or_stop(job: &mut RunningCommand, mut cancelled: watch::Receiver<()>) -> Result<ExitStatus, RunCliError> {
+async fn wait_or_stop(
+    job: &mut RunningCommand,
+    mut cancelled: watch::Receiver<()>,
+) -> Result<ExitStatus, MenagerieRunError> {
     tokio::select! {
         biased;
         _ = cancelled.changed() => {}
@@ -202,7 +205,7 @@ async fn wait_or_stop(job: &mut RunningCommand, mut cancelled: watch::Receiver<(
 async fn run_job(
     mut job: RunningCommand,
     input: Bytes,
-    session: &RunCliSession,
+    session: &CommandRunnerSession,
     cancelled: watch::Receiver<()>,
 ) -> Result<Option<Bytes>, HandlerError> {
     let (running, ended) = oneshot::channel();

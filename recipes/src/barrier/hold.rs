@@ -9,7 +9,7 @@ use menagerie_core::client::Client;
 use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
-use crate::guard::held::{HeldResource, HeldResourceOptions, with};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource, with};
 use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
@@ -58,7 +58,7 @@ impl BarrierHoldBuilder {
         let client = ambient::select(self.client, &self.path).await?;
         let BarrierHoldBuilder { path, payload, parents, .. } = self;
         // The barrier is up as long as its znode exists, so a disconnect alone is not a loss.
-        let hold_options = HeldResourceOptions::until_expiry("barrier");
+        let hold_options = GuardLifetimeOptions::until_expiry("barrier");
         let acquired = EphemeralNodeClaimParams { client, path, payload, parents, counter_path: None }
             .acquire_across_sessions(hold_options)
             .await?;

@@ -14,7 +14,7 @@ use super::state::{DoubleBarrierSnapshot, created_before, ready_path, stats_crea
 use crate::common::error::{Error, LossReason};
 use crate::common::random;
 use crate::common::retry::{await_or_retry, until_answered};
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy, parents_and_timeout};
@@ -166,7 +166,7 @@ impl DoubleBarrierBuilder {
         attempt.mark_admitted();
         let WaitingBarrierMember { client, directory, node, node_loss, .. } = waiting;
         // A disconnected member counts as inside until its session expires.
-        let hold_options = HeldResourceOptions::until_expiry("double_barrier");
+        let hold_options = GuardLifetimeOptions::until_expiry("double_barrier");
         Ok(DoubleBarrierGuard::new(
             HeldResource::new(client, node, node_loss, cleanup, hold_options),
             directory,

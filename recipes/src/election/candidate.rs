@@ -7,7 +7,7 @@ use tracing::{Span, debug_span};
 
 use super::CampaignJitter;
 use crate::common::error::Error;
-use crate::guard::held::HeldResourceOptions;
+use crate::guard::held::GuardLifetimeOptions;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
@@ -52,7 +52,7 @@ pub(super) struct CandidateOptions {
     pub(super) id: String,
     pub(super) profile: ElectionNamingScheme,
     pub(super) parents: ParentPolicy,
-    pub(super) hold_options: HeldResourceOptions,
+    pub(super) hold_options: GuardLifetimeOptions,
     pub(super) jitter: Option<CampaignJitter>,
     pub(super) resume: bool,
 }
@@ -60,7 +60,7 @@ pub(super) struct CandidateOptions {
 impl CandidateOptions {
     pub(super) fn new(client: Option<Client>, path: String, id: String) -> Self {
         let (profile, parents, hold_options) =
-            (ElectionNamingScheme::default(), ParentPolicy::default(), HeldResourceOptions::new("election"));
+            (ElectionNamingScheme::default(), ParentPolicy::default(), GuardLifetimeOptions::new("election"));
         CandidateOptions { client, path, id, profile, parents, hold_options, jitter: None, resume: false }
     }
 

@@ -31,7 +31,7 @@ use crate::session::outage::ShutdownOutageTimeout;
 
 /// Options that decide when a hold ends without being released.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct HeldResourceOptions {
+pub(crate) struct GuardLifetimeOptions {
     pub(crate) loss_policy: LossPolicy,
     /// The grace period between a revocation request and the automatic release. `None` disables the automatic release.
     pub(crate) revoke_after: Option<Duration>,
@@ -43,10 +43,10 @@ pub(crate) struct HeldResourceOptions {
     pub(crate) recipe: &'static str,
 }
 
-impl HeldResourceOptions {
+impl GuardLifetimeOptions {
     /// Returns the default options for `recipe`.
     pub(crate) fn new(recipe: &'static str) -> Self {
-        HeldResourceOptions {
+        GuardLifetimeOptions {
             loss_policy: LossPolicy::default(),
             revoke_after: None,
             revocation_requested_at: None,
@@ -57,7 +57,7 @@ impl HeldResourceOptions {
 
     /// Returns options for a hold that survives a disconnect and is lost only when the session may have expired.
     pub(crate) fn until_expiry(recipe: &'static str) -> Self {
-        HeldResourceOptions { loss_policy: LossPolicy::Expired, ..HeldResourceOptions::new(recipe) }
+        GuardLifetimeOptions { loss_policy: LossPolicy::Expired, ..GuardLifetimeOptions::new(recipe) }
     }
 }
 
@@ -93,7 +93,7 @@ pub struct HeldResource {
     /// Further znodes that are part of this hold. Losing any of them loses the whole hold.
     others: Vec<String>,
     token: FencingToken,
-    hold_options: HeldResourceOptions,
+    hold_options: GuardLifetimeOptions,
     cleanup: ZnodeCleanupGuard,
     monitor: GuardLossMonitor,
     auto_revoke: Option<AutoReleaseTaskHandle>,
@@ -122,7 +122,7 @@ impl HeldResource {
         node: CreatedZnodeId,
         node_loss: NodeLossFuture,
         cleanup: ZnodeCleanupGuard,
-        hold_options: HeldResourceOptions,
+        hold_options: GuardLifetimeOptions,
     ) -> Self {
         HeldResource::with_others(client, (node, Vec::new()), node_loss, cleanup, hold_options)
     }
@@ -134,7 +134,7 @@ impl HeldResource {
         (node, others): (CreatedZnodeId, Vec<String>),
         node_loss: NodeLossFuture,
         cleanup: ZnodeCleanupGuard,
-        hold_options: HeldResourceOptions,
+        hold_options: GuardLifetimeOptions,
     ) -> Self {
         debug_assert!(client.is_bound(), "a hold must stay in its session");
         let span = hold_span(&node);
@@ -172,9 +172,9 @@ impl HeldResource {
 
     /// Returns this hold's options for a new hold that replaces this one. Its lease and any running grace period end at
     /// the same time as this hold's.
-    pub(crate) fn remaining_options(&self) -> HeldResourceOptions {
+    pub(crate) fn remaining_options(&self) -> GuardLifetimeOptions {
         let lease = self.lease.as_ref().map(|(end, _)| end.saturating_duration_since(Instant::now()));
-        HeldResourceOptions {
+        GuardLifetimeOptions {
             lease,
             revocation_requested_at: self.revocation_requested_at.get().copied(),
             ..self.hold_options

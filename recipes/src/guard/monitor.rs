@@ -117,10 +117,14 @@ pub(crate) struct CreatedZnodeId {
 }
 
 /// A pending `getData` request that sets a watch on an owned znode.
-pub(crate) type PendingOwnedNodeRead = Call<(Bytes, Stat, OneshotWatch)>;
+pub(crate) type OwnedZnodeGetDataCall = Call<(Bytes, Stat, OneshotWatch)>;
 
 /// Resolves when `node` is deleted, the session ends, or the server refuses to let the client watch the znode.
-pub(crate) async fn node_loss(client: WeakClient, node: CreatedZnodeId, read_call: PendingOwnedNodeRead) -> LossReason {
+pub(crate) async fn node_loss(
+    client: WeakClient,
+    node: CreatedZnodeId,
+    read_call: OwnedZnodeGetDataCall,
+) -> LossReason {
     let read = read_call.await;
     node_loss_after_read(client, node, read).await
 }
@@ -129,7 +133,7 @@ pub(crate) async fn node_loss(client: WeakClient, node: CreatedZnodeId, read_cal
 async fn node_loss_after_read(
     client: WeakClient,
     node: CreatedZnodeId,
-    mut read: <PendingOwnedNodeRead as Future>::Output,
+    mut read: <OwnedZnodeGetDataCall as Future>::Output,
 ) -> LossReason {
     loop {
         match read {

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 
 use crate::common::error::Error;
-use crate::guard::held::{HeldResource, HeldResourceOptions, with};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource, with};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
@@ -97,7 +97,7 @@ impl ExclusiveLockBuilder {
         let client = ambient::select(client, &path).await?;
         let claim =
             EphemeralNodeClaimParams { client, path, payload, parents: ParentPolicy::default(), counter_path: None };
-        let acquired = claim.acquire_across_sessions(HeldResourceOptions::new("exclusive_lock")).await?;
+        let acquired = claim.acquire_across_sessions(GuardLifetimeOptions::new("exclusive_lock")).await?;
         Ok(ExclusiveLockGuard { held: acquired.held })
     }
 }

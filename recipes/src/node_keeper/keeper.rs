@@ -34,7 +34,7 @@ enum NodeKeeperStopRequest {
 }
 
 /// The data that the task has reverted to because the newest update was rejected. The next update clears it.
-type RevertedZnodeDataSlot = Arc<Mutex<Option<Bytes>>>;
+type FallbackZnodeDataSlot = Arc<Mutex<Option<Bytes>>>;
 
 /// Keeps the znode in place after its [`NodeKeeper`] is dropped, until this value is dropped too.
 /// [`NodeKeeper::remove`] still deletes the znode.
@@ -50,8 +50,8 @@ pub(crate) struct NodeKeeper {
     path: String,
     create_options: CreateOptions,
     /// The task owns the queue, so that its end drops the reply senders.
-    updates: Weak<NodeKeeperUpdateQueue>,
-    reverted: RevertedZnodeDataSlot,
+    updates: Weak<NodeKeeperSetDataQueue>,
+    reverted: FallbackZnodeDataSlot,
     stop_tx: mpsc::UnboundedSender<NodeKeeperStopRequest>,
     status: watch::Receiver<PersistentNodeStatus>,
     /// `true` while another owner's znode occupies the path.
@@ -76,14 +76,14 @@ impl Drop for NodeKeeper {
 impl NodeKeeper {
     /// Spawns the task. After an expiry it continues in a new session, unless the client is bound.
     pub(crate) fn start(spec: NodeKeeperConfig) -> Self {
-        let queue = Arc::new(NodeKeeperUpdateQueue::default());
+        let queue = Arc::new(NodeKeeperSetDataQueue::default());
         let updates = Arc::downgrade(&queue);
         let (stop_tx, stop_rx) = mpsc::unbounded_channel();
         let (status_tx, status) = watch::channel(PersistentNodeStatus::Absent);
         let (displaced_tx, is_displaced) = watch::channel(false);
         let (path, outage_limit) = (spec.path.clone(), ShutdownOutageTimeout::new(&spec.client));
-        let reverted = RevertedZnodeDataSlot::default();
-        let desired = NodeKeeperDataState {
+        let reverted = FallbackZnodeDataSlot::default();
+        let desired = DesiredZnodeDataState {
             written: spec.data.clone(),
             updates: queue,
             waiting: Vec::new(),
@@ -204,12 +204,12 @@ impl NodeKeeper {
 
 /// The updates that the task has not received yet, oldest first.
 #[derive(Default)]
-struct NodeKeeperUpdateQueue {
+struct NodeKeeperSetDataQueue {
     updates: Mutex<Vec<NodeKeeperSetDataRequest>>,
     added: Notify,
 }
 
-impl NodeKeeperUpdateQueue {
+impl NodeKeeperSetDataQueue {
     fn lock(&self) -> MutexGuard<'_, Vec<NodeKeeperSetDataRequest>> {
         self.updates.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -235,19 +235,19 @@ fn push_update(updates: &mut Vec<NodeKeeperSetDataRequest>, update: NodeKeeperSe
 }
 
 /// The data that the znode should have, and the queue of updates to it.
-struct NodeKeeperDataState {
+struct DesiredZnodeDataState {
     /// The data that was written last, or the initial data.
     written: Bytes,
-    updates: Arc<NodeKeeperUpdateQueue>,
+    updates: Arc<NodeKeeperSetDataQueue>,
     /// The updates that are waiting for their data, or newer data, to be written. The last one is the desired data.
     waiting: Vec<NodeKeeperSetDataRequest>,
     /// Set from a rejection until the next success. New updates stay queued meanwhile, so that a stream of rejected
     /// updates cannot keep older data from being written.
     is_reverting: bool,
-    reverted: RevertedZnodeDataSlot,
+    reverted: FallbackZnodeDataSlot,
 }
 
-impl NodeKeeperDataState {
+impl DesiredZnodeDataState {
     /// Receives the queued updates, unless `is_reverting` is set, and returns the desired data.
     fn latest(&mut self) -> Bytes {
         if !self.is_reverting {
@@ -292,7 +292,7 @@ impl NodeKeeperDataState {
 /// Keeps the znode in place until a stop is requested, all handles are dropped, or a fatal error occurs.
 async fn run(
     spec: NodeKeeperConfig,
-    mut desired: NodeKeeperDataState,
+    mut desired: DesiredZnodeDataState,
     mut stop_rx: mpsc::UnboundedReceiver<NodeKeeperStopRequest>,
     status: watch::Sender<PersistentNodeStatus>,
     is_displaced: watch::Sender<bool>,
@@ -340,7 +340,7 @@ impl Drop for NodeKeeperStatusDropGuard<'_> {
 async fn reconcile_forever(
     client: &Client,
     reconciler: &mut NodeReconciler,
-    desired: &mut NodeKeeperDataState,
+    desired: &mut DesiredZnodeDataState,
     status: &watch::Sender<PersistentNodeStatus>,
 ) -> Error {
     let set_status = |new: PersistentNodeStatus| {

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
 use super::share::{
-    PartitionShareGuard, PartitionShareRecallSignal, ShareReleaseResultSender, UndeliveredPartitionShare,
+    PartitionShareGuard, PartitionShareRecallSignal, ShareReleaseResultSender, UndeliveredPartitionItem,
 };
 use crate::common::error::{Error, LossReason};
 use crate::common::retry;
@@ -35,7 +35,7 @@ pub(super) struct PartitionMemberOptions {
 }
 
 /// The channel that delivers shares to the application.
-pub(super) type PartitionShareOfferSender = mpsc::Sender<Result<UndeliveredPartitionShare, Error>>;
+pub(super) type PartitionShareOfferSender = mpsc::Sender<Result<UndeliveredPartitionItem, Error>>;
 
 /// The task that manages one item while it is assigned to this member.
 pub(super) struct PartitionItemLockTask {
@@ -47,7 +47,7 @@ pub(super) struct PartitionItemLockTask {
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.
-struct ReleasedPartitionShare {
+struct ReleasedPartitionItemLock {
     held: HeldResource,
     reply: Option<ShareReleaseResultSender>,
 }
@@ -113,12 +113,12 @@ impl PartitionItemLockTask {
 
     /// Offers the lock to the application as a share and waits for its release. Returns `None` if the share had to be
     /// revoked.
-    async fn offer_share(&self, held: HeldResource) -> Result<Option<ReleasedPartitionShare>, Error> {
+    async fn offer_share(&self, held: HeldResource) -> Result<Option<ReleasedPartitionItemLock>, Error> {
         let held = Arc::new(held);
         let _release_on_drop = PartitionItemLockGuard(Arc::downgrade(&held));
         let (share, mut on_release) =
             PartitionShareGuard::new(self.item.clone(), Arc::clone(&held), self.recall.clone());
-        let offer = UndeliveredPartitionShare::new(share);
+        let offer = UndeliveredPartitionItem::new(share);
         let reply = tokio::select! {
             biased;
             reply = async {
@@ -137,7 +137,7 @@ impl PartitionItemLockTask {
             held.force_release(LossReason::Revoked).await?;
             return Ok(None);
         };
-        Ok(Arc::into_inner(held).map(|held| ReleasedPartitionShare { held, reply: reply.ok() }))
+        Ok(Arc::into_inner(held).map(|held| ReleasedPartitionItemLock { held, reply: reply.ok() }))
     }
 
     async fn recalled_or_lost(&self, held: &HeldResource) {

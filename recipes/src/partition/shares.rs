@@ -12,7 +12,7 @@ use tokio::sync::{mpsc, oneshot, watch};
 use super::PartitionShareGuard;
 use super::assignment::MemberPartitionAssignment;
 use super::member_task::PartitionLeaveRequest;
-use super::share::UndeliveredPartitionShare;
+use super::share::UndeliveredPartitionItem;
 use crate::common::error::{Error, LossReason};
 use crate::common::paths::check_name;
 use crate::guard::monitor::LossSignal;
@@ -46,7 +46,7 @@ use crate::guard::monitor::LossSignal;
 pub struct PartitionShareStream {
     /// The path of the member's znode.
     path: String,
-    offers: mpsc::Receiver<Result<UndeliveredPartitionShare, Error>>,
+    offers: mpsc::Receiver<Result<UndeliveredPartitionItem, Error>>,
     leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
     items: watch::Sender<Arc<BTreeSet<String>>>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
@@ -55,7 +55,7 @@ pub struct PartitionShareStream {
 impl PartitionShareStream {
     pub(super) fn new(
         path: String,
-        offers: mpsc::Receiver<Result<UndeliveredPartitionShare, Error>>,
+        offers: mpsc::Receiver<Result<UndeliveredPartitionItem, Error>>,
         leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
         items: watch::Sender<Arc<BTreeSet<String>>>,
         assignment: watch::Receiver<MemberPartitionAssignment>,

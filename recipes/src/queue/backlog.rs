@@ -29,7 +29,7 @@ const CONTENDED_TAKES: usize = 64;
 
 /// A session's caches of queue items, stored with [`Client::extension`]. All handles for one queue share a cache, so
 /// that concurrent `take` calls do not compete for the same item.
-type BacklogCacheRegistry = WeakRegistry<BacklogCacheKey, QueueBacklogCache>;
+type QueueBacklogCacheRegistry = WeakRegistry<QueueBacklogCacheKey, QueueBacklogCache>;
 
 /// Keeps the backlog of a queue handle and its clones alive between a successful take and the next one. A take that
 /// finds nothing or is cancelled does not retain it, so it leaves no watch behind.
@@ -41,7 +41,7 @@ impl QueueBacklogKeepAlive {
     pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<QueueBacklogCache> {
         let _retained = self.slot().take();
         let key = (client.complete_path("/"), config.items(), config.locks(), config.layout as usize);
-        client.extension(BacklogCacheRegistry::new).get_or_create(key, QueueBacklogCache::default)
+        client.extension(QueueBacklogCacheRegistry::new).get_or_create(key, QueueBacklogCache::default)
     }
 
     /// Keeps `backlog` and its watches alive for the next take.
@@ -56,7 +56,7 @@ impl QueueBacklogKeepAlive {
 }
 
 /// The chroot, the items and locks directories, and the layout.
-type BacklogCacheKey = (String, String, String, usize);
+type QueueBacklogCacheKey = (String, String, String, usize);
 
 #[derive(Debug, Default)]
 pub(super) struct QueueBacklogCache {

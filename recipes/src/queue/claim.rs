@@ -8,7 +8,7 @@ use tracing::debug;
 use super::config::QueueConfig;
 use crate::common::error::Error;
 use crate::common::retry::{Backoff, until_answered};
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
@@ -46,7 +46,7 @@ enum ItemClaimOutcome {
 }
 
 /// An attempt to claim an item that appears to be free, with the data and `Stat` that were last read.
-pub(super) struct ItemClaimAttempt<'a> {
+pub(super) struct QueueItemClaimer<'a> {
     pub(super) client: &'a Client,
     pub(super) config: &'a QueueConfig,
     pub(super) name: &'a str,
@@ -56,7 +56,7 @@ pub(super) struct ItemClaimAttempt<'a> {
     pub(super) is_prefetch: bool,
 }
 
-impl ItemClaimAttempt<'_> {
+impl QueueItemClaimer<'_> {
     /// Claims the item. Returns `None` if it is locked, or has changed since it was read. Dropping the future leaves
     /// the item free.
     pub(super) async fn acquire(self) -> Result<Option<ClaimedItem>, Error> {
@@ -76,7 +76,7 @@ impl ItemClaimAttempt<'_> {
         });
         let node_loss = watch_node(self.client, &node);
         let hold_options =
-            HeldResourceOptions { loss_policy: self.config.loss_policy, ..HeldResourceOptions::new("queue") };
+            GuardLifetimeOptions { loss_policy: self.config.loss_policy, ..GuardLifetimeOptions::new("queue") };
         let held = HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options);
         let prefetched_by = self.is_prefetch.then_some(owner);
         Ok(Some(ClaimedItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))

@@ -33,7 +33,8 @@ const MAX_ITEMS_IN_BACKOFF: usize = 256;
 /// How long a consumer waits for its other handlers to finish, so that an item's last allowed delivery can run alone.
 const ISOLATION_TIMEOUT: Duration = Duration::from_secs(30);
 
-type ItemHandler<T> = Arc<dyn Fn(T, QueueHandlerContext) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
+type QueueItemHandlerFn<T> =
+    Arc<dyn Fn(T, QueueHandlerContext) -> BoxFuture<'static, Result<(), HandlerError>> + Send + Sync>;
 
 /// A consumer that calls a handler for each item. Created by [`Queue::consume`](super::Queue::consume).
 ///
@@ -53,7 +54,7 @@ type ItemHandler<T> = Arc<dyn Fn(T, QueueHandlerContext) -> BoxFuture<'static, R
 #[must_use = "nothing is consumed until `run` or `run_until` is awaited"]
 pub struct QueueConsumerBuilder<T> {
     consumer: QueueItemTaker<T>,
-    handler: ItemHandler<T>,
+    handler: QueueItemHandlerFn<T>,
     concurrency: u16,
     timeout: Option<Duration>,
     retry: RetryPolicy,
@@ -208,7 +209,7 @@ impl<T> DrainableJobConsumer for RunningConsumer<T> {
 
 /// The settings and signals that the tasks of one consumer share.
 struct QueueConsumerContext<T> {
-    handler: ItemHandler<T>,
+    handler: QueueItemHandlerFn<T>,
     timeout: Option<Duration>,
     retry: RetryPolicy,
     slots: Arc<Semaphore>,

@@ -10,14 +10,14 @@ use tokio::sync::oneshot;
 
 use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache};
 use super::delivery::Delivery;
-use super::take::{QueueItemTaker, TakeOutcome};
+use super::take::{QueueItemTaker, QueueTakeOutcome};
 use crate::common::error::Error;
 use crate::common::shutdown::ShutdownSignal;
 use crate::session::binding::next_session;
 use crate::session::timeout::wait_label;
 
 /// The pending result of a claim that runs in the background.
-type PendingQueueItemClaim<T> = oneshot::Receiver<Result<TakeOutcome<T>, Error>>;
+type PendingQueueItemClaim<T> = oneshot::Receiver<Result<QueueTakeOutcome<T>, Error>>;
 
 /// The prefetch state of one delivery stream.
 pub(super) struct QueueItemPrefetcher<T> {
@@ -69,7 +69,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
             let attempt = first.await;
             self.claims.pop_front();
             // The sender is dropped if the client's runtime shuts down. The next iteration then fails.
-            if let TakeOutcome::Taken(mut delivery) = attempt.unwrap_or(Ok(TakeOutcome::Missed))?
+            if let QueueTakeOutcome::Taken(mut delivery) = attempt.unwrap_or(Ok(QueueTakeOutcome::Missed))?
                 && delivery.count_if_prefetched().await?
             {
                 consumer.shared_backlog.retain(&backlog);

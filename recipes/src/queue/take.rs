@@ -12,7 +12,7 @@ use tokio::sync::futures::Notified;
 use tracing::{Instrument, debug_span, warn};
 
 use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache, QueueBacklogKeepAlive};
-use super::claim::ItemClaimAttempt;
+use super::claim::QueueItemClaimer;
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
 use super::delivery::Delivery;
@@ -36,7 +36,7 @@ pub(super) struct QueueItemTaker<T> {
 }
 
 /// The outcome of trying to take one item.
-pub(super) enum TakeOutcome<T> {
+pub(super) enum QueueTakeOutcome<T> {
     Taken(Box<Delivery<T>>),
     /// Another consumer claimed or finished the item, or it cannot be delivered.
     Missed,
@@ -122,7 +122,7 @@ impl<T> QueueItemTaker<T> {
                 FreeQueueItemSearchResult::Nothing(_) => return Ok(QueueScanOutcome::AllMissed),
             };
             tried.insert(reserved.name.clone());
-            if let TakeOutcome::Taken(delivery) = self.claim(client, reserved, false).await? {
+            if let QueueTakeOutcome::Taken(delivery) = self.claim(client, reserved, false).await? {
                 return Ok(QueueScanOutcome::Item(delivery));
             }
         }
@@ -134,7 +134,7 @@ impl<T> QueueItemTaker<T> {
         client: &Client,
         reserved: LocalItemReservation,
         is_prefetch: bool,
-    ) -> Result<TakeOutcome<T>, Error> {
+    ) -> Result<QueueTakeOutcome<T>, Error> {
         match self.try_claim(client, &reserved, is_prefetch).await {
             // The claim exceeds the request size limit, though the smaller put did not. Skip the item so that it does
             // not block the queue.
@@ -146,11 +146,11 @@ impl<T> QueueItemTaker<T> {
                     "queue item too large to claim; skipping it"
                 );
                 reserved.mark_oversized();
-                Ok(TakeOutcome::Missed)
+                Ok(QueueTakeOutcome::Missed)
             }
-            Ok(TakeOutcome::Missed) => {
+            Ok(QueueTakeOutcome::Missed) => {
                 reserved.record_miss();
-                Ok(TakeOutcome::Missed)
+                Ok(QueueTakeOutcome::Missed)
             }
             attempt => attempt,
         }
@@ -161,13 +161,13 @@ impl<T> QueueItemTaker<T> {
         client: &Client,
         reserved: &LocalItemReservation,
         is_prefetch: bool,
-    ) -> Result<TakeOutcome<T>, Error> {
+    ) -> Result<QueueTakeOutcome<T>, Error> {
         let (config, name) = (&self.config, reserved.name.as_str());
         let path = path::join(&config.items(), name);
         let (data, stat) = match until_answered(|| client.get_data(&path)).await {
             Err(error) if error.is_no_node() => {
                 reserved.record_lost_race();
-                return Ok(TakeOutcome::Missed);
+                return Ok(QueueTakeOutcome::Missed);
             }
             read => read?,
         };
@@ -175,16 +175,16 @@ impl<T> QueueItemTaker<T> {
             Ok(payloads) => payloads,
             Err(reason) => {
                 move_to_dead_letters(client, config, name, &reason, &data, stat.version).await?;
-                return Ok(TakeOutcome::Missed);
+                return Ok(QueueTakeOutcome::Missed);
             }
         };
         let Some(claimed) =
-            (ItemClaimAttempt { client, config, name, data: data.clone(), stat, is_prefetch }).acquire().await?
+            (QueueItemClaimer { client, config, name, data: data.clone(), stat, is_prefetch }).acquire().await?
         else {
             reserved.record_lost_race();
-            return Ok(TakeOutcome::Missed);
+            return Ok(QueueTakeOutcome::Missed);
         };
-        Ok(TakeOutcome::Taken(Box::new(Delivery::new(claimed, Arc::clone(config), data, first, rest))))
+        Ok(QueueTakeOutcome::Taken(Box::new(Delivery::new(claimed, Arc::clone(config), data, first, rest))))
     }
 
     /// Decodes an item's payloads, or returns the reason to move the item to the dead letters.

@@ -22,7 +22,7 @@ use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::run_attempt;
 use crate::execution::error::HandlerError;
 use crate::guard::fence::FencingToken;
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
@@ -152,7 +152,7 @@ impl Schedule {
         };
         let mut entry = queue.enqueue().await?;
         entry.wait_turn().await?;
-        Ok(entry.into_held(HeldResourceOptions { loss_policy: self.loss_policy, ..HeldResourceOptions::new(RECIPE) }))
+        Ok(entry.into_held(GuardLifetimeOptions { loss_policy: self.loss_policy, ..GuardLifetimeOptions::new(RECIPE) }))
     }
 
     /// Records the ticks that can no longer start at `now`. If `status.next` is then due and can still start, returns

@@ -15,7 +15,7 @@ use crate::common::error::{Error, LossReason};
 use crate::common::pipeline::pipelined;
 use crate::common::random;
 use crate::common::retry::{self, children_or_empty, until_answered};
-use crate::guard::held::HeldResourceOptions;
+use crate::guard::held::GuardLifetimeOptions;
 use crate::guard::monitor::read_and_watch_node;
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, ParentPolicy};
@@ -29,7 +29,7 @@ pub(super) struct SemaphorePermitRequest {
     pub(super) count: usize,
     pub(super) payload: Bytes,
     pub(super) parents: ParentPolicy,
-    pub(super) hold_options: HeldResourceOptions,
+    pub(super) hold_options: GuardLifetimeOptions,
 }
 
 impl SemaphorePermitRequest {
@@ -40,7 +40,7 @@ impl SemaphorePermitRequest {
         loop {
             // Keep the watch during the grant. Creating the leases fires it, which saves a `removeWatches` request.
             let (limit_version, _watch) = self.wait_until_available(&mut entry).instrument(span.clone()).await?;
-            if let Some(leases) = PermitGrantAttempt::new(&entry, &self).create_leases(limit_version).await? {
+            if let Some(leases) = SemaphorePermitAcquirer::new(&entry, &self).create_leases(limit_version).await? {
                 return self.into_permit(entry, leases).await;
             }
         }
@@ -55,7 +55,7 @@ impl SemaphorePermitRequest {
             if !self.fits(names, limit.permits)? {
                 break;
             }
-            if let Some(leases) = PermitGrantAttempt::new(&entry, &self).create_leases(limit.version).await? {
+            if let Some(leases) = SemaphorePermitAcquirer::new(&entry, &self).create_leases(limit.version).await? {
                 return self.into_permit(entry, leases).await.map(Some);
             }
         }
@@ -135,7 +135,7 @@ struct CreatedLeaseZnodes {
 }
 
 /// An attempt to take the permits of one request.
-struct PermitGrantAttempt<'a> {
+struct SemaphorePermitAcquirer<'a> {
     client: Client,
     entry: &'a WaitQueueEntry,
     request: &'a SemaphorePermitRequest,
@@ -143,7 +143,7 @@ struct PermitGrantAttempt<'a> {
     leases: Vec<(String, ZnodeCleanupGuard)>,
 }
 
-impl<'a> PermitGrantAttempt<'a> {
+impl<'a> SemaphorePermitAcquirer<'a> {
     fn new(entry: &'a WaitQueueEntry, request: &'a SemaphorePermitRequest) -> Self {
         let client = entry.client().clone();
         let lease = |_| {
@@ -152,7 +152,7 @@ impl<'a> PermitGrantAttempt<'a> {
             (prefix, ZnodeCleanupGuard::arm(&client, target))
         };
         let leases = (0..request.count).map(lease).collect();
-        PermitGrantAttempt { client, entry, request, leases }
+        SemaphorePermitAcquirer { client, entry, request, leases }
     }
 
     /// Creates the leases and deletes the queue entry in one multi, so that a contender that has lost its entry gets no

@@ -7,7 +7,7 @@ use menagerie_core::client::Client;
 
 use crate::common::error::{Error, LossReason};
 use crate::guard::fence::FencedMulti;
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome};
 
@@ -43,7 +43,7 @@ impl SemaphorePermit {
         nodes: Vec<CreatedZnodeId>,
         node_losses: Vec<NodeLossFuture>,
         cleanups: Vec<ZnodeCleanupGuard>,
-        hold_options: HeldResourceOptions,
+        hold_options: GuardLifetimeOptions,
     ) -> Option<Self> {
         let (mut nodes, mut cleanups) = (nodes.into_iter(), cleanups.into_iter());
         let (first, cleanup) = (nodes.next()?, cleanups.next()?);

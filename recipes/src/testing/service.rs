@@ -39,11 +39,11 @@ const MEMBERS: usize = 3;
 pub struct TestService {
     hosts: String,
     root: String,
-    kind: TestServiceKind,
+    kind: TestServiceBackend,
 }
 
 #[derive(Debug)]
-enum TestServiceKind {
+enum TestServiceBackend {
     External,
     Server(#[expect(dead_code, reason = "kept only so that the server keeps running")] Server),
     Ensemble(Ensemble),
@@ -76,7 +76,7 @@ impl TestService {
     pub async fn server() -> Result<Self> {
         let server = Server::builder().tick_time(TICK).max_session_timeout(LONG_SESSION_TIMEOUT);
         let server = server.extended_types_enabled(true).start().await?;
-        Ok(TestService::of(server.connect_string(), TestServiceKind::Server(server)))
+        Ok(TestService::of(server.connect_string(), TestServiceBackend::Server(server)))
     }
 
     /// Starts an embedded ensemble of `members` members with a tick time of 200 ms.
@@ -89,15 +89,15 @@ impl TestService {
         let builder = Ensemble::builder(members).tick_time(TICK).limits(PEER_TIMEOUT_TICKS);
         let builder = builder.max_session_timeout(LONG_SESSION_TIMEOUT).extended_types_enabled(true);
         let ensemble = builder.start().await?;
-        Ok(TestService::of(ensemble.connect_string(), TestServiceKind::Ensemble(ensemble)))
+        Ok(TestService::of(ensemble.connect_string(), TestServiceBackend::Ensemble(ensemble)))
     }
 
     /// Uses the external service at the connect string `hosts`. Its servers must allow four-letter words.
     pub fn external(hosts: impl Into<String>) -> Self {
-        TestService::of(hosts.into(), TestServiceKind::External)
+        TestService::of(hosts.into(), TestServiceBackend::External)
     }
 
-    fn of(hosts: String, kind: TestServiceKind) -> Self {
+    fn of(hosts: String, kind: TestServiceBackend) -> Self {
         TestService { hosts, root: format!("/test-{}", Uuid::new_v4()), kind }
     }
 
@@ -114,13 +114,13 @@ impl TestService {
     /// Returns the test's directory (see [`TestService::path`]) if the service is external, and so may have other
     /// users. Returns `None` for embedded servers.
     pub(super) fn shared_service_root(&self) -> Option<&str> {
-        matches!(self.kind, TestServiceKind::External).then_some(&self.root)
+        matches!(self.kind, TestServiceBackend::External).then_some(&self.root)
     }
 
     /// Returns the embedded ensemble, for inspecting or partitioning it. Returns `None` for other kinds of service.
     pub fn members(&self) -> Option<&Ensemble> {
         match &self.kind {
-            TestServiceKind::Ensemble(ensemble) => Some(ensemble),
+            TestServiceBackend::Ensemble(ensemble) => Some(ensemble),
             _ => None,
         }
     }
@@ -128,7 +128,7 @@ impl TestService {
     /// Returns the embedded ensemble, for killing or restarting members. Returns `None` for other kinds of service.
     pub fn members_mut(&mut self) -> Option<&mut Ensemble> {
         match &mut self.kind {
-            TestServiceKind::Ensemble(ensemble) => Some(ensemble),
+            TestServiceBackend::Ensemble(ensemble) => Some(ensemble),
             _ => None,
         }
     }

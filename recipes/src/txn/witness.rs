@@ -21,7 +21,7 @@ use crate::reliable_write::parents::{self, ParentPolicy};
 #[derive(Debug)]
 pub(super) struct CommitWitness {
     node: CommitWitnessNode,
-    pool: Arc<CommitWitnessPool>,
+    pool: Arc<CommitWitnessZnodePool>,
     key: CommitWitnessPoolKey,
 }
 
@@ -38,14 +38,14 @@ type CommitWitnessPoolKey = (String, String);
 
 /// The unused witnesses of one session.
 #[derive(Debug, Default)]
-struct CommitWitnessPool(Mutex<UnusedCommitWitnessNodes>);
+struct CommitWitnessZnodePool(Mutex<IdleCommitWitnessPools>);
 
-type UnusedCommitWitnessNodes = BTreeMap<CommitWitnessPoolKey, Vec<CommitWitnessNode>>;
+type IdleCommitWitnessPools = BTreeMap<CommitWitnessPoolKey, Vec<CommitWitnessNode>>;
 
 impl CommitWitness {
     /// Takes an unused witness from the session's pool, or creates one.
     pub(super) async fn acquire(client: &Client, directory: &str) -> Result<Self, Error> {
-        let pool = client.extension(CommitWitnessPool::default);
+        let pool = client.extension(CommitWitnessZnodePool::default);
         let key = (client.complete_path("/"), directory.to_owned());
         let pooled = pool.lock().get_mut(&key).and_then(Vec::pop);
         let node = match pooled {
@@ -107,8 +107,8 @@ async fn create(client: &Client, directory: &str) -> Result<CommitWitnessNode, E
     Ok(CommitWitnessNode { path, version: 0, cleanup })
 }
 
-impl CommitWitnessPool {
-    fn lock(&self) -> MutexGuard<'_, UnusedCommitWitnessNodes> {
+impl CommitWitnessZnodePool {
+    fn lock(&self) -> MutexGuard<'_, IdleCommitWitnessPools> {
         // Poisoning is ignored: no code panics while holding this lock.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }

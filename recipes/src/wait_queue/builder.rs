@@ -9,7 +9,7 @@ use menagerie_core::wire::CreateMode;
 
 use super::queue::{WaitQueue, WaitQueueEntry};
 use crate::common::error::{Error, LossReason};
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
@@ -27,7 +27,7 @@ pub(crate) struct AcquireOptions {
     /// How missing parent znodes are created. `None` selects the naming scheme's default.
     pub(crate) parents: Option<ParentPolicy>,
     /// When the guard counts as lost, or is released automatically.
-    pub(crate) hold_options: HeldResourceOptions,
+    pub(crate) hold_options: GuardLifetimeOptions,
     /// The create mode of the contender's znode: ephemeral sequential, or persistent sequential for a durable lock.
     pub(crate) mode: CreateMode,
 }
@@ -35,7 +35,7 @@ pub(crate) struct AcquireOptions {
 impl AcquireOptions {
     /// Creates the default options for `recipe`.
     pub(crate) fn new(client: Option<Client>, path: String, recipe: &'static str) -> Self {
-        let (hold_options, mode) = (HeldResourceOptions::new(recipe), CreateMode::EphemeralSequential);
+        let (hold_options, mode) = (GuardLifetimeOptions::new(recipe), CreateMode::EphemeralSequential);
         AcquireOptions { client, path, timeout: None, payload: Bytes::new(), parents: None, hold_options, mode }
     }
 

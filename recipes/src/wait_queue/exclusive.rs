@@ -10,7 +10,7 @@ use tracing::debug;
 use crate::common::error::Error;
 use crate::common::metrics;
 use crate::common::retry::until_answered;
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
@@ -42,7 +42,7 @@ impl EphemeralNodeClaimParams {
     /// expiry.
     pub(crate) async fn acquire_across_sessions(
         &self,
-        hold_options: HeldResourceOptions,
+        hold_options: GuardLifetimeOptions,
     ) -> Result<AcquiredEphemeralNode, Error> {
         let attempt =
             |client| async move { EphemeralNodeClaimParams { client, ..self.clone() }.acquire(hold_options).await };
@@ -50,7 +50,7 @@ impl EphemeralNodeClaimParams {
     }
 
     /// Waits until this client can create the znode. Dropping the future at any point leaves no znode or watch behind.
-    pub(crate) async fn acquire(&self, hold_options: HeldResourceOptions) -> Result<AcquiredEphemeralNode, Error> {
+    pub(crate) async fn acquire(&self, hold_options: GuardLifetimeOptions) -> Result<AcquiredEphemeralNode, Error> {
         let since = Instant::now();
         // All contenders use the same path, so the GUID that identifies this claim goes in the data.
         let mark = mark::new();

@@ -13,7 +13,7 @@ use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::paths::check_name;
 use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
 use crate::common::{metrics, random};
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, names_being_deleted};
@@ -241,7 +241,7 @@ impl WaitQueueEntry {
     }
 
     /// Converts the entry into a hold. Call this only when no contender blocks it.
-    pub(crate) fn into_held(self, hold_options: HeldResourceOptions) -> HeldResource {
+    pub(crate) fn into_held(self, hold_options: GuardLifetimeOptions) -> HeldResource {
         metrics::record_wait(self.recipe, self.since.elapsed());
         drop(self.wait_label);
         let cleanup = self.cleanup.unwrap_or_else(|| durable_cleanup(&self.client, &self.node));

@@ -5,7 +5,7 @@ use std::pin::Pin;
 
 use super::queue::WaitQueueEntry;
 use crate::common::error::Error;
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 
 /// A position in a wait queue. Wait on it to get a guard of type `G`.
 ///
@@ -34,7 +34,7 @@ impl<G> WaitQueueTicket<G> {
     /// Creates a ticket whose entry becomes the hold once no contender blocks it.
     pub(crate) fn new(
         entry: WaitQueueEntry,
-        hold_options: HeldResourceOptions,
+        hold_options: GuardLifetimeOptions,
         make_guard: impl FnOnce(HeldResource) -> G + Send + Sync + 'static,
     ) -> Self {
         WaitQueueTicket::with_acquire_fn(entry, move |mut entry| async move {

@@ -11,7 +11,7 @@ use menagerie_recipes::testing::container::testcontainers::core::client::docker_
 use menagerie_recipes::testing::container::testcontainers::runners::AsyncRunner;
 use menagerie_recipes::testing::container::{DockerEnsemble, DockerEnsembleBuilder, IMAGE_VARIABLE, MenagerieImage};
 use menagerie_recipes::testing::{Result, TestService, eventually, soon};
-use workload::RecipeWorkload;
+use workload::RecipeInvariantWorkload;
 
 #[tokio::test]
 async fn server_keeps_its_data_across_a_clean_restart() -> Result {
@@ -142,14 +142,14 @@ fn image() -> Option<String> {
 /// hold, and that every member has all the writes.
 async fn under_load(
     builder: DockerEnsembleBuilder,
-    fault: impl AsyncFnOnce(&mut DockerEnsemble, &RecipeWorkload) -> Result,
+    fault: impl AsyncFnOnce(&mut DockerEnsemble, &RecipeInvariantWorkload) -> Result,
 ) -> Result {
     if image().is_none() {
         return Ok(());
     }
     let mut ensemble = builder.start().await?;
     let outcome = Box::pin(async {
-        let workload = RecipeWorkload::start(&ensemble.connect_string()).await?;
+        let workload = RecipeInvariantWorkload::start(&ensemble.connect_string()).await?;
         workload.wait_for_progress().await?;
         fault(&mut ensemble, &workload).await?;
         ensemble.ready().await?;

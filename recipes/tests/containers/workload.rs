@@ -14,7 +14,7 @@ const CLIENTS: i64 = 3;
 /// Session timeout of the workload's clients, long enough that no session expires even on a slow machine.
 const SESSION_TIMEOUT: Duration = Duration::from_mins(3);
 
-pub(crate) struct RecipeWorkload {
+pub(crate) struct RecipeInvariantWorkload {
     state: Arc<RecipeWorkloadState>,
     clients: JoinSet<Result>,
 }
@@ -27,7 +27,7 @@ struct RecipeWorkloadState {
     rounds: AtomicI64,
 }
 
-impl RecipeWorkload {
+impl RecipeInvariantWorkload {
     pub(crate) async fn start(hosts: &str) -> Result<Self> {
         let (state, mut clients) = (Arc::<RecipeWorkloadState>::default(), JoinSet::new());
         for _ in 0..CLIENTS {
@@ -36,7 +36,7 @@ impl RecipeWorkload {
                 run_client(&client, &state).await.inspect_err(|error| println!("workload client failed: {error}"))
             });
         }
-        Ok(RecipeWorkload { state, clients })
+        Ok(RecipeInvariantWorkload { state, clients })
     }
 
     /// Waits until the clients have together completed `2 * CLIENTS` more rounds.

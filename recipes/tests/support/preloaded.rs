@@ -9,7 +9,7 @@ use std::path::Path;
 use bytes::Bytes;
 use menagerie_core::embedded::Server;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{Disk, RealDisk};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Zxid};
@@ -84,7 +84,7 @@ fn write_snapshot(directory: &Path, txns: impl Iterator<Item = Txn>) -> TestResu
         let header = TxnHeader { zxid: Zxid(number), time_ms: number, kind: txn.kind().code(), ..TxnHeader::default() };
         tree.apply(&header, &txn, &mut Vec::new());
     }
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
     snapshot::write(&RealDisk, directory, cursor, &BTreeMap::new(), &options, |visit| visit(&tree))?;
     Ok(())
 }

@@ -58,7 +58,7 @@ struct RestoredStateOptions {
     #[arg(long)]
     without_ephemerals: bool,
     /// Start N epochs after the backup; N must exceed the number of elections since, so that no zxid repeats
-    #[arg(long, value_name = "N", default_value_t = menagerie_core::storage::RestoreOptions::default().epochs_ahead)]
+    #[arg(long, value_name = "N", default_value_t = menagerie_core::storage::BackupRestoreOptions::default().epochs_ahead)]
     #[arg(value_parser = positive::<u32>)]
     epochs_ahead: u32,
     /// Accept a fuzzy snapshot, which may contain partly applied transactions

@@ -49,7 +49,7 @@ pub(super) fn run(
     let (max_length, seed) = (config.max_entry_bytes(), fastrand::u64(..));
     let mut backup = Backup::read(&RealDisk, &options.file, max_length, seed, allow_fuzzy)?;
     let original_summary = describe(&backup);
-    backup.start_new_history(storage::RestoreOptions { without_ephemerals, epochs_ahead })?;
+    backup.start_new_history(storage::BackupRestoreOptions { without_ephemerals, epochs_ahead })?;
 
     // Switch users only after the backup file has been read, because the directory's owner may have no access to it.
     owner::switch_to(DirectoryOwner::of(&config.data_dir).or_else(|| DirectoryOwner::of(&config.data_log_dir)))?;

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::Uri;
-use menagerie_core::storage::RestoreOptions;
+use menagerie_core::storage::BackupRestoreOptions;
 use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::wire::{Zxid, is_wildcard_host, normalize_host};
 use menagerie_core::zab::QuorumVerifier;
@@ -114,7 +114,7 @@ impl OnlineRestoreOptions {
         // file again does not reuse zxids.
         let epoch = statuses.iter().map(|status| status.epoch).max().unwrap_or(0);
         let epochs_ahead = epochs_ahead.saturating_add(epoch.saturating_sub(backup.tree.last_zxid().epoch()));
-        backup.start_new_history(RestoreOptions { without_ephemerals, epochs_ahead })?;
+        backup.start_new_history(BackupRestoreOptions { without_ephemerals, epochs_ahead })?;
         let (zxid, after) = (backup.tree.last_zxid(), describe(&backup));
         drop(backup);
         let body = Bytes::from(std::fs::read(file).map_err(BackupCommandError::file(file))?);

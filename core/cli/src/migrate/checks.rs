@@ -9,8 +9,8 @@ use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::QuorumVerifier;
 
 use super::finding::{FindingSeverity, MigrationFinding};
-use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
-use super::survey::{EnsembleSurvey, LocalMemberMigrationSurvey, SurveyedMember, is_wildcard_for};
+use super::server_info::{FourLetterQueryResult, ParsedFourLetterResponses, ServerImplementation};
+use super::survey::{EnsembleSurvey, LocalMemberConfigAndDisk, SurveyedMember, is_wildcard_for};
 use super::{digests, features, rollback_settings};
 
 /// Number of outstanding requests on a member above which the operator is advised to wait for lower load.
@@ -248,7 +248,7 @@ impl FindingCollector {
         }
     }
 
-    fn check_server(&mut self, id: Option<i64>, info: &FourLetterServerInfo, goal: ServerImplementation) {
+    fn check_server(&mut self, id: Option<i64>, info: &ParsedFourLetterResponses, goal: ServerImplementation) {
         if !info.is_in_ensemble() {
             let description = format!("its mode is {}, so it is not part of the ensemble", info.mode);
             self.add_blocker(id, description, "check its log and wait until it has joined the ensemble");
@@ -368,7 +368,7 @@ impl FindingCollector {
         &mut self,
         survey: &EnsembleSurvey,
         id: i64,
-        local: &LocalMemberMigrationSurvey,
+        local: &LocalMemberConfigAndDisk,
         goal: ServerImplementation,
     ) {
         let info = survey.members.get(&id).and_then(SurveyedMember::info);
@@ -380,7 +380,7 @@ impl FindingCollector {
         }
     }
 
-    fn check_local_member(&mut self, id: i64, local: &LocalMemberMigrationSurvey, goal: ServerImplementation) {
+    fn check_local_member(&mut self, id: i64, local: &LocalMemberConfigAndDisk, goal: ServerImplementation) {
         let disk = &local.disk;
         for (path, reason) in &disk.unreadable {
             let description = format!("{} cannot be read: {reason}", path.display());
@@ -457,7 +457,7 @@ impl FindingCollector {
 }
 
 /// Returns the keys of a member's `zoo.cfg` whose value is a relative path, each with that path.
-fn relative_paths(local: &LocalMemberMigrationSurvey) -> impl Iterator<Item = (&str, &str)> {
+fn relative_paths(local: &LocalMemberConfigAndDisk) -> impl Iterator<Item = (&str, &str)> {
     local.keys.iter().map(|(key, value)| (key.as_str(), value.trim())).filter(|(key, value)| {
         let path = if key.ends_with(JAAS_FILE_KEY) { JaasConfig::file_path(value) } else { PathBuf::from(*value) };
         PATH_KEY_ENDINGS.iter().any(|ending| key.ends_with(ending)) && !value.is_empty() && path.is_relative()

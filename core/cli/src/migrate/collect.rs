@@ -17,9 +17,7 @@ use menagerie_core::wire::{HostPort, is_wildcard_host};
 use rustix::fs::Access;
 
 use super::server_info::{FourLetterQueryResult, query_server};
-use super::survey::{
-    DataDirAccessAndSpace, EnsembleSurvey, LocalMemberMigrationSurvey, SurveyedMember, is_wildcard_for,
-};
+use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, LocalMemberConfigAndDisk, SurveyedMember, is_wildcard_for};
 use crate::owner::DirectoryOwner;
 
 /// The configuration files and addresses to survey, from the command line.
@@ -85,7 +83,7 @@ fn is_member(id: i64, known: Option<&HostPort>, address: &HostPort, state: &Four
 /// first local file. A member may list its own host as a wildcard address, so such hosts are taken from another list.
 fn running_ensemble(
     responses: &[(HostPort, FourLetterQueryResult)],
-    local: &BTreeMap<i64, LocalMemberMigrationSurvey>,
+    local: &BTreeMap<i64, LocalMemberConfigAndDisk>,
 ) -> Option<EnsembleConfig> {
     let lists = responses.iter().filter_map(|(_, state)| match state {
         FourLetterQueryResult::Serving(info) => info.conf.as_ref()?.ensemble.as_ref(),
@@ -104,14 +102,14 @@ fn running_ensemble(
 }
 
 /// Returns the client addresses of the standalone servers on this host.
-fn standalone_addresses(local: &BTreeMap<i64, LocalMemberMigrationSurvey>, tls: bool) -> Vec<HostPort> {
+fn standalone_addresses(local: &BTreeMap<i64, LocalMemberConfigAndDisk>, tls: bool) -> Vec<HostPort> {
     let standalone = local.values().filter(|local| local.config.ensemble.is_none());
     standalone.filter_map(|local| local_client_address(local, tls).map(connectable_address)).collect()
 }
 
 /// Returns a local server's client address. Prefers the secure port if `tls` is set and the plaintext port otherwise.
 /// Returns `None` if the server has neither.
-fn local_client_address(local: &LocalMemberMigrationSurvey, tls: bool) -> Option<SocketAddr> {
+fn local_client_address(local: &LocalMemberConfigAndDisk, tls: bool) -> Option<SocketAddr> {
     let (plain, secure) = (local.config.client_address, local.config.tls.client_address);
     if tls { secure.or(plain) } else { plain.or(secure) }
 }
@@ -127,7 +125,7 @@ fn connectable_address(address: SocketAddr) -> HostPort {
 /// its host with another member.
 fn addresses(
     ensemble: &EnsembleConfig,
-    local: &BTreeMap<i64, LocalMemberMigrationSurvey>,
+    local: &BTreeMap<i64, LocalMemberConfigAndDisk>,
     tls: bool,
 ) -> BTreeMap<i64, HostPort> {
     let own = local.values().find_map(|local| local_client_address(local, tls));
@@ -156,7 +154,7 @@ fn addresses(
 }
 
 /// Returns the members that `files` describe, by id, and the problem with each file that cannot be used.
-fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberMigrationSurvey>, Vec<String>) {
+fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberConfigAndDisk>, Vec<String>) {
     let (mut local, mut invalid_files) = (BTreeMap::new(), Vec::new());
     for file in files {
         match read_file(file) {
@@ -179,7 +177,7 @@ fn read_files(files: &[PathBuf]) -> (BTreeMap<i64, LocalMemberMigrationSurvey>, 
     (local, invalid_files)
 }
 
-fn read_file(file: &Path) -> Result<(i64, LocalMemberMigrationSurvey), String> {
+fn read_file(file: &Path) -> Result<(i64, LocalMemberConfigAndDisk), String> {
     // Make the path absolute, because it is passed to commands that may run in another directory. Do not resolve a
     // symbolic link: the server writes the member list next to the link, not next to its target.
     let file = std::path::absolute(file).ok().filter(|file| file.exists()).unwrap_or_else(|| file.to_owned());
@@ -199,7 +197,7 @@ fn read_file(file: &Path) -> Result<(i64, LocalMemberMigrationSurvey), String> {
 }
 
 /// Loads a member's configuration and opens its data files and TLS stores, with the calling thread's permissions.
-fn inspect_member(file: &Path) -> Result<LocalMemberMigrationSurvey, String> {
+fn inspect_member(file: &Path) -> Result<LocalMemberConfigAndDisk, String> {
     let config = ServerConfig::from_args(&[file.display().to_string()]).map_err(|error| error.to_string())?;
     let text = fs::read(file).map_err(|error| error.to_string())?;
     let keys = properties::parse(&text).map_err(|error| error.to_string())?;
@@ -207,7 +205,7 @@ fn inspect_member(file: &Path) -> Result<LocalMemberMigrationSurvey, String> {
     let keys = keys.into_iter().map(|property| (property.key, property.value)).collect();
     let disk = disk_usage(&config);
     let tls_error = config.check_tls_stores().err().map(|error| error.to_string());
-    Ok(LocalMemberMigrationSurvey { file: file.to_owned(), config, keys, disk, tls_error, bom_files })
+    Ok(LocalMemberConfigAndDisk { file: file.to_owned(), config, keys, disk, tls_error, bom_files })
 }
 
 /// Returns the member's files that ZooKeeper would misread because they start with a UTF-8 byte order mark.
@@ -277,14 +275,14 @@ mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use super::*;
 
-    fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, LocalMemberMigrationSurvey> {
+    fn local(id: i64, port: u16, list: Option<&EnsembleConfig>) -> BTreeMap<i64, LocalMemberConfigAndDisk> {
         let client_address = Some(SocketAddr::from(([0, 0, 0, 0], port)));
         let config = ServerConfig { client_address, ensemble: list.cloned(), ..ServerConfig::default() };
         let file = PathBuf::from("zoo.cfg");
         let disk = DataDirAccessAndSpace::default();
         BTreeMap::from([(
             id,
-            LocalMemberMigrationSurvey { file, config, keys: Vec::new(), disk, tls_error: None, bom_files: Vec::new() },
+            LocalMemberConfigAndDisk { file, config, keys: Vec::new(), disk, tls_error: None, bom_files: Vec::new() },
         )])
     }
 

@@ -36,7 +36,7 @@ impl fmt::Display for ServerImplementation {
 
 /// A server's parsed response to `srvr`, which is always enabled, and to the other four-letter words that it allows.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct FourLetterServerInfo {
+pub(super) struct ParsedFourLetterResponses {
     /// The implementation that the server runs.
     pub(super) implementation: ServerImplementation,
     /// The server's version, such as `3.8.0`.
@@ -75,7 +75,7 @@ pub(super) struct ConfResponse {
     pub(super) ensemble: Option<EnsembleConfig>,
 }
 
-impl FourLetterServerInfo {
+impl ParsedFourLetterResponses {
     /// Parses a `srvr` response. Returns `None` if the server is not serving requests or the text is not a `srvr`
     /// response.
     pub(super) fn parse_srvr(text: &str) -> Option<Self> {
@@ -157,7 +157,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum FourLetterQueryResult {
     /// The server is serving requests.
-    Serving(Box<FourLetterServerInfo>),
+    Serving(Box<ParsedFourLetterResponses>),
     /// The server accepted the query, but sent no valid `srvr` statistics. Contains the first line of its response, or
     /// a note that it closed the connection.
     NotServing(String),
@@ -171,7 +171,7 @@ pub(super) async fn query_server(client: &FourLetterClient, address: &HostPort) 
         Ok(text) => text,
         Err(reason) => return FourLetterQueryResult::Unreachable(reason),
     };
-    let Some(mut info) = FourLetterServerInfo::parse_srvr(&srvr) else {
+    let Some(mut info) = ParsedFourLetterResponses::parse_srvr(&srvr) else {
         return FourLetterQueryResult::NotServing(srvr.lines().next().unwrap_or("it closed the connection").to_owned());
     };
     let text = async |word| query(client, address, word).await.unwrap_or_default();
@@ -204,17 +204,17 @@ mod tests {
 
     #[test]
     fn parses_implementation_mode_and_zxid_from_srvr() {
-        let info = FourLetterServerInfo::parse_srvr(SRVR).unwrap();
+        let info = ParsedFourLetterResponses::parse_srvr(SRVR).unwrap();
         assert_eq!(
             (info.implementation, info.version.as_str(), info.mode.as_str()),
             (ServerImplementation::Apache, "3.8.0", "follower")
         );
         assert_eq!((info.zxid, info.outstanding, info.is_leader()), (Zxid::new(1, 3), 7, false));
         let menagerie = SRVR.replace("3.8.0-5a02a05eddb59aee6ac762f7ea82e92a68eb9c0f", "3.9.5-menagerie-0.1.0");
-        let menagerie = FourLetterServerInfo::parse_srvr(&menagerie).unwrap();
+        let menagerie = ParsedFourLetterResponses::parse_srvr(&menagerie).unwrap();
         assert_eq!((menagerie.implementation, menagerie.version.as_str()), (ServerImplementation::Menagerie, "0.1.0"));
         assert_eq!(
-            FourLetterServerInfo::parse_srvr("This ZooKeeper instance is not currently serving requests\n"),
+            ParsedFourLetterResponses::parse_srvr("This ZooKeeper instance is not currently serving requests\n"),
             None
         );
     }

@@ -8,7 +8,7 @@ use menagerie_core::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVot
 use menagerie_core::wire::{HostPort, Zxid, is_wildcard_host};
 use menagerie_core::zab::QuorumVerifier;
 
-use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
+use super::server_info::{FourLetterQueryResult, ParsedFourLetterResponses, ServerImplementation};
 
 /// The state of an ensemble at one point in time, as collected by `menagerie migrate`.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ pub(super) struct EnsembleSurvey {
     /// Queried addresses that could not be matched to a member id, with their responses.
     pub(super) unidentified: Vec<(HostPort, FourLetterQueryResult)>,
     /// The members configured on this host, by id.
-    pub(super) local: BTreeMap<i64, LocalMemberMigrationSurvey>,
+    pub(super) local: BTreeMap<i64, LocalMemberConfigAndDisk>,
     /// The problem with each configuration file that could not be loaded, or that repeats another file's server id.
     pub(super) invalid_files: Vec<String>,
 }
@@ -39,7 +39,7 @@ pub(super) struct SurveyedMember {
 
 /// The configuration and disk usage of a member on this host.
 #[derive(Clone, Debug)]
-pub(super) struct LocalMemberMigrationSurvey {
+pub(super) struct LocalMemberConfigAndDisk {
     /// Path of the member's `zoo.cfg`.
     pub(super) file: PathBuf,
     /// The parsed configuration.
@@ -71,7 +71,7 @@ pub(super) struct DataDirAccessAndSpace {
 
 impl SurveyedMember {
     /// Returns the member's four-letter-word responses, if it is serving requests.
-    pub(super) fn info(&self) -> Option<&FourLetterServerInfo> {
+    pub(super) fn info(&self) -> Option<&ParsedFourLetterResponses> {
         match &self.state {
             FourLetterQueryResult::Serving(info) => Some(info),
             FourLetterQueryResult::NotServing(_) | FourLetterQueryResult::Unreachable(_) => None,
@@ -80,7 +80,7 @@ impl SurveyedMember {
 
     /// Returns whether the member is serving as a leader, follower or observer.
     pub(super) fn is_healthy(&self) -> bool {
-        self.info().is_some_and(FourLetterServerInfo::is_in_ensemble)
+        self.info().is_some_and(ParsedFourLetterResponses::is_in_ensemble)
     }
 
     /// Returns the implementation that the member runs, if it is serving requests.
@@ -102,12 +102,12 @@ impl SurveyedMember {
 impl EnsembleSurvey {
     /// Returns the ids of all members that claim to be the leader.
     pub(super) fn leaders(&self) -> Vec<i64> {
-        let is_leader = |member: &SurveyedMember| member.info().is_some_and(FourLetterServerInfo::is_leader);
+        let is_leader = |member: &SurveyedMember| member.info().is_some_and(ParsedFourLetterResponses::is_leader);
         self.members.iter().filter(|(_, member)| is_leader(member)).map(|(id, _)| *id).collect()
     }
 
     /// Returns the leader's id and responses, or `None` unless exactly one member claims to be the leader.
-    pub(super) fn leader(&self) -> Option<(i64, &FourLetterServerInfo)> {
+    pub(super) fn leader(&self) -> Option<(i64, &ParsedFourLetterResponses)> {
         match self.leaders().as_slice() {
             [id] => Some((*id, self.members.get(id)?.info()?)),
             _ => None,

@@ -13,9 +13,9 @@ use super::checks;
 use super::commands::MemberStartStopCommands;
 use super::finding::{FindingSeverity, MigrationFinding};
 use super::server_info::{
-    ConfResponse, FourLetterQueryResult, FourLetterServerInfo, MntrResponse, ServerImplementation, digests,
+    ConfResponse, FourLetterQueryResult, MntrResponse, ParsedFourLetterResponses, ServerImplementation, digests,
 };
-use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, LocalMemberMigrationSurvey, SurveyedMember};
+use super::survey::{DataDirAccessAndSpace, EnsembleSurvey, LocalMemberConfigAndDisk, SurveyedMember};
 use super::{json, plan, text};
 
 const MEMBERS: &str = "server.1=zk1:2888:3888:participant;2181\nserver.2=zk2:2888:3888:participant;2181\n\
@@ -30,13 +30,13 @@ fn commands() -> MemberStartStopCommands {
     }
 }
 
-fn server_info(id: i64, version: &str, mode: &str, zxid: u64) -> FourLetterServerInfo {
+fn server_info(id: i64, version: &str, mode: &str, zxid: u64) -> ParsedFourLetterResponses {
     let srvr = format!(
         "Zookeeper version: {version}, built on x\nLatency min/avg/max: 0/0.0/0\nOutstanding: 0\nZxid: 0x{zxid:x}\n\
          Mode: {mode}\n"
     );
     let leader_metrics = if mode == "leader" { "zk_synced_followers\t2\n" } else { "" };
-    let mut server_info = FourLetterServerInfo::parse_srvr(&srvr).unwrap();
+    let mut server_info = ParsedFourLetterResponses::parse_srvr(&srvr).unwrap();
     server_info.mntr =
         MntrResponse::parse_mntr(&format!("zk_version\t{version}\nzk_digest_mismatches_count\t0\n{leader_metrics}"));
     server_info.conf = ConfResponse::parse_conf(&format!("serverId={id}\nmembership: \n{MEMBERS}"));
@@ -63,7 +63,7 @@ fn healthy() -> EnsembleSurvey {
         ..ServerConfig::default()
     };
     let disk = DataDirAccessAndSpace { free_bytes: Some(1 << 40), ..DataDirAccessAndSpace::default() };
-    let local = LocalMemberMigrationSurvey {
+    let local = LocalMemberConfigAndDisk {
         file: PathBuf::from("/etc/zookeeper/zoo.cfg"),
         config,
         keys: Vec::new(),
@@ -75,7 +75,7 @@ fn healthy() -> EnsembleSurvey {
     EnsembleSurvey { ensemble, members, unidentified: Vec::new(), local, invalid_files: Vec::new() }
 }
 
-fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut FourLetterServerInfo {
+fn server_info_mut(survey: &mut EnsembleSurvey, id: i64) -> &mut ParsedFourLetterResponses {
     match &mut survey.members.get_mut(&id).unwrap().state {
         FourLetterQueryResult::Serving(server_info) => server_info,
         other => panic!("server.{id} is {other:?}"),

@@ -9,7 +9,7 @@ use super::commands::shell_quote;
 use super::digests;
 use super::finding::{FindingSeverity, MigrationFinding};
 use super::plan::{MemberMigrationPlan, RollingMigrationPlan};
-use super::server_info::{FourLetterQueryResult, FourLetterServerInfo, ServerImplementation};
+use super::server_info::{FourLetterQueryResult, ParsedFourLetterResponses, ServerImplementation};
 use super::survey::{EnsembleSurvey, SurveyedMember};
 
 /// Formats the member list, with one status line per member.
@@ -150,7 +150,7 @@ fn digest_summary(survey: &EnsembleSurvey) -> String {
     };
     let others = survey.members.iter().filter(|(id, _)| **id != leader);
     let with = |(id, member): (&i64, &SurveyedMember)| {
-        let common = member.info().and_then(|info: &FourLetterServerInfo| info.digests.as_ref());
+        let common = member.info().and_then(|info: &ParsedFourLetterResponses| info.digests.as_ref());
         let common = common.map(|digests| digests::compare(digests, leader_digests).common);
         common.map(|common| format!("{common} for server.{id}"))
     };

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{Disk, MemDisk};
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader};
 use menagerie_core::wire::{Acl, Zxid};
@@ -26,7 +26,7 @@ pub(super) fn disk() -> MemDisk {
     create(&mut tree, 5, "/early");
     let cursor = SnapshotCursor::new(&tree);
     create(&mut tree, 6, "/late");
-    let options = SnapshotOptions::default();
+    let options = SnapshotWriteOptions::default();
     snapshot::write(&disk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
     disk
 }

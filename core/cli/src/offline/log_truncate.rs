@@ -365,7 +365,7 @@ mod tests {
     use super::*;
     use crate::offline::fuzzy_fixture;
     use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-    use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+    use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
     use menagerie_core::storage::{TxnLog, TxnLogOptions};
     use menagerie_core::wire::txn::{Txn, TxnHeader};
 
@@ -396,7 +396,7 @@ mod tests {
         let (dir, tree) = (Path::new(fuzzy_fixture::DIR), DataTree::new());
         let disk: Arc<dyn Disk> = Arc::new(fuzzy_fixture::disk());
         let fuzzy_snapshot = dir.join("snapshot.5");
-        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
         snapshot::write(disk.as_ref(), dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
         let mut out = Vec::new();
         let tool = OfflineToolContext { disk: Arc::clone(&disk), ..fuzzy_fixture::tool(&mut out) };

@@ -312,7 +312,7 @@ mod tests {
     use std::sync::Arc;
 
     use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-    use menagerie_core::storage::snapshot::SnapshotOptions;
+    use menagerie_core::storage::snapshot::SnapshotWriteOptions;
     use menagerie_core::storage::{DEFAULT_MAX_ENTRY_BYTES, MemDisk, StorageStartOptions};
     use menagerie_core::wire::jute::Encode;
     use menagerie_core::wire::txn::{Txn, TxnHeader, TxnRecord};
@@ -338,7 +338,7 @@ mod tests {
         let mut options = StorageStartOptions::default();
         options.store.log.pre_alloc_bytes = 0;
         let mut store = storage::start(&disk, dir, dir, &options).unwrap().store;
-        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+        let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
         snapshot::write(&memory, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
         for (epoch, first) in FILES {
             for zxid in [first, first + 1].map(|counter| Zxid::new(epoch, counter)) {

@@ -7,7 +7,7 @@ use std::io::{self, Write};
 use serde_json::json;
 
 use super::options::SnapshotCompareOptions;
-use super::snapshot_map::{InMemorySnapshot, LoadedSnapshotZnode, SubtreeTotals, depth};
+use super::snapshot_map::{LoadedSnapshotZnode, ParsedSnapshotContents, SubtreeTotals, depth};
 use super::{OfflineToolContext, OfflineToolResult, render, source};
 use crate::text::hex;
 
@@ -15,7 +15,7 @@ use crate::text::hex;
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotCompareOptions) -> OfflineToolResult {
     let left = source::snapshot(tool.disk.as_ref(), &options.left)?;
     let right = source::snapshot(tool.disk.as_ref(), &options.right)?;
-    let maps = [&left, &right].map(|side| InMemorySnapshot::load(tool, &side.file, options.limits.max_buffer));
+    let maps = [&left, &right].map(|side| ParsedSnapshotContents::load(tool, &side.file, options.limits.max_buffer));
     let [left_map, right_map] = maps;
     let (left_map, right_map) = (left_map?, right_map?);
     if options.bytes.is_some() || options.nodes.is_some() {
@@ -33,7 +33,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotCompareOp
     let count = differences.count;
     if !options.json {
         let (left, right) = (left.name(), right.name());
-        let nodes = |map: &InMemorySnapshot| render::count(map.nodes.len() as u64, "znode");
+        let nodes = |map: &ParsedSnapshotContents| render::count(map.nodes.len() as u64, "znode");
         let count = render::count(count, "difference");
         writeln!(tool.out, "{left} ({}) and {right} ({}): {count}", nodes(&left_map), nodes(&right_map))?;
     }
@@ -47,7 +47,7 @@ struct SnapshotDiffPrinter<'a> {
 }
 
 impl SnapshotDiffPrinter<'_> {
-    fn nodes(&mut self, left: &InMemorySnapshot, right: &InMemorySnapshot) -> io::Result<()> {
+    fn nodes(&mut self, left: &ParsedSnapshotContents, right: &ParsedSnapshotContents) -> io::Result<()> {
         let paths: BTreeSet<&String> = left.nodes.keys().chain(right.nodes.keys()).collect();
         for path in paths {
             match (left.nodes.get(path), right.nodes.get(path)) {
@@ -63,7 +63,7 @@ impl SnapshotDiffPrinter<'_> {
         Ok(())
     }
 
-    fn sessions(&mut self, left: &InMemorySnapshot, right: &InMemorySnapshot) -> io::Result<()> {
+    fn sessions(&mut self, left: &ParsedSnapshotContents, right: &ParsedSnapshotContents) -> io::Result<()> {
         let ids: BTreeSet<i64> = left.sessions.keys().chain(right.sessions.keys()).copied().collect();
         for id in ids {
             let sign = match (left.sessions.get(&id), right.sessions.get(&id)) {

@@ -11,7 +11,7 @@ use menagerie_core::wire::{Acl, StatPersisted, path};
 use super::{OfflineToolContext, OfflineToolError};
 
 /// The znodes and sessions of a snapshot, held in memory.
-pub(super) struct InMemorySnapshot {
+pub(super) struct ParsedSnapshotContents {
     /// All znodes by path, with the root as `/`. A parent sorts before its descendants.
     pub(super) nodes: BTreeMap<String, LoadedSnapshotZnode>,
     /// Session timeouts in milliseconds by id.
@@ -35,7 +35,7 @@ pub(super) struct SubtreeTotals {
     pub(super) descendants: u64,
 }
 
-impl InMemorySnapshot {
+impl ParsedSnapshotContents {
     /// Loads a snapshot file.
     pub(super) fn load(
         tool: &OfflineToolContext<'_>,
@@ -45,7 +45,7 @@ impl InMemorySnapshot {
         tool.start_progress(&file.path);
         let mut reader = SnapshotReader::open(tool.disk.as_ref(), file, max_buffer)?;
         let mut acls: BTreeMap<i64, Arc<[Acl]>> = BTreeMap::from([(-1, Acl::open().into())]);
-        let mut map = InMemorySnapshot { nodes: BTreeMap::new(), sessions: BTreeMap::new() };
+        let mut map = ParsedSnapshotContents { nodes: BTreeMap::new(), sessions: BTreeMap::new() };
         while let Some(item) = reader.next_item()? {
             match item {
                 SnapshotItem::Session { id, timeout_ms } => {

@@ -3,14 +3,14 @@
 use serde_json::json;
 
 use super::options::SnapshotSummaryOptions;
-use super::snapshot_map::{InMemorySnapshot, depth};
+use super::snapshot_map::{ParsedSnapshotContents, depth};
 use super::{OfflineToolContext, OfflineToolError, OfflineToolResult, render, source, txn_text};
 
 /// Prints the bytes of data and the number of descendants for the selected znode, and for each znode up to `--depth`
 /// levels below it.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotSummaryOptions) -> OfflineToolResult {
     let file = source::snapshot(tool.disk.as_ref(), &options.file)?.file;
-    let map = InMemorySnapshot::load(tool, &file, options.limits.max_buffer)?;
+    let map = ParsedSnapshotContents::load(tool, &file, options.limits.max_buffer)?;
     let top = options.path.as_str();
     if !map.nodes.contains_key(top) {
         return Err(OfflineToolError::Refused(format!(

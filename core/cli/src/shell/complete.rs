@@ -12,7 +12,7 @@ use rustyline::{Context, Helper};
 use tokio::runtime::Handle;
 
 use super::args::{FlagSpec, resolve};
-use super::catalogue::{CommandSpec, commands as all_commands, find};
+use super::catalogue::{ShellCommandSpec, commands as all_commands, find};
 use super::words::{self, ShellWord};
 
 /// Time that path completion waits for the server before it returns no candidates.
@@ -46,7 +46,7 @@ impl Completer for ShellCompleter {
 
 impl ShellCompleter {
     /// Returns the completions of the argument `last`, which follows the word `before`.
-    fn argument(&self, spec: &CommandSpec, before: &ShellWord, last: &ShellWord) -> Vec<Pair> {
+    fn argument(&self, spec: &ShellCommandSpec, before: &ShellWord, last: &ShellWord) -> Vec<Pair> {
         let value = spec.flags.iter().find(|flag| flag.with_dashes() == before.text).and_then(|flag| flag.value);
         match value {
             Some(value) => alternatives(value, &last.text),

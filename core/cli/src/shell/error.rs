@@ -123,7 +123,8 @@ impl From<CommandParseError> for ShellError {
         match error {
             CommandParseError::Unknown { name, hint } => Self::usage(format_args!("unknown command `{name}`: {hint}")),
             CommandParseError::Usage { name, detail } => {
-                let usage = super::catalogue::find(name).map(super::catalogue::CommandSpec::usage).unwrap_or_default();
+                let usage =
+                    super::catalogue::find(name).map(super::catalogue::ShellCommandSpec::usage).unwrap_or_default();
                 Self::usage(format_args!("{name}: {detail}\n  usage: {name} {usage}"))
             }
         }

@@ -93,13 +93,13 @@ pub(super) fn prompt_state(state: SessionState) -> &'static str {
 }
 
 /// A watch event or a session state change, ready for printing.
-pub(super) struct PrintedEvent {
+pub(super) struct PrintableWatchEvent {
     pub(super) state: SessionState,
     pub(super) kind: &'static str,
     pub(super) path: String,
 }
 
-impl PrintedEvent {
+impl PrintableWatchEvent {
     /// Converts a watch event.
     pub(super) fn from_watch(event: &WatchedEvent) -> Self {
         let kind = match event.kind {
@@ -138,7 +138,7 @@ impl PrintedEvent {
 }
 
 /// Formats the event as `zkCli.sh` does.
-impl std::fmt::Display for PrintedEvent {
+impl std::fmt::Display for PrintableWatchEvent {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         writeln!(f, "\nWATCHER::\n\nWatchedEvent state:{} type:{} path:{}", self.state(), self.kind, self.path)
     }
@@ -218,7 +218,7 @@ mod tests {
     fn event_format_matches_zkcli() {
         let event =
             WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/a".into(), state: SessionState::Connected };
-        let event = PrintedEvent::from_watch(&event);
+        let event = PrintableWatchEvent::from_watch(&event);
         assert_eq!(event.to_string(), "\nWATCHER::\n\nWatchedEvent state:SyncConnected type:NodeDataChanged path:/a\n");
         assert_eq!(event.json(), "{\"event\":\"NodeDataChanged\",\"path\":\"/a\",\"state\":\"SyncConnected\"}\n");
     }

@@ -1,6 +1,6 @@
 //! Parses the words of a line into a [`ShellCommand`], or reports a usage error.
 //!
-//! Parsing does no I/O. The name and syntax of each command come from its `CommandSpec`.
+//! Parsing does no I/O. The name and syntax of each command come from its `ShellCommandSpec`.
 
 use super::args::ParsedArgs;
 use super::catalogue::{commands, find};

@@ -13,14 +13,14 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 
 use super::command::WatchKindFilter;
-use super::format::PrintedEvent;
+use super::format::PrintableWatchEvent;
 
 /// Callback that prints asynchronous output such as watch events. On a terminal it prints above the prompt.
 pub type EventPrinter = Arc<dyn Fn(String) + Send + Sync>;
 
 /// The kind of change that a watch fires on.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum WatchInterest {
+pub(super) enum WatchedChangeKind {
     /// Changes to the list of children.
     Children,
     /// Changes to the data, and creation or deletion of the znode.
@@ -37,16 +37,16 @@ const MAX_BUFFERED_EVENTS: usize = 4096;
 /// The watches of one shell session. They are removed when the session ends or this value is dropped. The final event
 /// that each watch gets at the end of the session is not printed.
 pub(super) struct ShellWatches {
-    output: WatchEventOutput,
+    output: WatchEventPrintSettings,
     /// Requests for the task that owns the watches. Holds at most one request per watch, plus one per waiting command.
-    requests: mpsc::UnboundedSender<ShellWatchCommand>,
+    requests: mpsc::UnboundedSender<ShellWatchTaskMessage>,
     tasks: JoinSet<()>,
 }
 
 impl ShellWatches {
     /// Creates an empty set of watches, with printing enabled.
     pub(super) fn new(print_event: EventPrinter, json: bool) -> Self {
-        let output = WatchEventOutput { print_event, printing: Arc::new(AtomicBool::new(true)), json };
+        let output = WatchEventPrintSettings { print_event, printing: Arc::new(AtomicBool::new(true)), json };
         let (requests, receiver) = mpsc::unbounded_channel();
         let mut tasks = JoinSet::new();
         tasks.spawn(
@@ -60,7 +60,7 @@ impl ShellWatches {
         let output = self.output.clone();
         self.tasks.spawn(async move {
             while let Some(state) = states.next().await {
-                output.print(&PrintedEvent::from_state(state));
+                output.print(&PrintableWatchEvent::from_state(state));
             }
         });
     }
@@ -76,47 +76,47 @@ impl ShellWatches {
     }
 
     /// Registers a one-shot watch and prints its event when it fires.
-    pub(super) fn add(&self, path: &str, target: WatchInterest, watch: OneshotWatch) {
+    pub(super) fn add(&self, path: &str, target: WatchedChangeKind, watch: OneshotWatch) {
         self.add_stream(path, target, stream::once(watch.changed()).boxed());
     }
 
     /// Registers a persistent watch and prints each of its events.
     pub(super) fn add_persistent(&self, path: &str, watch: PersistentWatch) {
-        self.add_stream(path, WatchInterest::Both, watch.boxed());
+        self.add_stream(path, WatchedChangeKind::Both, watch.boxed());
     }
 
     /// Waits until the events that the client has already received are passed to the [`EventPrinter`].
     pub(super) async fn flush(&self) {
         let (reply, flushed) = oneshot::channel();
-        self.send(ShellWatchCommand::Flush { reply });
+        self.send(ShellWatchTaskMessage::Flush { reply });
         let _session_ended = flushed.await;
     }
 
     /// Removes the matching watches, prints a removal event for each, and returns their number.
     pub(super) async fn remove(&self, path: &str, kinds: WatchKindFilter, state: SessionState) -> usize {
         let (reply, count) = oneshot::channel();
-        self.send(ShellWatchCommand::Remove { path: path.to_owned(), kinds, state, reply });
+        self.send(ShellWatchTaskMessage::Remove { path: path.to_owned(), kinds, state, reply });
         count.await.unwrap_or(0)
     }
 
     /// Waits up to `DRAIN_TIMEOUT` for the tasks to print all pending events. Call this only after the session has
     /// ended.
     pub(super) async fn finish(&mut self) {
-        self.send(ShellWatchCommand::Finish);
+        self.send(ShellWatchTaskMessage::Finish);
         let all = async { while self.tasks.join_next().await.is_some() {} };
         let _ = tokio::time::timeout(DRAIN_TIMEOUT, all).await;
     }
 
-    fn add_stream(&self, path: &str, target: WatchInterest, events: BoxStream<'static, WatchedEvent>) {
-        self.send(ShellWatchCommand::Add(ShellWatch { path: path.to_owned(), target, events }));
+    fn add_stream(&self, path: &str, target: WatchedChangeKind, events: BoxStream<'static, WatchedEvent>) {
+        self.send(ShellWatchTaskMessage::Add(ShellWatch { path: path.to_owned(), target, events }));
     }
 
-    fn send(&self, request: ShellWatchCommand) {
+    fn send(&self, request: ShellWatchTaskMessage) {
         let _session_ended = self.requests.send(request);
     }
 }
 
-enum ShellWatchCommand {
+enum ShellWatchTaskMessage {
     Add(ShellWatch),
     Flush { reply: oneshot::Sender<()> },
     Remove { path: String, kinds: WatchKindFilter, state: SessionState, reply: oneshot::Sender<usize> },
@@ -131,24 +131,24 @@ struct ShellWatchTask {
     watches: SelectAll<ShellWatch>,
     /// The number of persistent watches in `watches`.
     persistent_count: usize,
-    output: WatchEventOutput,
+    output: WatchEventPrintSettings,
 }
 
 impl ShellWatchTask {
-    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<ShellWatchCommand>) {
+    async fn run(mut self, mut requests: mpsc::UnboundedReceiver<ShellWatchTaskMessage>) {
         loop {
             tokio::select! {
                 biased;
                 request = requests.recv() => match request {
-                    Some(ShellWatchCommand::Add(watch)) => self.push(watch),
-                    Some(ShellWatchCommand::Flush { reply }) => {
+                    Some(ShellWatchTaskMessage::Add(watch)) => self.push(watch),
+                    Some(ShellWatchTaskMessage::Flush { reply }) => {
                         self.print_pending();
                         let _cancelled = reply.send(());
                     }
-                    Some(ShellWatchCommand::Remove { path, kinds, state, reply }) => {
+                    Some(ShellWatchTaskMessage::Remove { path, kinds, state, reply }) => {
                         let _cancelled = reply.send(self.remove(&path, kinds, state));
                     }
-                    Some(ShellWatchCommand::Finish) | None => break,
+                    Some(ShellWatchTaskMessage::Finish) | None => break,
                 },
                 Some(event) = self.watches.next() => self.output.print_change(&event),
             }
@@ -162,7 +162,7 @@ impl ShellWatchTask {
     }
 
     fn push(&mut self, watch: ShellWatch) {
-        self.persistent_count += usize::from(watch.target == WatchInterest::Both);
+        self.persistent_count += usize::from(watch.target == WatchedChangeKind::Both);
         self.watches.push(watch);
     }
 
@@ -186,11 +186,11 @@ impl ShellWatchTask {
         }
         for watch in &removed {
             let kind = match watch.target {
-                WatchInterest::Children => "ChildWatchRemoved",
-                WatchInterest::Data => "DataWatchRemoved",
-                WatchInterest::Both => "PersistentWatchRemoved",
+                WatchedChangeKind::Children => "ChildWatchRemoved",
+                WatchedChangeKind::Data => "DataWatchRemoved",
+                WatchedChangeKind::Both => "PersistentWatchRemoved",
             };
-            self.output.print(&PrintedEvent { state, kind, path: watch.path.clone() });
+            self.output.print(&PrintableWatchEvent { state, kind, path: watch.path.clone() });
         }
         removed.len()
     }
@@ -199,7 +199,7 @@ impl ShellWatchTask {
 /// A one-shot or persistent watch, as a stream of its events. Dropping it removes the watch from the server.
 struct ShellWatch {
     path: String,
-    target: WatchInterest,
+    target: WatchedChangeKind,
     events: BoxStream<'static, WatchedEvent>,
 }
 
@@ -208,8 +208,8 @@ impl ShellWatch {
         self.path == path
             && match kinds {
                 WatchKindFilter::All => true,
-                WatchKindFilter::Children => self.target != WatchInterest::Data,
-                WatchKindFilter::Data => self.target != WatchInterest::Children,
+                WatchKindFilter::Children => self.target != WatchedChangeKind::Data,
+                WatchKindFilter::Data => self.target != WatchedChangeKind::Children,
             }
     }
 }
@@ -224,7 +224,7 @@ impl Stream for ShellWatch {
 
 /// The destination and the format of printed events.
 #[derive(Clone)]
-struct WatchEventOutput {
+struct WatchEventPrintSettings {
     print_event: EventPrinter,
     /// Whether events are printed (the `printwatches` setting).
     printing: Arc<AtomicBool>,
@@ -232,12 +232,12 @@ struct WatchEventOutput {
     json: bool,
 }
 
-impl WatchEventOutput {
+impl WatchEventPrintSettings {
     fn print_change(&self, event: &WatchedEvent) {
-        self.print(&PrintedEvent::from_watch(event));
+        self.print(&PrintableWatchEvent::from_watch(event));
     }
 
-    fn print(&self, event: &PrintedEvent) {
+    fn print(&self, event: &PrintableWatchEvent) {
         if self.printing.load(Ordering::Relaxed) {
             (self.print_event)(if self.json { event.json() } else { event.to_string() });
         }
@@ -258,7 +258,7 @@ mod tests {
         let watches = ShellWatches::new(Arc::new(move |line| print_event.send(line).unwrap()), false);
         let state = SessionState::Connected;
         let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
-        watches.add_stream("/w", WatchInterest::Both, stream::iter([event]).chain(stream::pending()).boxed());
+        watches.add_stream("/w", WatchedChangeKind::Both, stream::iter([event]).chain(stream::pending()).boxed());
         assert_eq!(watches.remove("/w", WatchKindFilter::All, state).await, 1);
         let lines: Vec<String> = printed.try_iter().collect();
         assert!(
@@ -272,14 +272,14 @@ mod tests {
         let watches = ShellWatches::new(Arc::new(|_| {}), false);
         let state = SessionState::Connected;
         let event = WatchedEvent { kind: WatchedEventKind::NodeDataChanged, path: "/w".to_owned(), state };
-        watches.add_stream("/w", WatchInterest::Data, stream::iter([event]).boxed());
+        watches.add_stream("/w", WatchedChangeKind::Data, stream::iter([event]).boxed());
         assert_eq!(watches.remove("/w", WatchKindFilter::All, state).await, 0);
     }
 
     #[test]
     fn flush_prints_the_full_buffer_of_every_persistent_watch() {
         let (print_event, printed) = std::sync::mpsc::channel();
-        let output = WatchEventOutput {
+        let output = WatchEventPrintSettings {
             print_event: Arc::new(move |line| print_event.send(line).unwrap()),
             printing: Arc::new(AtomicBool::new(true)),
             json: false,
@@ -290,7 +290,7 @@ mod tests {
         for _ in 0..2 {
             // These streams never run out, so the test also checks that the flush ends.
             let events = stream::repeat(event.clone()).boxed();
-            task.push(ShellWatch { path: path.clone(), target: WatchInterest::Both, events });
+            task.push(ShellWatch { path: path.clone(), target: WatchedChangeKind::Both, events });
         }
         task.print_pending();
         assert!(printed.try_iter().count() >= 2 * MAX_BUFFERED_EVENTS);

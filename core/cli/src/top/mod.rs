@@ -16,7 +16,7 @@ use crate::members::{DOWN, EnsembleConnectOptions, EnsemblePoller, MemberStatus}
 use crate::signals::SignalReceiver;
 use crate::text::positive;
 use screen::TopViewState;
-use snapshot::{EnsembleOverview, HeavyHittersWindow};
+use snapshot::{EnsembleOverview, TrafficRankingPeriod};
 
 /// The exit code if the terminal cannot be used, the output cannot be written, or a signal prevents the only output.
 const EXIT_FAILURE: u8 = 1;
@@ -45,8 +45,8 @@ pub(crate) struct TopOptions {
     timeout: u64,
 
     /// Rank clients, identities and paths over this period
-    #[arg(long, value_enum, default_value_t = HeavyHittersWindow::Short)]
-    window: HeavyHittersWindow,
+    #[arg(long, value_enum, default_value_t = TrafficRankingPeriod::Short)]
+    window: TrafficRankingPeriod,
 
     /// Print one JSON document on one line, and exit
     #[arg(long)]

@@ -10,7 +10,7 @@ use ratatui::style::{Color, Style, Stylize};
 use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Sparkline};
 
-use super::snapshot::{EnsembleOverview, HeavyHittersWindow};
+use super::snapshot::{EnsembleOverview, TrafficRankingPeriod};
 use super::tables::{NO_FINDINGS, RATE_COLUMNS, TopViewTab};
 use crate::members::{self, MemberStatus, number};
 use crate::text::escape;
@@ -38,7 +38,7 @@ pub(super) struct TopViewState {
     tab: usize,
     /// The sort column, as an index into [`RATE_COLUMNS`]. `None` sorts by requests plus watch events.
     sort: Option<usize>,
-    window: HeavyHittersWindow,
+    window: TrafficRankingPeriod,
     /// The number of rows that are scrolled out at the top.
     scroll: usize,
     shows_only_findings: bool,
@@ -46,7 +46,7 @@ pub(super) struct TopViewState {
 }
 
 impl TopViewState {
-    pub(super) fn new(window: HeavyHittersWindow) -> Self {
+    pub(super) fn new(window: TrafficRankingPeriod) -> Self {
         TopViewState { tab: 0, sort: None, window, scroll: 0, shows_only_findings: false, is_paused: false }
     }
 
@@ -63,10 +63,10 @@ impl TopViewState {
                 self.sort = Some(self.sort.map_or(0, |sort| sort + 1)).filter(|sort| *sort < RATE_COLUMNS.len());
             }
             KeyCode::Char('w') => {
-                self.window = if self.window == HeavyHittersWindow::Short {
-                    HeavyHittersWindow::Long
+                self.window = if self.window == TrafficRankingPeriod::Short {
+                    TrafficRankingPeriod::Long
                 } else {
-                    HeavyHittersWindow::Short
+                    TrafficRankingPeriod::Short
                 }
             }
             KeyCode::Char('f') => self.shows_only_findings ^= true,
@@ -120,7 +120,7 @@ impl TopViewState {
             0 => "connecting…".to_owned(),
             all => format!("{serving} of {all} members serving"),
         };
-        let window = if self.window == HeavyHittersWindow::Short { "5 s" } else { "5 min" };
+        let window = if self.window == TrafficRankingPeriod::Short { "5 s" } else { "5 min" };
         let paused = if self.is_paused { " PAUSED " } else { "" };
         Line::from(vec!["menagerie top".bold(), format!("  {state}, ranked over {window}  ").into(), paused.reversed()])
     }
@@ -226,7 +226,7 @@ fn wrap(text: &str, width: usize) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
-    use menagerie_core::inspect::activity::{ClientDetails, PathActivity, SessionTrafficReport, TrafficRates};
+    use menagerie_core::inspect::activity::{PathActivity, ReportedClientIdentity, SessionTrafficReport, TrafficRates};
     use ratatui::Terminal;
     use ratatui::backend::TestBackend;
 
@@ -239,7 +239,7 @@ mod tests {
         let serving = [(1, "follower", 900.0, 0.0), (2, "leader", 10.0, 40.0)].map(|(id, role, requests, events)| {
             let rates =
                 TrafficRates { requests_per_s: requests, watch_events_per_s: events, ..TrafficRates::default() };
-            let client = ClientDetails {
+            let client = ReportedClientIdentity {
                 session: Some(format!("0x{id}00000000000001")),
                 address: Some(format!("10.0.0.{id}:4242")),
                 identity: Some("digest:app".to_owned()),
@@ -263,7 +263,7 @@ mod tests {
 
     /// Returns the lines on the screen after `keys`, with runs of spaces collapsed.
     fn render(members: &[MemberStatus], keys: &str, width: u16, height: u16) -> Vec<String> {
-        let mut screen = TopViewState::new(HeavyHittersWindow::Short);
+        let mut screen = TopViewState::new(TrafficRankingPeriod::Short);
         assert!(keys.chars().all(|key| screen.handle_key(KeyCode::Char(key).into()).is_continue()));
         let mut terminal = Terminal::new(TestBackend::new(width, height)).unwrap();
         terminal.draw(|frame| screen.draw(frame, members)).unwrap();
@@ -308,7 +308,7 @@ mod tests {
         let members = ensemble("/a\u{1b}[2J\u{202e}");
         for text in [
             render(&members, "", 120, 40).join("\n"),
-            plain_text(&EnsembleOverview::new(&members, HeavyHittersWindow::Short)),
+            plain_text(&EnsembleOverview::new(&members, TrafficRankingPeriod::Short)),
         ] {
             assert!(text.contains(r"/a\u{1b}[2J\u{202e}") && !text.contains(['\u{1b}', '\u{202e}']), "{text}");
         }
@@ -331,7 +331,7 @@ mod tests {
         let members = [MemberStatus { id: Some(1), role: "leader".to_owned(), ..MemberStatus::default() }];
         for text in [
             render(&members, "", 120, 40).join("\n"),
-            plain_text(&EnsembleOverview::new(&members, HeavyHittersWindow::Short)),
+            plain_text(&EnsembleOverview::new(&members, TrafficRankingPeriod::Short)),
         ] {
             assert!(text.contains("Could not check everything on member 1"), "{text}");
         }

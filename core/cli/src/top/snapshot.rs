@@ -13,7 +13,7 @@ use crate::members::{DOWN, LOOKING, MemberStatus, UNKNOWN, conflicts};
 
 /// The period over which clients, identities and paths are ranked.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Serialize, clap::ValueEnum)]
-pub(super) enum HeavyHittersWindow {
+pub(super) enum TrafficRankingPeriod {
     #[value(name = "5s")]
     #[serde(rename = "5s")]
     Short,
@@ -31,7 +31,7 @@ pub(super) struct EnsembleOverview<'a> {
     /// The reasons why the view is incomplete.
     pub(super) notes: Vec<String>,
     pub(super) members: &'a [MemberStatus],
-    window: HeavyHittersWindow,
+    window: TrafficRankingPeriod,
     pub(super) clients: Vec<ReportEntryWithMember<&'a SessionTrafficReport>>,
     pub(super) identities: Vec<IdentityTrafficReport>,
     pub(super) paths: Vec<PathActivity>,
@@ -49,12 +49,12 @@ pub(super) struct ReportEntryWithMember<T> {
 }
 
 impl<'a> EnsembleOverview<'a> {
-    pub(super) fn new(members: &'a [MemberStatus], window: HeavyHittersWindow) -> Self {
+    pub(super) fn new(members: &'a [MemberStatus], window: TrafficRankingPeriod) -> Self {
         let reports: Vec<&MemberReport> = members.iter().filter_map(|member| member.report.as_ref()).collect();
         let (mut clients, mut slow_requests, mut rankings) = (Vec::new(), Vec::new(), Vec::<&TrafficRankings>::new());
         for &report in &reports {
             let (member, ranking) =
-                (report.id, if window == HeavyHittersWindow::Short { &report.short } else { &report.long });
+                (report.id, if window == TrafficRankingPeriod::Short { &report.short } else { &report.long });
             clients.extend(ranking.clients.iter().map(|entry| ReportEntryWithMember { member, entry }));
             slow_requests.extend(report.slow_requests.iter().map(|entry| ReportEntryWithMember { member, entry }));
             rankings.push(ranking);

@@ -13,7 +13,7 @@ use super::request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind,
     UnsentRequest,
 };
-use super::{ClientSession, ConnectionState, NewOrResumedSession};
+use super::{ClientConnectionPhase, ClientSession, NewOrResumedSession};
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
@@ -61,11 +61,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         }
         self.pending.enqueue(close_request());
         match self.connection_state {
-            ConnectionState::Waiting { .. } => self.connect_next(now),
+            ClientConnectionPhase::Waiting { .. } => self.connect_next(now),
             // A single host gets a longer timeout once the session is closing.
-            ConnectionState::Handshake { deadline, sent_at } => {
+            ClientConnectionPhase::Handshake { deadline, sent_at } => {
                 let deadline = deadline.max(sent_at + self.handshake_timeout());
-                self.connection_state = ConnectionState::Handshake { deadline, sent_at };
+                self.connection_state = ClientConnectionPhase::Handshake { deadline, sent_at };
             }
             _ => {}
         }
@@ -86,7 +86,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     ///
     /// Used when the driver is dropped and cannot wait for a reply. Nothing may be transmitted afterwards.
     pub(in crate::client) fn write_final_close(&mut self, now: ClientSessionElapsedTime, out: &mut BytesMut) -> bool {
-        let is_connected = matches!(self.connection_state, ConnectionState::Up { .. });
+        let is_connected = matches!(self.connection_state, ClientConnectionPhase::Up { .. });
         if is_connected {
             self.pending.write(close_request(), now, out);
         }
@@ -132,7 +132,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// ensemble is not left with a session to expire. Otherwise they fail with connection loss.
     pub(super) fn finish(&mut self, state: SessionState, confirmed: bool) {
         self.set_state(state);
-        self.connection_state = ConnectionState::Ended;
+        self.connection_state = ClientConnectionPhase::Ended;
         self.outage = None;
         self.outputs.push_back(super::SessionOutput::Disconnect);
         self.complete_all(state, confirmed);

@@ -6,12 +6,12 @@ use std::time::Duration;
 use bytes::Bytes;
 
 use super::closing::close_request;
-use super::outage::OutageState;
+use super::outage::ConnectionOutageState;
 use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, SessionControlRequestKind};
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
-    ClientSession, ConnectionState, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession, PendingReservedXidRequests,
+    ClientConnectionPhase, ClientSession, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession, PendingReservedXidRequests,
     SessionOutput, backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
@@ -47,7 +47,10 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         host: HostPort,
         sasl_exchange: Option<Box<dyn SaslExchange>>,
     ) {
-        if !matches!(self.connection_state, ConnectionState::Waiting { .. } | ConnectionState::Connecting { .. }) {
+        if !matches!(
+            self.connection_state,
+            ClientConnectionPhase::Waiting { .. } | ClientConnectionPhase::Connecting { .. }
+        ) {
             return;
         }
         // If the handshake fails, the other hosts must come before this one is tried again.
@@ -63,7 +66,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             read_only: Some(self.read_only),
         };
         self.control.extend_from_slice(&frame::encode(&request));
-        self.connection_state = ConnectionState::Handshake { deadline: now + self.handshake_timeout(), sent_at: now };
+        self.connection_state =
+            ClientConnectionPhase::Handshake { deadline: now + self.handshake_timeout(), sent_at: now };
     }
 
     /// Handles a failed connection attempt to `host`.
@@ -75,7 +79,8 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     ) {
         self.record_host_failure(host, ConnectFailure::from_connect_error(error));
         // Only the latest attempt triggers the next one. The session has already moved on from earlier hosts.
-        if matches!(self.connection_state, ConnectionState::Connecting { .. }) && self.host.as_ref() == Some(host) {
+        if matches!(self.connection_state, ClientConnectionPhase::Connecting { .. }) && self.host.as_ref() == Some(host)
+        {
             self.handle_connection_loss(now, &error.to_string(), false);
         }
     }
@@ -83,11 +88,13 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Handles the loss of the open connection.
     pub(in crate::client) fn on_disconnected(&mut self, now: ClientSessionElapsedTime, error: &io::Error) {
         match self.connection_state {
-            ConnectionState::Waiting { .. } | ConnectionState::Connecting { .. } | ConnectionState::Ended => return,
-            ConnectionState::Handshake { .. } | ConnectionState::Login { .. } => {
+            ClientConnectionPhase::Waiting { .. }
+            | ClientConnectionPhase::Connecting { .. }
+            | ClientConnectionPhase::Ended => return,
+            ClientConnectionPhase::Handshake { .. } | ClientConnectionPhase::Login { .. } => {
                 self.record_failure(ConnectFailure::from_handshake_error(error));
             }
-            ConnectionState::Up { .. } => {}
+            ClientConnectionPhase::Up { .. } => {}
         }
         self.handle_connection_loss(now, &error.to_string(), false);
     }
@@ -132,11 +139,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             // a request.
             self.attempts = 0;
         }
-        if let ConnectionState::Up { last_received, .. } = self.connection_state {
-            self.outage = Some(OutageState::since(last_received, now, self.timeout));
+        if let ClientConnectionPhase::Up { last_received, .. } = self.connection_state {
+            self.outage = Some(ConnectionOutageState::since(last_received, now, self.timeout));
         }
         // Leave `Up` first, so that the calls below queue no requests for the lost connection.
-        self.connection_state = ConnectionState::Waiting { until: now };
+        self.connection_state = ClientConnectionPhase::Waiting { until: now };
         self.fail_outstanding(&ClientErrorCause::ConnectionLoss {
             may_have_applied: false,
             reason: Some(reason.into()),
@@ -154,7 +161,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             self.attempts = 0;
             // Measure the backoff from the start of the round, so that time spent on hung hosts counts towards it.
             let due = self.round_began + self.backoff.next().unwrap_or(MAX_BACKOFF);
-            self.connection_state = ConnectionState::Waiting { until: due.max(now + MIN_BACKOFF) };
+            self.connection_state = ClientConnectionPhase::Waiting { until: due.max(now + MIN_BACKOFF) };
         }
     }
 
@@ -168,7 +175,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         self.host = Some(host.clone());
         tracing::debug!(session = format_args!("0x{:x}", self.id), %host, attempt = self.attempts, "connecting");
         let attempt_delay = (CONNECT_ROUND_DURATION / self.hosts.count()).max(MIN_ATTEMPT_DELAY);
-        self.connection_state = ConnectionState::Connecting { until: now + head_start + attempt_delay };
+        self.connection_state = ClientConnectionPhase::Connecting { until: now + head_start + attempt_delay };
         self.outputs.push_back(SessionOutput::Connect(host));
     }
 
@@ -248,7 +255,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         read_only: bool,
     ) {
         let is_reconnect = self.connections > 0;
-        self.connection_state = ConnectionState::Up { last_sent: now, last_received: now };
+        self.connection_state = ClientConnectionPhase::Up { last_sent: now, last_received: now };
         self.connections += 1;
         self.outputs.push_back(SessionOutput::CancelSpareAttempts);
         self.end_outage(now);

@@ -1,7 +1,7 @@
 //! SASL authentication, which runs on every connection before any other request. Tokens are opaque to the session.
 
 use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, encode_frame};
-use super::{ClientSession, ConnectionState};
+use super::{ClientConnectionPhase, ClientSession};
 use crate::client::SessionState;
 use crate::client::net::login::SaslExchange;
 use crate::wire::jute::{Decode, DecodeError, JuteReader};
@@ -30,7 +30,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             return self.on_established(now, connect_sent_at, read_only);
         };
         self.login_state = Some(SaslLoginState { exchange, xid: 0, connect_sent_at, read_only });
-        self.connection_state = ConnectionState::Login { deadline: now + self.handshake_timeout() };
+        self.connection_state = ClientConnectionPhase::Login { deadline: now + self.handshake_timeout() };
         self.advance_login(now, &[]);
     }
 

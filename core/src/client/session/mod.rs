@@ -40,7 +40,7 @@ use std::time::Duration;
 
 use backon::{BackoffBuilder, ExponentialBackoff, ExponentialBuilder};
 use bytes::{Bytes, BytesMut};
-use outage::OutageState;
+use outage::ConnectionOutageState;
 use server_switch::ReadWriteServerSearch;
 
 use super::error::ClientErrorCause;
@@ -169,7 +169,7 @@ pub(super) struct ClientSession<T, W> {
     read_only: bool,
     seed: u64,
     state: SessionState,
-    connection_state: ConnectionState,
+    connection_state: ClientConnectionPhase,
     /// The session ID, or 0 until a server assigns one.
     id: i64,
     password: [u8; PASSWORD_LENGTH],
@@ -193,7 +193,7 @@ pub(super) struct ClientSession<T, W> {
     /// Number of handshake timeouts since a server last answered a request.
     handshake_timeouts: u32,
     /// The current period without a server. `None` while connected and after the session has ended. A close clears it.
-    outage: Option<OutageState>,
+    outage: Option<ConnectionOutageState>,
     /// Whether the session ended before its timeout could have elapsed.
     expired_early: bool,
     backoff: ExponentialBackoff,
@@ -225,7 +225,7 @@ enum NewOrResumedSession {
 }
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ConnectionState {
+enum ClientConnectionPhase {
     /// Backing off, because all hosts failed or the session has a start delay. The next round starts at `until`.
     Waiting { until: ClientSessionElapsedTime },
     /// A connection attempt is in progress. The next host is tried at `until`.
@@ -270,7 +270,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             read_only,
             seed,
             state: SessionState::Connecting,
-            connection_state: ConnectionState::Waiting { until: now + delay },
+            connection_state: ClientConnectionPhase::Waiting { until: now + delay },
             id: resume.map_or(0, |resume| resume.id),
             password: resume.map_or([0; PASSWORD_LENGTH], |resume| resume.password),
             origin: if resume.is_some() { NewOrResumedSession::Resumed } else { NewOrResumedSession::New },
@@ -283,7 +283,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             attempts: 0,
             round_began: now,
             handshake_timeouts: 0,
-            outage: Some(OutageState::since(now, now, session_timeout)),
+            outage: Some(ConnectionOutageState::since(now, now, session_timeout)),
             expired_early: false,
             backoff: backoff(seed, session_timeout),
             pending: ClientRequestQueue::new(),
@@ -334,7 +334,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         let before = out.len();
         out.extend_from_slice(&self.control);
         self.control.clear();
-        if let ConnectionState::Up { last_sent, .. } = &mut self.connection_state {
+        if let ClientConnectionPhase::Up { last_sent, .. } = &mut self.connection_state {
             let mut dropped = Vec::new();
             while out.len() < BATCH_BYTES && self.switch_deadline.is_none() {
                 let Some(request) = self.pending.next(&mut dropped) else { break };
@@ -359,16 +359,16 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Returns when to call [`ClientSession::handle_timeout`] next, or `None` once the session has ended.
     pub(super) fn poll_timeout(&self) -> Option<ClientSessionElapsedTime> {
         let next = match self.connection_state {
-            ConnectionState::Waiting { until } | ConnectionState::Connecting { until } => until,
-            ConnectionState::Handshake { deadline, .. } | ConnectionState::Login { deadline } => deadline,
-            ConnectionState::Up { last_sent, last_received } => {
+            ClientConnectionPhase::Waiting { until } | ClientConnectionPhase::Connecting { until } => until,
+            ClientConnectionPhase::Handshake { deadline, .. } | ClientConnectionPhase::Login { deadline } => deadline,
+            ClientConnectionPhase::Up { last_sent, last_received } => {
                 (last_sent + self.ping_interval()).min(last_received + self.read_timeout())
             }
-            ConnectionState::Ended => return None,
+            ClientConnectionPhase::Ended => return None,
         };
         let closing = self.closing.as_ref().map(SessionClosingState::deadline);
         let search = self.read_write_search.as_ref().map(ReadWriteServerSearch::next_timeout);
-        let outage = self.outage.as_ref().map(OutageState::next_timeout);
+        let outage = self.outage.as_ref().map(ConnectionOutageState::next_timeout);
         [closing, search, outage, self.switch_deadline]
             .into_iter()
             .flatten()
@@ -386,21 +386,23 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         self.advance_search(now);
         self.check_outage(now);
         match self.connection_state {
-            ConnectionState::Waiting { until } if now >= until => self.connect_next(now),
-            ConnectionState::Connecting { until } if now >= until => self.on_attempt_delay_elapsed(now),
-            ConnectionState::Handshake { deadline, .. } | ConnectionState::Login { deadline } if now >= deadline => {
+            ClientConnectionPhase::Waiting { until } if now >= until => self.connect_next(now),
+            ClientConnectionPhase::Connecting { until } if now >= until => self.on_attempt_delay_elapsed(now),
+            ClientConnectionPhase::Handshake { deadline, .. } | ClientConnectionPhase::Login { deadline }
+                if now >= deadline =>
+            {
                 self.handshake_timeouts = self.handshake_timeouts.saturating_add(1);
                 self.record_failure(ConnectFailure::HandshakeTimedOut);
                 self.drop_connection(now, "handshake or SASL authentication timed out");
             }
-            ConnectionState::Up { last_received, .. } if now >= last_received + self.read_timeout() => {
+            ClientConnectionPhase::Up { last_received, .. } if now >= last_received + self.read_timeout() => {
                 self.drop_connection(now, "no data from the server for two thirds of the session timeout");
             }
-            ConnectionState::Up { last_sent, last_received } if now >= last_sent + self.ping_interval() => {
+            ClientConnectionPhase::Up { last_sent, last_received } if now >= last_sent + self.ping_interval() => {
                 let ping = encode_frame(xid::PING, OpCode::Ping, &EmptyRecord);
                 self.control.extend_from_slice(&ping);
                 self.pending_control.pings.push_back(now);
-                self.connection_state = ConnectionState::Up { last_sent: now, last_received };
+                self.connection_state = ClientConnectionPhase::Up { last_sent: now, last_received };
             }
             _ => {}
         }
@@ -412,7 +414,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
 
     /// Returns whether the session has ended. If so, the outputs already queued complete every call and watch.
     pub(super) fn is_ended(&self) -> bool {
-        self.connection_state == ConnectionState::Ended
+        self.connection_state == ClientConnectionPhase::Ended
     }
 
     /// Returns the zxid that a server must have reached, so that no read is older than an earlier reply or event.
@@ -437,7 +439,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
                 .hosts
                 .failure()
                 .max(self.is_handshaking().then_some(ConnectFailure::HandshakeTimedOut)),
-            disconnected_since: self.outage.as_ref().map(OutageState::began),
+            disconnected_since: self.outage.as_ref().map(ConnectionOutageState::began),
             expired_early: self.expired_early,
         }
     }
@@ -468,11 +470,11 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     }
 
     fn is_handshaking(&self) -> bool {
-        matches!(self.connection_state, ConnectionState::Handshake { .. } | ConnectionState::Login { .. })
+        matches!(self.connection_state, ClientConnectionPhase::Handshake { .. } | ClientConnectionPhase::Login { .. })
     }
 
     fn is_up(&self) -> bool {
-        matches!(self.connection_state, ConnectionState::Up { .. })
+        matches!(self.connection_state, ClientConnectionPhase::Up { .. })
     }
 
     /// Returns the idle time after which a ping is sent.

@@ -15,7 +15,7 @@ const PROBE_AFTER: Duration = Duration::from_secs(2);
 
 /// State of a period during which the session is not connected to any server.
 #[derive(Debug)]
-pub(super) struct OutageState {
+pub(super) struct ConnectionOutageState {
     began: ClientSessionElapsedTime,
     /// The part of the session timeout that remained when the outage was noticed.
     pub(super) time_left: Duration,
@@ -26,12 +26,18 @@ pub(super) struct OutageState {
     to_probe: Vec<HostPort>,
 }
 
-impl OutageState {
+impl ConnectionOutageState {
     /// Creates the state for an outage that started at `began` and is noticed at `now`.
     pub(super) fn since(began: ClientSessionElapsedTime, now: ClientSessionElapsedTime, timeout: Duration) -> Self {
         let probe_at = began + PROBE_AFTER.min(timeout / 2);
         let time_left = (began + timeout).saturating_sub(now);
-        OutageState { began, time_left, warnings: WarningBackoff::new(timeout), probe_at, to_probe: Vec::new() }
+        ConnectionOutageState {
+            began,
+            time_left,
+            warnings: WarningBackoff::new(timeout),
+            probe_at,
+            to_probe: Vec::new(),
+        }
     }
 
     pub(super) fn began(&self) -> ClientSessionElapsedTime {

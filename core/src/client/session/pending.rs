@@ -141,9 +141,9 @@ mod tests {
     use crate::wire::OpCode;
 
     #[derive(Debug, Default, Clone)]
-    struct CancelFlagResponder(Rc<Cell<bool>>);
+    struct CancellableTestResponder(Rc<Cell<bool>>);
 
-    impl CallResponder for CancelFlagResponder {
+    impl CallResponder for CancellableTestResponder {
         fn is_abandoned(&self) -> bool {
             self.0.get()
         }
@@ -153,14 +153,14 @@ mod tests {
 
     fn request(
         special: Option<SessionControlRequestKind>,
-    ) -> (UnsentRequest<CancelFlagResponder, ()>, CancelFlagResponder) {
-        let flag = CancelFlagResponder::default();
+    ) -> (UnsentRequest<CancellableTestResponder, ()>, CancellableTestResponder) {
+        let flag = CancellableTestResponder::default();
         let mut request = UnsentRequest::new(OpCode::Sync, false, special, &EmptyRecord);
         request.responder = Some(flag.clone());
         (request, flag)
     }
 
-    fn write_all(pending: &mut ClientRequestQueue<CancelFlagResponder, ()>) -> Vec<i32> {
+    fn write_all(pending: &mut ClientRequestQueue<CancellableTestResponder, ()>) -> Vec<i32> {
         let mut out = BytesMut::new();
         while let Some(request) = pending.next(&mut Vec::new()) {
             pending.write(request, ClientSessionElapsedTime::ZERO, &mut out);

@@ -7,7 +7,7 @@ use super::request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, RawCallResult, SessionControlRequestKind, WatchKind,
 };
 use super::watch_table::WatchRegistrationOutcome;
-use super::{ClientSession, ConnectionState};
+use super::{ClientConnectionPhase, ClientSession};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
 use crate::client::{ConnectFailure, SessionState};
@@ -22,16 +22,18 @@ const MAX_REPLY_BYTES: usize = 256 * 1024 * 1024;
 impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     /// Processes all complete frames in `input` and leaves any partial frame there.
     pub(in crate::client) fn on_data(&mut self, now: ClientSessionElapsedTime, input: &mut BytesMut) {
-        if let ConnectionState::Up { last_received, .. } = &mut self.connection_state {
+        if let ClientConnectionPhase::Up { last_received, .. } = &mut self.connection_state {
             *last_received = now;
         }
-        if matches!(self.connection_state, ConnectionState::Handshake { .. }) && frame::is_tls(input) {
+        if matches!(self.connection_state, ClientConnectionPhase::Handshake { .. }) && frame::is_tls(input) {
             self.record_failure(ConnectFailure::TlsRequired);
             return self.drop_connection(now, "the server expects TLS");
         }
         while matches!(
             self.connection_state,
-            ConnectionState::Handshake { .. } | ConnectionState::Login { .. } | ConnectionState::Up { .. }
+            ClientConnectionPhase::Handshake { .. }
+                | ClientConnectionPhase::Login { .. }
+                | ClientConnectionPhase::Up { .. }
         ) {
             match frame::take(input, MAX_REPLY_BYTES) {
                 Ok(None) => return,
@@ -55,12 +57,12 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
 
     fn on_frame(&mut self, now: ClientSessionElapsedTime, frame: &Bytes) -> Result<(), DecodeError> {
         let mut reader = JuteReader::new(frame);
-        if let ConnectionState::Handshake { sent_at, .. } = self.connection_state {
+        if let ClientConnectionPhase::Handshake { sent_at, .. } = self.connection_state {
             let response = ConnectResponse::decode(&mut reader)?;
             self.on_connect_response(now, sent_at, &response);
             return Ok(());
         }
-        if matches!(self.connection_state, ConnectionState::Login { .. }) {
+        if matches!(self.connection_state, ClientConnectionPhase::Login { .. }) {
             return self.on_token(now, &mut reader);
         }
         let header = ReplyHeader::decode(&mut reader)?;

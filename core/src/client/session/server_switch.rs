@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
-use super::{ClientSession, ConnectionState, SessionOutput};
+use super::{ClientConnectionPhase, ClientSession, SessionOutput};
 use crate::wire::HostPort;
 
 /// Bounds on the delay between `isro` probes. The delay doubles after each round of hosts.
@@ -81,20 +81,21 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         {
             *search = ReadWriteServerSearch::begin(now);
         }
-        let current = self.host.as_ref().filter(|_| !matches!(self.connection_state, ConnectionState::Waiting { .. }));
+        let current =
+            self.host.as_ref().filter(|_| !matches!(self.connection_state, ClientConnectionPhase::Waiting { .. }));
         let moves = self.hosts.replace(hosts, current);
         self.outputs.push_back(SessionOutput::Failures(self.hosts.failures()));
         tracing::info!(session = format_args!("0x{:x}", self.id), hosts = self.hosts.len(), moves, "host list updated");
         self.attempts = 0;
         self.outputs.push_back(SessionOutput::CancelSpareAttempts);
         match self.connection_state {
-            ConnectionState::Up { .. } if moves => self.begin_switch(now),
-            ConnectionState::Handshake { .. } | ConnectionState::Login { .. } if moves => {
+            ClientConnectionPhase::Up { .. } if moves => self.begin_switch(now),
+            ClientConnectionPhase::Handshake { .. } | ClientConnectionPhase::Login { .. } if moves => {
                 self.drop_connection(now, "switching servers after a host list update");
             }
-            ConnectionState::Connecting { .. } => self.drop_connection(now, "the host list was updated"),
+            ClientConnectionPhase::Connecting { .. } => self.drop_connection(now, "the host list was updated"),
             // Cancel any attempts to hosts of the old list that are still in progress.
-            ConnectionState::Waiting { .. } => self.outputs.push_back(SessionOutput::Disconnect),
+            ClientConnectionPhase::Waiting { .. } => self.outputs.push_back(SessionOutput::Disconnect),
             _ => {}
         }
     }

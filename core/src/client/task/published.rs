@@ -8,7 +8,7 @@ use crate::client::session::SessionStateSnapshot;
 
 /// The latest status published by the session task.
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct SessionTaskStatus {
+pub(crate) struct PublishedSessionStatus {
     pub(crate) session: SessionStateSnapshot,
     pub(crate) server: Option<SocketAddr>,
     pub(crate) valid_until: Option<SleepAwareInstant>,

@@ -8,7 +8,7 @@ use tokio::time::Instant;
 use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
 use super::extensions::ClientExtensionMap;
-use super::published::SessionTaskStatus;
+use super::published::PublishedSessionStatus;
 use crate::client::HostConnectFailure;
 use crate::client::error::ClientErrorCause;
 use crate::client::session::request::SessionCommand;
@@ -31,7 +31,7 @@ pub(crate) struct SharedSessionState {
     /// Each session has its own channel, so a command can never reach another session.
     pub(crate) commands: SessionDriverCommandSender,
     pub(crate) state: SessionStateSender,
-    pub(crate) published: Mutex<SessionTaskStatus>,
+    pub(crate) published: Mutex<PublishedSessionStatus>,
     /// The last connection failure of each host.
     pub(crate) failures: watch::Sender<Vec<HostConnectFailure>>,
     /// Host name of the latest connection, as in the connect string.
@@ -49,7 +49,7 @@ pub(crate) struct UnstartedSession {
 impl UnstartedSession {
     pub(crate) fn new(config: SessionConfig) -> Self {
         let (sender, commands) = mpsc::unbounded_channel();
-        let published = SessionTaskStatus {
+        let published = PublishedSessionStatus {
             session: SessionStateSnapshot::initial(&config),
             server: None,
             valid_until: None,
@@ -68,7 +68,7 @@ impl UnstartedSession {
 }
 
 impl SharedSessionState {
-    pub(crate) fn published(&self) -> SessionTaskStatus {
+    pub(crate) fn published(&self) -> PublishedSessionStatus {
         *self.published.lock().unwrap_or_else(PoisonError::into_inner)
     }
 

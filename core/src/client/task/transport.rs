@@ -17,7 +17,7 @@ use super::chain::CrossSessionClientState;
 use super::clock::SleepAwareInstant;
 use super::completion::CallResultSender;
 use super::event_queue::WatchEventQueue;
-use super::published::SessionTaskStatus;
+use super::published::PublishedSessionStatus;
 use super::shared::{SessionDriverCommand, SessionDriverCommandReceiver, SharedSessionState, UnstartedSession};
 use crate::client::SessionState;
 use crate::client::error::unavailable;
@@ -336,7 +336,7 @@ impl SessionDriver {
                 snapshot.valid_until.map(|time| SleepAwareInstant { instant: (start + time).into_std(), slept });
             let disconnected_since = snapshot.disconnected_since.map(|time| (self.start + time).into_std());
             let published =
-                SessionTaskStatus { session: snapshot, server: self.server, valid_until, disconnected_since };
+                PublishedSessionStatus { session: snapshot, server: self.server, valid_until, disconnected_since };
             *self.shared.published.lock().unwrap_or_else(PoisonError::into_inner) = published;
         }
     }

@@ -1,7 +1,7 @@
 //! Request ordering for one client connection, without I/O.
 //!
 //! [`RequestPipeline`] takes request frames from the client and [`ReplicaToConnectionMessage`]s from the replica. It
-//! produces bytes for the client and [`ReplicaRequest`]s for the replica, and guarantees that:
+//! produces bytes for the client and [`ReplicaClientRequest`]s for the replica, and guarantees that:
 //!
 //! - replies leave in request order, except for authentication, which ZooKeeper also answers immediately;
 //! - a read sees every earlier write of its connection, and no later one;
@@ -37,7 +37,7 @@ pub use pending::PipelineRequest;
 
 use super::read::{self, CostLimitedReadOutcome, ReadRequest};
 use super::reply::put_reply;
-use super::request::{ReplicaRequest, RequestRoute, route};
+use super::request::{ReplicaClientRequest, RequestRoute, route};
 use super::shared::SharedReplicaState;
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
@@ -105,7 +105,7 @@ pub struct RequestPipeline<T> {
     /// Framed replies and events that are ready for the client.
     output: BytesMut,
     /// Requests that are ready for the replica.
-    dispatched: Vec<ReplicaRequest>,
+    dispatched: Vec<ReplicaClientRequest>,
     is_closing: bool,
     /// The cost of the reads that this iteration has served.
     iteration_cost: usize,
@@ -335,7 +335,7 @@ impl<T> RequestPipeline<T> {
             }
             let read::ReadRequestCaller { conn, session, .. } = host.caller();
             let (xid, body) = (request.xid, std::mem::take(&mut request.body));
-            self.dispatched.push(ReplicaRequest { conn, session, ids: Arc::clone(&request.ids), xid, op, body });
+            self.dispatched.push(ReplicaClientRequest { conn, session, ids: Arc::clone(&request.ids), xid, op, body });
         }
         false
     }
@@ -432,7 +432,7 @@ impl<T> RequestPipeline<T> {
     }
 
     /// Takes the requests that the caller must pass to the replica, in order.
-    pub fn take_dispatched(&mut self) -> Vec<ReplicaRequest> {
+    pub fn take_dispatched(&mut self) -> Vec<ReplicaClientRequest> {
         std::mem::take(&mut self.dispatched)
     }
 

@@ -67,7 +67,7 @@ fn session_identity_is_recorded_above_the_limit() {
         let session = ensemble.connect(id, CONN, 0).unwrap().session_id;
         let identity = HashedSessionIdentity::of(&Id::new("sasl", "alice"));
         let body = identity.clone().into_body();
-        let request = ReplicaRequest { conn: CONN, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
+        let request = ReplicaClientRequest { conn: CONN, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
         ensemble.input(id, ReplicaInput::Request(request));
         ensemble.run_until_idle();
         assert_eq!(HashedSessionIdentity::recorded(&ensemble.member(id).shared, session), Some(identity));
@@ -92,7 +92,8 @@ fn reserved_znodes_are_exempt_from_quotas_and_the_data_limit() {
     let identity = HashedSessionIdentity::of(&Id::new("sasl", "alice"));
     let action = OperatorAction::SetRateLimit { identity: "sasl:alice".into(), per_second: 1 };
     for (op, body) in [(OpCode::Auth, identity.clone().into_body()), (OpCode::OperatorAction, action.to_bytes())] {
-        let request = ReplicaRequest { conn: CONN, session, ids: [Id::new("super", "")].into(), xid: 0, op, body };
+        let request =
+            ReplicaClientRequest { conn: CONN, session, ids: [Id::new("super", "")].into(), xid: 0, op, body };
         member.replica.handle(member.now, ReplicaInput::Request(request));
         member.run_until_idle();
     }

@@ -738,7 +738,7 @@ fn follower_rejects_a_multi_that_outgrows_the_limit_when_encoded_again() {
     for (length, expected) in [(10, ErrorCode::Ok), (100, ErrorCode::MarshallingError)] {
         let ops = vec![MultiOp::Delete(PathVersionRequest { path: "~".repeat(length), version: -1 })];
         let body = MultiRequest { ops }.to_bytes().iter().map(|&byte| if byte == b'~' { 0xff } else { byte }).collect();
-        let request = ReplicaRequest { conn: CONN, session, ids: [].into(), xid: 1, op: OpCode::Multi, body };
+        let request = ReplicaClientRequest { conn: CONN, session, ids: [].into(), xid: 1, op: OpCode::Multi, body };
         ensemble.input(follower, ReplicaInput::Request(request));
         ensemble.run_until_idle();
         assert_eq!(ensemble.reply_codes(follower), [expected.code()]);

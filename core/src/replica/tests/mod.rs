@@ -176,7 +176,7 @@ impl TestReplica {
     fn send(&mut self, conn: ConnId, session: i64, op: OpCode, body: &impl Encode) {
         self.xid += 1;
         let ids = [Id::new("ip", "127.0.0.1")].into();
-        let request = ReplicaRequest { conn, session, ids, xid: self.xid, op, body: body.to_bytes() };
+        let request = ReplicaClientRequest { conn, session, ids, xid: self.xid, op, body: body.to_bytes() };
         self.replica.handle(self.now, ReplicaInput::Request(request));
     }
 
@@ -730,7 +730,7 @@ fn acls_in_a_multi_share_one_size_limit() {
         };
         let body = MultiRequest { ops: (0..creates).map(op).collect() }.to_bytes();
         let request =
-            ReplicaRequest { conn: CONN, session, ids: Arc::clone(&ids), xid: creates, op: OpCode::Multi, body };
+            ReplicaClientRequest { conn: CONN, session, ids: Arc::clone(&ids), xid: creates, op: OpCode::Multi, body };
         member.replica.handle(member.now, ReplicaInput::Request(request));
         member.run_until_idle();
         let (_, body) = split(&member.replies()[0].frame);

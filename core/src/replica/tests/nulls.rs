@@ -7,7 +7,7 @@ use crate::wire::proto::SetAclRequest;
 pub(super) fn send_raw(member: &mut TestReplica, session: i64, op: OpCode, body: Bytes) -> ErrorCode {
     member.xid += 1;
     let ids = [Id::new("ip", "127.0.0.1"), Id::new("digest", "bob:x")].into();
-    let request = ReplicaRequest { conn: CONN, session, ids, xid: member.xid, op, body };
+    let request = ReplicaClientRequest { conn: CONN, session, ids, xid: member.xid, op, body };
     member.replica.handle(member.now, ReplicaInput::Request(request));
     member.run_until_idle();
     err(&split(&member.replies().first().unwrap().frame))

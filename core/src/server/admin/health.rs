@@ -9,7 +9,7 @@ use hyper::StatusCode;
 use super::request::HttpRequest;
 use super::response::{HttpResponse, text};
 use crate::server::ServerContext;
-use crate::server::telemetry::metrics::StallDetectionTimer;
+use crate::server::telemetry::metrics::ThreadStallTimer;
 
 /// A thread counts as stuck after spending this many ticks on one operation.
 const STUCK_TICKS: u64 = 10;
@@ -27,7 +27,7 @@ pub(super) fn readyz(context: &ServerContext, request: &HttpRequest) -> HttpResp
 
 /// Runs the liveness checks. Loss of quorum is not one of them: restarting the remaining members would make it worse.
 fn liveness(context: &ServerContext) -> Vec<HealthCheckResult> {
-    let check_progress = |busy: &StallDetectionTimer, work: &str| match busy.elapsed_ms(context.clock.monotonic_ms()) {
+    let check_progress = |busy: &ThreadStallTimer, work: &str| match busy.elapsed_ms(context.clock.monotonic_ms()) {
         ms if ms > STUCK_TICKS * u64::from(context.config.tick_time_ms) => {
             Err(format!("{work} has taken {ms} ms so far"))
         }

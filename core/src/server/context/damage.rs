@@ -36,18 +36,18 @@ pub(crate) struct DataLossStatus {
 }
 
 /// Publishes the [`DataLossStatus`] from the event loop.
-pub(crate) struct DataLossReporter {
+pub(crate) struct DataLossStatusPublisher {
     /// Why this member last lost its history.
     pub(crate) reason: String,
     status: watch::Sender<DataLossStatus>,
     is_serving: bool,
 }
 
-impl DataLossReporter {
+impl DataLossStatusPublisher {
     /// Creates a reporter for a member that recovered with the given loss, if any.
     pub(crate) fn new(loss: Option<String>) -> (Self, watch::Receiver<DataLossStatus>) {
         let (status, receiver) = watch::channel(DataLossStatus::default());
-        (DataLossReporter { reason: loss.unwrap_or_default(), status, is_serving: false }, receiver)
+        (DataLossStatusPublisher { reason: loss.unwrap_or_default(), status, is_serving: false }, receiver)
     }
 
     /// Updates the status after an iteration of the event loop.

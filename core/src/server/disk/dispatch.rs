@@ -7,7 +7,7 @@
 use std::sync::{Arc, Mutex};
 
 use super::commits::RECORD_INTERVAL;
-use super::queue::DiskQueue;
+use super::queue::DiskTaskQueue;
 use super::writer::{DiskThreadExit, DiskWriter};
 use crate::executor::TaskSpawner;
 use crate::storage::Error;
@@ -17,7 +17,7 @@ use crate::storage::Error;
 pub(crate) struct SharedDiskWriter {
     /// `None` after the disk thread has exited.
     writer: Arc<Mutex<Option<DiskWriter>>>,
-    queue: Arc<DiskQueue>,
+    queue: Arc<DiskTaskQueue>,
 }
 
 impl SharedDiskWriter {
@@ -63,7 +63,7 @@ impl SharedDiskWriter {
 }
 
 /// Closes the queue when one of its consumers exits or panics.
-struct DiskQueueCloseGuard<'a>(&'a DiskQueue);
+struct DiskQueueCloseGuard<'a>(&'a DiskTaskQueue);
 
 impl Drop for DiskQueueCloseGuard<'_> {
     fn drop(&mut self) {

@@ -38,7 +38,7 @@ pub(crate) struct MissingFileCheckState {
     /// The marker files that should exist. The lock is held while one of them is written or removed.
     markers: Mutex<Vec<MemberMarkerFile>>,
     /// The locks on the directories that have replaced the original ones. They are held until the last snapshot ends.
-    locks: Mutex<BTreeMap<DirId, DirLock>>,
+    locks: Mutex<BTreeMap<DirDeviceAndInode, DirLock>>,
 }
 
 impl MissingFileCheckState {
@@ -59,7 +59,7 @@ impl MissingFileCheckState {
         self.markers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(super) fn locks(&self) -> MutexGuard<'_, BTreeMap<DirId, DirLock>> {
+    pub(super) fn locks(&self) -> MutexGuard<'_, BTreeMap<DirDeviceAndInode, DirLock>> {
         self.locks.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -70,7 +70,7 @@ impl MissingFileCheckState {
 }
 
 /// The device and the inode of a directory.
-type DirId = (u64, u64);
+type DirDeviceAndInode = (u64, u64);
 
 /// The disk thread's check for missing files.
 pub(crate) struct MissingFileCheck {
@@ -78,9 +78,9 @@ pub(crate) struct MissingFileCheck {
     /// `dataDir` and `dataLogDir`.
     parents: [PathBuf; 2],
     /// The IDs of each parent and its `version-2` at startup. These directories stay locked until the server stops.
-    original: [Option<DirId>; 4],
+    original: [Option<DirDeviceAndInode>; 4],
     /// The same IDs at the last successful check. A lock keeps its directory open, so these inodes are not reused.
-    current: [Option<DirId>; 4],
+    current: [Option<DirDeviceAndInode>; 4],
     /// The path and the value of `myid`, if this server is a member and had that file at startup.
     my_id: Option<(PathBuf, i64)>,
     /// Whether the last check could not write `myid` or a marker file. Repeated failures are not logged.
@@ -224,6 +224,6 @@ fn with_version_dirs([data, log]: &[PathBuf; 2]) -> [PathBuf; 4] {
     [data.clone(), version_dir(data), log.clone(), version_dir(log)]
 }
 
-fn id_of(dir: &Path) -> io::Result<DirId> {
+fn id_of(dir: &Path) -> io::Result<DirDeviceAndInode> {
     dir.metadata().map(|found| (found.dev(), found.ino()))
 }

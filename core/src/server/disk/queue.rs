@@ -55,7 +55,7 @@ pub(crate) enum NonAppendDiskOperation {
 
 /// The pending disk tasks.
 #[derive(Default)]
-pub(crate) struct DiskQueue {
+pub(crate) struct DiskTaskQueue {
     state: Mutex<DiskQueueState>,
     /// Wakes the log task.
     pushed: Notify,
@@ -75,8 +75,8 @@ struct DiskQueueState {
     is_closed: bool,
 }
 
-/// The event loop's end of a [`DiskQueue`]. Dropping it makes the disk thread exit after the queued tasks.
-pub(crate) struct DiskTaskSender(pub(crate) Arc<DiskQueue>);
+/// The event loop's end of a [`DiskTaskQueue`]. Dropping it makes the disk thread exit after the queued tasks.
+pub(crate) struct DiskTaskSender(pub(crate) Arc<DiskTaskQueue>);
 
 impl DiskTaskSender {
     /// Moves `tasks` to the queue. Fails if the disk thread or the log task has exited.
@@ -102,7 +102,7 @@ impl Drop for DiskTaskSender {
     }
 }
 
-impl DiskQueue {
+impl DiskTaskQueue {
     /// Waits until tasks are queued while the disk thread is idle. Returns false once the queue is closed.
     pub(super) async fn pushed(&self) -> bool {
         self.pushed.notified().await;

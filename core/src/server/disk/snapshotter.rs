@@ -15,7 +15,7 @@ use crate::server::config::directories::{disk, version_dir};
 use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::tree::{DataTree, SnapshotCursor};
 use crate::storage;
-use crate::storage::snapshot::{self, SnapshotOptions};
+use crate::storage::snapshot::{self, SnapshotWriteOptions};
 use crate::wire::Zxid;
 
 /// Bytes that a snapshot stores for each znode besides its path and data: two lengths, the ACL key and the stat.
@@ -30,7 +30,7 @@ pub(crate) struct Snapshotter {
     log_dir: PathBuf,
     retain: usize,
     checker: CompressedSnapshotChecker,
-    options: SnapshotOptions,
+    options: SnapshotWriteOptions,
     purge: Option<PurgeSchedule>,
     busy: AtomicBool,
     /// Number of pending state reloads. No snapshot starts while this is nonzero.
@@ -76,11 +76,11 @@ impl Snapshotter {
             log_dir: version_dir(&config.data_log_dir),
             retain: config.autopurge_snap_retain_count as usize,
             checker: CompressedSnapshotChecker::new(config),
-            options: SnapshotOptions {
+            options: SnapshotWriteOptions {
                 digest: config.digest_enabled,
                 last_zxid: config.serialize_last_zxid,
                 compression: config.snapshot_compression,
-                ..SnapshotOptions::default()
+                ..SnapshotWriteOptions::default()
             },
             purge,
             busy: AtomicBool::new(false),

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
 use super::missing::MissingFileCheck;
-use super::queue::{DiskQueue, DiskTask, NonAppendDiskOperation, TxnLogBatch};
+use super::queue::{DiskTask, DiskTaskQueue, NonAppendDiskOperation, TxnLogBatch};
 use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
 use super::space::{DiskSpaceMonitor, MEASUREMENT_TTL};
@@ -38,7 +38,7 @@ type TreeAndSessions = (DataTree, BTreeMap<i64, i32>);
 
 /// The open files of a server, and the state for writing them.
 pub(crate) struct DiskWriter {
-    pub(crate) queue: Arc<DiskQueue>,
+    pub(crate) queue: Arc<DiskTaskQueue>,
     pub(crate) events: EventLoopInputSender,
     /// Whether the executor has other work during a typical fsync: packets of other members, or further writes. If so,
     /// the disk thread performs the fsyncs instead of the log task.

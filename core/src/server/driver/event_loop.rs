@@ -12,14 +12,14 @@ use super::event_queues::EventLoopInputQueues;
 use super::group_commit::{GroupCommitPolicy, UncommittedProposalCounts};
 use super::held_proposals::GroupCommitProposalBuffer;
 use super::peers::ZabNetworkDriver;
-use crate::replica::{ConnId, Replica, ReplicaInput, ReplicaOutput, ReplicaRequest, SharedReplicaState};
-use crate::server::context::damage::DataLossReporter;
+use crate::replica::{ConnId, Replica, ReplicaClientRequest, ReplicaInput, ReplicaOutput, SharedReplicaState};
+use crate::server::context::damage::DataLossStatusPublisher;
 use crate::server::context::registry::{ConnectionOutboxMessage, ConnectionRegistry};
 use crate::server::disk::queue::{DiskTask, DiskTaskSender, TxnLogBatch};
 use crate::server::disk::snapshotter::Snapshotter;
 use crate::server::mailbox::{EventLoopInput, EventLoopStoppedError};
 use crate::server::telemetry::clock::UptimeClock;
-use crate::server::telemetry::metrics::{ServerMetrics, ZabMetricsRecorder, ZabProgress};
+use crate::server::telemetry::metrics::{ServerMetrics, ZabMetricsRecorder, ZabMetricsSample};
 use crate::wire::quorum::ZabPacket;
 use crate::zab::{self, DiskWriteSeq, ZabDiskWrite, ZabRole};
 
@@ -32,7 +32,7 @@ pub(crate) struct EventLoop {
     pub(crate) metrics: Arc<ServerMetrics>,
     pub(crate) meter: ZabMetricsRecorder,
     pub(crate) snapshotter: Arc<Snapshotter>,
-    pub(crate) damage: DataLossReporter,
+    pub(crate) damage: DataLossStatusPublisher,
     /// Access to the other members. `None` for a standalone server.
     pub(crate) peers: Option<ZabNetworkDriver>,
     /// Publishes this member's current role.
@@ -93,7 +93,7 @@ impl EventLoop {
         if self.peers.is_some() {
             self.damage.update(self.replica.peer(), self.replica.role());
             self.meter.record(
-                ZabProgress::sample(self.replica.peer(), self.replica.role()),
+                ZabMetricsSample::sample(self.replica.peer(), self.replica.role()),
                 now_ms,
                 &self.metrics.ensemble,
             );
@@ -210,7 +210,12 @@ impl EventLoop {
         self.dispatch_outputs()
     }
 
-    fn handle_requests(&mut self, requests: Vec<ReplicaRequest>, sent_ms: u64, until: u64) -> Option<EventLoopInput> {
+    fn handle_requests(
+        &mut self,
+        requests: Vec<ReplicaClientRequest>,
+        sent_ms: u64,
+        until: u64,
+    ) -> Option<EventLoopInput> {
         let (now, mut requests, mut count) = (self.clock.now(), requests.into_iter(), 0);
         while self.replica.work_done() < until
             && let Some(request) = requests.next()
@@ -223,7 +228,7 @@ impl EventLoop {
         self.metrics.replica_queue_time.add_many(now.monotonic_ms.saturating_sub(sent_ms), count as u64);
         let took_ms = self.clock.monotonic_ms().saturating_sub(now.monotonic_ms);
         self.metrics.replica_process_time.add_many(took_ms / count.max(1) as u64, count as u64);
-        let rest: Vec<ReplicaRequest> = requests.collect();
+        let rest: Vec<ReplicaClientRequest> = requests.collect();
         (!rest.is_empty()).then_some(EventLoopInput::Requests { requests: rest, sent_ms })
     }
 

@@ -17,7 +17,7 @@ use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
 use crate::server::disk::missing::MissingFileCheckState;
 use crate::server::disk::queue::NonAppendDiskOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
-use crate::server::quorum::{QuorumTransport, ReceivedSnapshotStore, SnapshotSource};
+use crate::server::quorum::{LearnerSnapshotSource, QuorumTransport, ReceivedSnapshotStore};
 use crate::state::tree::{DataTree, SnapshotCursor, SnapshotLineageCheckResult};
 use crate::storage::{self, ReceivedSnapshot, StorageRecoveryOptions, snapshot};
 use crate::wire::ensemble::EnsembleConfig;
@@ -256,7 +256,7 @@ impl LearnerSyncSnapshot {
     }
 }
 
-impl SnapshotSource for LearnerSyncSnapshot {
+impl LearnerSnapshotSource for LearnerSyncSnapshot {
     fn write_to(self: Box<Self>, mut out: &mut dyn IoWrite) -> io::Result<()> {
         let LearnerSyncSnapshot { shared, cursor, sessions } = *self;
         let with_tree = |visit: &mut dyn FnMut(&DataTree)| visit(&shared.tree());

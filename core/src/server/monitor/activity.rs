@@ -11,7 +11,8 @@ use tokio_util::sync::CancellationToken;
 use super::locks::ContendedLockSampler;
 use super::namespaces;
 use crate::inspect::activity::{
-    ClientDetails, LatencyBreakdown, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, SlowRequest,
+    LatencyBreakdown, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, ReportedClientIdentity,
+    SlowRequest,
 };
 use crate::replica::MonotonicAndWallTime;
 use crate::server::telemetry::heavy_hitters::{
@@ -57,7 +58,7 @@ struct ServerActivityAggregator {
     locks: ContendedLockSampler,
     /// The client details of the sessions that write hot paths, from the last search of the connections. The next
     /// search may run at the monotonic time `next_search_ms`.
-    writers: BTreeMap<i64, ClientDetails>,
+    writers: BTreeMap<i64, ReportedClientIdentity>,
     next_search_ms: u64,
 }
 
@@ -85,7 +86,10 @@ impl ServerActivityAggregator {
         let mut wanted = BTreeSet::new();
         let [short, long] = self.windows.report(|session| {
             wanted.insert(session);
-            let unknown = || ClientDetails { session: Some(format!("{session:#x}")), ..ClientDetails::default() };
+            let unknown = || ReportedClientIdentity {
+                session: Some(format!("{session:#x}")),
+                ..ReportedClientIdentity::default()
+            };
             self.writers.get(&session).cloned().unwrap_or_else(unknown)
         });
         self.find_writers(context, &wanted, now.monotonic_ms);
@@ -111,7 +115,13 @@ impl ServerActivityAggregator {
         self.writers = wanted
             .iter()
             .map(|session| {
-                (*session, ClientDetails { session: Some(format!("{session:#x}")), ..ClientDetails::default() })
+                (
+                    *session,
+                    ReportedClientIdentity {
+                        session: Some(format!("{session:#x}")),
+                        ..ReportedClientIdentity::default()
+                    },
+                )
             })
             .collect();
         for handle in context.registry.all() {

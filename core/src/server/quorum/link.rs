@@ -20,7 +20,7 @@ use super::input::PeerInputSender;
 use super::pipe::{self, PipeReader};
 use super::queue::{LinkSendQueue, LinkSendQueueItem};
 use super::security::{self, PeerStream, PeerWriter};
-use super::snapshots::SnapshotSource;
+use super::snapshots::LearnerSnapshotSource;
 use super::{QuorumTransportState, login};
 use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::Zxid;
@@ -148,7 +148,7 @@ async fn write_packets(
 async fn write_snapshot(
     shared: &QuorumTransportState,
     link: LinkId,
-    source: Box<dyn SnapshotSource>,
+    source: Box<dyn LearnerSnapshotSource>,
     write: &mut PeerWriter,
 ) -> io::Result<()> {
     let (mut pipe, mut chunks) = pipe::to_task();

@@ -16,7 +16,7 @@ use super::dial::{self, OnLookupFailure};
 use super::link::{self, QuorumLink};
 use super::queue::LinkSendQueue;
 use super::security::{PeerStream, describe_error};
-use super::snapshots::SnapshotSource;
+use super::snapshots::LearnerSnapshotSource;
 use crate::server::capacity::slots::ConnectionSlot;
 use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
@@ -65,7 +65,7 @@ impl QuorumLinks {
         }
     }
 
-    pub(super) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn SnapshotSource>) {
+    pub(super) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
         self.send(link, &ZabPacket::Snap { zxid });
         if let Some(link) = self.get(link) {
             link.queue.push_snapshot(source);

@@ -71,7 +71,7 @@ use security::QuorumTlsMode;
 pub(crate) use input::{PeerInputBatch, PeerInputSink};
 pub(crate) use reports::PeerDiagnosticsExchange;
 pub(crate) use settings::{QuorumTransportSettings, ZabAndTransportSettings};
-pub(crate) use snapshots::{ReceivedSnapshotStore, SnapshotSource};
+pub(crate) use snapshots::{LearnerSnapshotSource, ReceivedSnapshotStore};
 
 /// Interval at which `flush` polls the send queues.
 const FLUSH_POLL_INTERVAL: Duration = Duration::from_millis(1);
@@ -204,7 +204,7 @@ impl QuorumTransport {
     /// [`crate::zab::ZabOutput::SendSnapshot`].
     ///
     /// Writing starts after the next [`QuorumTransport::wake`].
-    pub(crate) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn SnapshotSource>) {
+    pub(crate) fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: Box<dyn LearnerSnapshotSource>) {
         self.links.send_snapshot(link, zxid, source);
     }
 

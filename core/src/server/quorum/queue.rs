@@ -9,7 +9,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use bytes::BytesMut;
 use tokio::sync::Notify;
 
-use super::snapshots::SnapshotSource;
+use super::snapshots::LearnerSnapshotSource;
 use crate::wire::jute::Encode;
 use crate::wire::quorum::{PROBE_SESSION, ZabPacket};
 
@@ -18,7 +18,7 @@ pub(super) enum LinkSendQueueItem {
     /// Encoded packets, coalesced into one write.
     Packets(BytesMut),
     /// A snapshot, to be followed by the signature.
-    Snapshot(Box<dyn SnapshotSource>),
+    Snapshot(Box<dyn LearnerSnapshotSource>),
     /// A request to report that all earlier items have been written.
     FlushMarker,
 }
@@ -64,7 +64,7 @@ impl LinkSendQueue {
     }
 
     /// Queues a snapshot. As with [`LinkSendQueue::push`], the writer is not woken.
-    pub(super) fn push_snapshot(&self, source: Box<dyn SnapshotSource>) {
+    pub(super) fn push_snapshot(&self, source: Box<dyn LearnerSnapshotSource>) {
         self.lock().items.push_back(LinkSendQueueItem::Snapshot(source));
     }
 
@@ -145,7 +145,7 @@ mod tests {
 
     struct EmptySnapshot;
 
-    impl SnapshotSource for EmptySnapshot {
+    impl LearnerSnapshotSource for EmptySnapshot {
         fn write_to(self: Box<Self>, _out: &mut dyn Write) -> io::Result<()> {
             Ok(())
         }

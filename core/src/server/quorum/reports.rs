@@ -44,17 +44,17 @@ const MAX_REPORT_BYTES: usize = 8 << 20;
 const MAX_CONCURRENT_REPLIES: usize = 4;
 
 /// Starts building the report on a topic in another task. Returns `None` if the topic is unknown.
-pub(crate) type DiagnosticReportCallback = Box<dyn Fn(&str) -> Option<JoinHandle<Vec<u8>>> + Send + Sync>;
+pub(crate) type BuildDiagnosticReportFn = Box<dyn Fn(&str) -> Option<JoinHandle<Vec<u8>>> + Send + Sync>;
 
 /// The transport's state for report exchanges.
 pub(super) struct PeerDiagnosticsExchangeState {
-    source: OnceLock<DiagnosticReportCallback>,
+    source: OnceLock<BuildDiagnosticReportFn>,
     replies: Semaphore,
-    tables: Mutex<PeerSoftwareAndPendingRequests>,
+    tables: Mutex<PeerReportFetchState>,
 }
 
 #[derive(Default)]
-struct PeerSoftwareAndPendingRequests {
+struct PeerReportFetchState {
     /// Whether each member runs Menagerie, according to its notifications on the latest election connection.
     observed: BTreeMap<ServerId, bool>,
     /// Whether each member runs Menagerie, as reported by other members. Used when `observed` has no entry, because
@@ -73,7 +73,7 @@ impl PeerDiagnosticsExchangeState {
         }
     }
 
-    fn tables(&self) -> MutexGuard<'_, PeerSoftwareAndPendingRequests> {
+    fn tables(&self) -> MutexGuard<'_, PeerReportFetchState> {
         self.tables.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }
@@ -85,7 +85,7 @@ pub(crate) struct PeerDiagnosticsExchange(pub(super) Arc<QuorumTransportState>);
 #[cfg_attr(not(feature = "admin"), allow(dead_code, reason = "only the console uses reports"))]
 impl PeerDiagnosticsExchange {
     /// Starts answering requests. Only the first call has an effect.
-    pub(crate) fn serve(&self, source: DiagnosticReportCallback) {
+    pub(crate) fn serve(&self, source: BuildDiagnosticReportFn) {
         drop(self.0.reports.source.set(source));
     }
 

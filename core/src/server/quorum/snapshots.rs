@@ -7,7 +7,7 @@ use crate::wire::Zxid;
 use crate::zab::LinkId;
 
 /// State that can be serialized as a snapshot for a learner.
-pub(crate) trait SnapshotSource: Send + 'static {
+pub(crate) trait LearnerSnapshotSource: Send + 'static {
     /// Writes the sessions, ACLs and znodes, up to the terminating `/`. Writes no file header, checksum or signature.
     ///
     /// # Errors

@@ -14,7 +14,7 @@ use super::metrics::{
     ActivitySampleBuffer, ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup, SampledClientMessage,
 };
 use crate::inspect::activity::{
-    ClientDetails, IdentityTrafficReport, PathActivity, SessionTrafficReport, TrafficRankings, TrafficRates,
+    IdentityTrafficReport, PathActivity, ReportedClientIdentity, SessionTrafficReport, TrafficRankings, TrafficRates,
 };
 use crate::wire::path;
 
@@ -60,7 +60,7 @@ impl HeavyHitterSketchWindows {
 
     /// Returns the heavy hitters of the last five seconds and of the last five minutes. `find_writer` supplies the
     /// client details of a path's main writer if that session is not among the sketch's clients.
-    pub(crate) fn report(&self, mut find_writer: impl FnMut(i64) -> ClientDetails) -> [TrafficRankings; 2] {
+    pub(crate) fn report(&self, mut find_writer: impl FnMut(i64) -> ReportedClientIdentity) -> [TrafficRankings; 2] {
         [HeavyHitterSketch::sum(&self.seconds), HeavyHitterSketch::sum([&self.closed, &self.open])]
             .map(|sketch| sketch.report(&mut find_writer))
     }
@@ -95,7 +95,7 @@ struct HeavyHitterEntry {
     /// For a path, the sessions that wrote it.
     writers: Vec<(i64, u64)>,
     /// For a client, its latest details.
-    client: Option<Arc<ClientDetails>>,
+    client: Option<Arc<ReportedClientIdentity>>,
     /// For a path, whether descendants were added to it.
     is_subtree: bool,
 }
@@ -194,8 +194,8 @@ impl HeavyHitterSketch {
         }
     }
 
-    fn report(self, find_writer: &mut impl FnMut(i64) -> ClientDetails) -> TrafficRankings {
-        let known: BTreeMap<i64, Arc<ClientDetails>> =
+    fn report(self, find_writer: &mut impl FnMut(i64) -> ReportedClientIdentity) -> TrafficRankings {
+        let known: BTreeMap<i64, Arc<ReportedClientIdentity>> =
             self.clients.iter().filter_map(|(session, entry)| Some((*session, entry.client.clone()?))).collect();
         let HeavyHitterSketch { duration_ms, total, clients, identities, paths } = self.pruned(REPORTED_ENTRIES);
         let rates = |measures: HeavyHitterMeasures| {
@@ -364,8 +364,10 @@ mod tests {
         }
 
         fn report(&self) -> [TrafficRankings; 2] {
-            self.windows
-                .report(|session| ClientDetails { session: Some(session.to_string()), ..ClientDetails::default() })
+            self.windows.report(|session| ReportedClientIdentity {
+                session: Some(session.to_string()),
+                ..ReportedClientIdentity::default()
+            })
         }
 
         /// Estimates the heap memory of the windows, in bytes.

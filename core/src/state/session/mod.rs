@@ -7,5 +7,5 @@ mod tracker;
 
 pub(crate) use id_map::DeterministicIdMap;
 pub use identity::SessionIdGenerator;
-pub use passwords::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESSION, SessionPasswords, derive_password, password};
+pub use passwords::{PROTECT_MARKER_SESSION, RELEASE_MARKER_SESSION, SessionPasswordTable, derive_password, password};
 pub use tracker::{SessionTouchError, SessionTracker};

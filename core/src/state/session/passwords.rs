@@ -24,20 +24,20 @@ pub const RELEASE_MARKER_SESSION: i64 = 0x7a6b_0000;
 /// no session.
 pub const PROTECT_MARKER_SESSION: i64 = 0x7a6b_0001;
 
-/// The schemes of the pseudo-ACLs that store `SessionPasswords` in a snapshot's ACL table.
+/// The schemes of the pseudo-ACLs that store `SessionPasswordTable` in a snapshot's ACL table.
 const PROTECTING_SCHEME: &str = "protecting";
 const PROTECTED_SCHEME: &str = "protected";
 const RELEASED_SCHEME: &str = "released";
 
 /// The unguessable passwords of open sessions.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
-pub struct SessionPasswords {
+pub struct SessionPasswordTable {
     is_protecting: bool,
     protected: BTreeMap<i64, SessionPassword>,
     released: BTreeMap<i64, SessionPassword>,
 }
 
-impl SessionPasswords {
+impl SessionPasswordTable {
     /// Returns whether unguessable passwords are in use: protection has started, and no release has ended it since.
     pub fn is_protecting(&self) -> bool {
         self.is_protecting
@@ -109,7 +109,7 @@ impl SessionPasswords {
         flag.into_iter().chain(protected).chain(self.released.iter().map(|it| entry(RELEASED_SCHEME, it))).collect()
     }
 
-    /// Adds an entry from [`SessionPasswords::to_acls`]. Returns `None` for any other ACL.
+    /// Adds an entry from [`SessionPasswordTable::to_acls`]. Returns `None` for any other ACL.
     pub fn load(&mut self, acl: &[Acl]) -> Option<()> {
         let [Acl { id, .. }] = acl else { return None };
         let table = match id.scheme.as_str() {
@@ -159,17 +159,17 @@ mod tests {
     fn passwords_match_zookeeper() {
         assert_eq!(u128::from_be_bytes(password(0x0100_0016_371f_0000)), 0x1394_49aa_a44f_7664_a90c_1e5d_8d82_9974);
         assert_eq!(u128::from_be_bytes(password(0x0100_0030_b929_000e)), 0x3c69_c71b_066f_d5d2_b793_ff58_c3df_fdd2);
-        assert!(!SessionPasswords::default().accepts(0, &password(0)));
+        assert!(!SessionPasswordTable::default().accepts(0, &password(0)));
     }
 
     #[test]
     fn snapshot_entries_restore_protected_and_released_sessions() {
-        let mut passwords = SessionPasswords::default();
+        let mut passwords = SessionPasswordTable::default();
         let [released, protected] = [7, -8].map(|session| derive_password(b"secret", session));
         passwords.protect(7, released);
         passwords.release();
         passwords.protect(-8, protected);
-        let mut loaded = SessionPasswords::default();
+        let mut loaded = SessionPasswordTable::default();
         assert!(passwords.to_acls().into_iter().all(|entry| loaded.load(&[entry]).is_some()));
         assert_eq!(loaded, passwords);
         assert!(loaded.accepts(7, &released.0) && loaded.accepts(7, &password(7)));

@@ -14,7 +14,7 @@ use std::sync::Arc;
 use super::acl_table::{AclSerialNumber, placeholder_acl};
 use super::arena::ROOT;
 use super::{DataTree, NodeRef};
-use crate::state::session::SessionPasswords;
+use crate::state::session::SessionPasswordTable;
 use crate::wire::{Acl, Zxid};
 
 /// The position of a snapshot traversal, and the tree's zxid, ACL table and session passwords at its start.
@@ -26,7 +26,7 @@ pub struct SnapshotCursor {
     /// ACLs with this number or higher were added after `acls` was captured.
     first_new_acl: AclSerialNumber,
     used_placeholder_acl: bool,
-    passwords: SessionPasswords,
+    passwords: SessionPasswordTable,
     /// The nodes still to visit, with one entry per tree level.
     stack: Vec<UnvisitedChildren>,
     /// The path of the most recently visited node.
@@ -89,7 +89,7 @@ impl SnapshotCursor {
     }
 
     /// Returns the session passwords at the start of the traversal.
-    pub fn session_passwords(&self) -> &SessionPasswords {
+    pub fn session_passwords(&self) -> &SessionPasswordTable {
         &self.passwords
     }
 

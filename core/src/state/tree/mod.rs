@@ -37,7 +37,7 @@ pub use quota::QuotaLimitsAndUsage;
 
 use std::sync::Arc;
 
-use super::session::SessionPasswords;
+use super::session::SessionPasswordTable;
 use crate::wire::{Acl, StatPersisted, Zxid};
 use acl_table::AclTable;
 use arena::NodeArena;
@@ -65,7 +65,7 @@ pub struct DataTree {
     data_size: u64,
     last_zxid: Zxid,
     digest_log: TreeDigestHistory,
-    passwords: SessionPasswords,
+    passwords: SessionPasswordTable,
     /// A token that lets a snapshot traversal detect that the tree was replaced between two batches.
     identity: Arc<()>,
 }
@@ -102,7 +102,7 @@ impl DataTree {
             data_size: 0,
             last_zxid: Zxid::ZERO,
             digest_log: TreeDigestHistory::default(),
-            passwords: SessionPasswords::default(),
+            passwords: SessionPasswordTable::default(),
             identity: Arc::new(()),
         };
         tree.insert(NewZnodeContents {
@@ -197,13 +197,13 @@ impl DataTree {
     }
 
     /// Returns the unguessable passwords of the global sessions.
-    pub fn session_passwords(&self) -> &SessionPasswords {
+    pub fn session_passwords(&self) -> &SessionPasswordTable {
         &self.passwords
     }
 
     /// Removes all session passwords, for a state that has no sessions.
     pub fn clear_session_passwords(&mut self) {
-        self.passwords = SessionPasswords::default();
+        self.passwords = SessionPasswordTable::default();
     }
 
     /// Returns the zxid of the last applied transaction.

@@ -43,7 +43,7 @@ pub fn recent_entries(
     max_bytes: usize,
     max_entry_bytes: usize,
 ) -> Result<RecentTxnLogEntries, Error> {
-    let known_zxids = SnapshotAndWatermarkZxids::read(disk.as_ref(), snap_dir)?;
+    let known_zxids = PossibleLogGapZxids::read(disk.as_ref(), snap_dir)?;
     let mut collector =
         LogTailCollector { known_zxids, before: through, entries: VecDeque::new(), max_entries, max_bytes };
     for (first, path) in log_files(disk.as_ref(), log_dir)?.into_iter().rev() {
@@ -66,12 +66,12 @@ pub fn recent_entries(
 /// The zxids of all snapshots and watermarks. Where one lies between two epochs of the log, transactions may be
 /// missing.
 #[derive(Debug)]
-struct SnapshotAndWatermarkZxids(Vec<Zxid>);
+struct PossibleLogGapZxids(Vec<Zxid>);
 
-impl SnapshotAndWatermarkZxids {
+impl PossibleLogGapZxids {
     fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self, Error> {
         let snapshots = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid);
-        Ok(SnapshotAndWatermarkZxids(snapshots.chain(DurableZxidWatermarks::read(disk, snap_dir)?.ends).collect()))
+        Ok(PossibleLogGapZxids(snapshots.chain(DurableZxidWatermarks::read(disk, snap_dir)?.ends).collect()))
     }
 
     /// Returns whether no transaction is missing between the adjacent log entries `before` and `next`.
@@ -134,7 +134,7 @@ impl LogFileTail {
 /// for older files.
 #[derive(Debug)]
 struct LogTailCollector {
-    known_zxids: SnapshotAndWatermarkZxids,
+    known_zxids: PossibleLogGapZxids,
     before: Zxid,
     entries: VecDeque<(Zxid, Bytes)>,
     max_entries: usize,
@@ -195,7 +195,7 @@ fn predecessor(zxid: Zxid) -> Option<Zxid> {
 #[derive(Debug)]
 pub struct LogRangeIterator {
     log: LogIterator,
-    known_zxids: SnapshotAndWatermarkZxids,
+    known_zxids: PossibleLogGapZxids,
     /// The entry that precedes the range, if it is in the log.
     start: Option<(Zxid, Bytes)>,
     pending: Option<(Zxid, Bytes)>,
@@ -217,7 +217,7 @@ pub fn log_range(
     through: Zxid,
     max_entry_bytes: usize,
 ) -> Result<LogRangeIterator, Error> {
-    let known_zxids = SnapshotAndWatermarkZxids::read(disk.as_ref(), snap_dir)?;
+    let known_zxids = PossibleLogGapZxids::read(disk.as_ref(), snap_dir)?;
     let mut log = LogIterator::from_zxid(disk, log_dir, after, max_entry_bytes)?;
     log.skip_to(after)?;
     let first = log.next_entry()?;

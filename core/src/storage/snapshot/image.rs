@@ -67,7 +67,7 @@ pub fn detect_compression(disk: &dyn Disk, path: &Path) -> Result<Option<Compres
 /// Returns [`Error::Corrupt`] or [`Error::Io`]. For a compressed file, error offsets refer to the uncompressed data.
 pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) -> Result<LoadedSnapshotImage, Error> {
     let mut reader = SnapshotReader::open(disk, file, max_length)?;
-    let mut builder = SnapshotImageBuilder::new(seed);
+    let mut builder = SnapshotImageLoader::new(seed);
     let consume = |batch: &SnapshotItemBatch| {
         batch.items.iter().try_for_each(|(item, data, offset)| {
             let added = builder.add(item, data.clone().map(|data| &batch.data[data]));
@@ -89,7 +89,7 @@ pub fn read(disk: &dyn Disk, file: &SnapshotFile, max_length: usize, seed: u64) 
 pub fn read_stream(reader: impl Read, zxid: Zxid, max_length: usize, seed: u64) -> Result<LoadedSnapshotImage, Error> {
     let stream = Path::new("the leader's snapshot");
     let mut input = JuteStreamDecoder::new(UnbufferedChecksumReader::new(reader), max_length);
-    let (mut body, mut builder) = (SnapshotBodyDecoder::new(), SnapshotImageBuilder::new(seed));
+    let (mut body, mut builder) = (SnapshotBodyDecoder::new(), SnapshotImageLoader::new(seed));
     while let Some(item) = body.next(&mut input).map_err(|failure| to_storage_error(failure, stream))? {
         let added = builder.add(&item, body.data());
         added.map_err(|error| Error::corrupt(stream, input.offset(), error.to_string()))?;
@@ -121,15 +121,15 @@ impl SnapshotItemBatch {
 }
 
 /// Builds a `LoadedSnapshotImage` from snapshot items.
-struct SnapshotImageBuilder {
+struct SnapshotImageLoader {
     loader: TreeLoader,
     sessions: BTreeMap<i64, i32>,
     max_node_zxid: Zxid,
 }
 
-impl SnapshotImageBuilder {
+impl SnapshotImageLoader {
     fn new(seed: u64) -> Self {
-        SnapshotImageBuilder { loader: TreeLoader::new(seed), sessions: BTreeMap::new(), max_node_zxid: Zxid::ZERO }
+        SnapshotImageLoader { loader: TreeLoader::new(seed), sessions: BTreeMap::new(), max_node_zxid: Zxid::ZERO }
     }
 
     fn add(&mut self, item: &SnapshotItem, data: Option<&[u8]>) -> Result<(), TreeLoadError> {

@@ -19,7 +19,7 @@ use crate::wire::txn::DIGEST_VERSION;
 
 /// Options for writing a snapshot file.
 #[derive(Debug, Clone)]
-pub struct SnapshotOptions {
+pub struct SnapshotWriteOptions {
     /// Whether to append the tree digest (`digest.enabled`), which ZooKeeper 3.6 and later can read.
     pub digest: bool,
     /// Whether to append the last zxid, which ZooKeeper 3.9 and later can read. Older versions do not expect it.
@@ -34,10 +34,10 @@ pub struct SnapshotOptions {
 /// Default number of znodes per batch. Encoding them takes a few tens of microseconds.
 const DEFAULT_BATCH_NODES: usize = 256;
 
-impl Default for SnapshotOptions {
+impl Default for SnapshotWriteOptions {
     /// Returns options that ZooKeeper 3.6 and later can read: with the digest, and without the last zxid.
     fn default() -> Self {
-        SnapshotOptions { digest: true, last_zxid: false, compression: None, batch_nodes: DEFAULT_BATCH_NODES }
+        SnapshotWriteOptions { digest: true, last_zxid: false, compression: None, batch_nodes: DEFAULT_BATCH_NODES }
     }
 }
 
@@ -66,7 +66,7 @@ pub fn write(
     dir: &Path,
     cursor: SnapshotCursor,
     sessions: &BTreeMap<i64, i32>,
-    options: &SnapshotOptions,
+    options: &SnapshotWriteOptions,
     with_tree: impl FnMut(&mut dyn FnMut(&DataTree)),
 ) -> Result<WrittenSnapshot, Error> {
     write_once_logged(disk, dir, cursor, sessions, options, with_tree, |_| true)
@@ -86,7 +86,7 @@ pub fn write_once_logged(
     dir: &Path,
     mut cursor: SnapshotCursor,
     sessions: &BTreeMap<i64, i32>,
-    options: &SnapshotOptions,
+    options: &SnapshotWriteOptions,
     mut with_tree: impl FnMut(&mut dyn FnMut(&DataTree)),
     wait_until_durable: impl FnOnce(Zxid) -> bool,
 ) -> Result<WrittenSnapshot, Error> {

@@ -34,8 +34,8 @@ use transfer::LeadershipTransfer;
 
 pub use liveness::{AggregateLearnerStats, LearnerProgress};
 pub(super) use read_index::ReadIndexRequest;
+pub(super) use transfer::LeadershipTransferDecision;
 pub use transfer::LeadershipTransferError;
-pub(super) use transfer::LeadershipTransferStep;
 
 /// A learner's progress through discovery and sync, as seen by the leader.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -32,7 +32,7 @@ pub(super) enum LeadershipTransfer {
 
 /// The next step for a leader that may be transferring its leadership.
 #[derive(Debug, Clone, Copy)]
-pub(in crate::zab) enum LeadershipTransferStep {
+pub(in crate::zab) enum LeadershipTransferDecision {
     Continue,
     /// Start an election. `successor` is `None` if the chosen follower has failed, so that any member may win.
     StepDown {
@@ -72,7 +72,7 @@ impl Leader {
         }
     }
 
-    pub(in crate::zab) fn advance_transfer(&mut self, core: &ZabPeerCore) -> LeadershipTransferStep {
+    pub(in crate::zab) fn advance_transfer(&mut self, core: &ZabPeerCore) -> LeadershipTransferDecision {
         if let Some(LeadershipTransfer::Checking { to, mark, until_ms }) = self.transfer {
             if core.now_ms >= until_ms || core.members.is_reconfig_pending() {
                 tracing::warn!(?to, "leadership transfer abandoned: the successor is behind, or a reconfig is pending");
@@ -84,14 +84,14 @@ impl Leader {
             }
         }
         let Some(LeadershipTransfer::Draining { successor, until_ms }) = self.transfer else {
-            return LeadershipTransferStep::Continue;
+            return LeadershipTransferDecision::Continue;
         };
         let ready = self.find_successor(core, Some(successor), self.last_proposed());
         let is_drained = self.outstanding() == 0 && (ready.is_some() || !self.has_synced(successor));
         if is_drained || core.now_ms >= until_ms {
-            LeadershipTransferStep::StepDown { successor: ready }
+            LeadershipTransferDecision::StepDown { successor: ready }
         } else {
-            LeadershipTransferStep::Continue
+            LeadershipTransferDecision::Continue
         }
     }
 

@@ -91,7 +91,7 @@ impl TxnGenerator {
 
     /// Writes a snapshot of the current tree and sessions to `dir`.
     pub(crate) fn write_snapshot(&self, disk: &dyn Disk, dir: &str) {
-        let (cursor, options) = (SnapshotCursor::new(&self.tree), snapshot::SnapshotOptions::default());
+        let (cursor, options) = (SnapshotCursor::new(&self.tree), snapshot::SnapshotWriteOptions::default());
         snapshot::write(disk, Path::new(dir), cursor, &self.sessions, &options, |visit| visit(&self.tree)).unwrap();
     }
 

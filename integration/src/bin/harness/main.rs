@@ -62,7 +62,7 @@ enum HarnessCommand {
     /// Increment a file under `menagerie-run lock` while servers and lock holders fail (needs network namespaces)
     RunChaos(run_chaos::LockRunnerChaosArgs),
     /// Check the throughput, CPU time and memory of Menagerie against targets relative to ZooKeeper
-    SideBySide(side_by_side::SideBySideArgs),
+    SideBySide(side_by_side::ZooKeeperComparisonArgs),
     /// Run steady load on three servers with a fault every 20 seconds, and write a report
     Soak(soak::SoakArgs),
     /// Run an overload or stall scenario on three servers and compare the results with targets

@@ -25,7 +25,7 @@ const SAMPLE_DELAY: Duration = Duration::from_secs(3);
 const SAMPLE_MARGIN: Duration = Duration::from_millis(2_500);
 
 #[derive(clap::Args)]
-pub(crate) struct SideBySideArgs {
+pub(crate) struct ZooKeeperComparisonArgs {
     /// The number of servers on each side
     #[arg(long, default_value = "1", value_parser = PossibleValuesParser::new(["1", "3"]))]
     members: String,
@@ -50,7 +50,7 @@ enum BenchRatioTarget {
 /// A metric's name, its values for Menagerie and ZooKeeper, and its target.
 type BenchComparisonRow = (&'static str, [f64; 2], BenchRatioTarget);
 
-pub(crate) fn run(args: &SideBySideArgs) -> TestResult {
+pub(crate) fn run(args: &ZooKeeperComparisonArgs) -> TestResult {
     let Some(zookeeper) = ServerSoftware::zookeeper_for_benchmarks()? else { return Ok(()) };
     let binary = args.binary.or_build(CargoProfile::Release)?;
     let sides = [ServerSoftware::Menagerie(binary.clone()), zookeeper];
@@ -71,7 +71,7 @@ pub(crate) fn run(args: &SideBySideArgs) -> TestResult {
 }
 
 fn standalone(
-    args: &SideBySideArgs,
+    args: &ZooKeeperComparisonArgs,
     binary: &MenagerieBinary,
     sides: &[ServerSoftware; 2],
 ) -> TestResult<Vec<BenchComparisonRow>> {
@@ -101,7 +101,7 @@ fn standalone(
 }
 
 fn ensembles(
-    args: &SideBySideArgs,
+    args: &ZooKeeperComparisonArgs,
     binary: &MenagerieBinary,
     sides: &[ServerSoftware; 2],
 ) -> TestResult<Vec<BenchComparisonRow>> {
@@ -143,7 +143,7 @@ fn ensembles(
 /// Runs the rounds and returns the medians. `measure(side, op, seconds)` returns operations per second and per
 /// CPU-second.
 fn throughput(
-    args: &SideBySideArgs,
+    args: &ZooKeeperComparisonArgs,
     sides: &[ServerSoftware; 2],
     targets: [BenchRatioTarget; 4],
     measure: impl Fn(usize, &str, u64) -> TestResult<[f64; 2]>,

@@ -8,7 +8,7 @@ use std::{fs, io};
 
 use super::wall_clock::FakeWallClock;
 use crate::TestResult;
-use crate::faults::stress::disk::FreezableDisk;
+use crate::faults::stress::disk::FreezableFilesystem;
 use crate::harness::binary::MenagerieBinary;
 use crate::harness::ensemble::logs::MergedTxnLog;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
@@ -28,7 +28,7 @@ pub struct SoakCluster {
     /// Whether the members run in network namespaces.
     pub has_network: bool,
     /// Each member's disk, by id. Empty if file systems cannot be mounted.
-    pub disks: BTreeMap<i64, FreezableDisk>,
+    pub disks: BTreeMap<i64, FreezableFilesystem>,
     /// Each member's clock, by id. Empty if libfaketime is not installed.
     pub clocks: BTreeMap<i64, FakeWallClock>,
 }
@@ -37,7 +37,7 @@ impl SoakCluster {
     /// Starts the members and waits until all serve. They run in the namespaces with the prefix `network`, or on
     /// loopback if it is `None`.
     pub fn start(binary: &MenagerieBinary, network: Option<&str>) -> io::Result<Self> {
-        let (disks, clocks) = (one_per_member(FreezableDisk::new), one_per_member(FakeWallClock::new));
+        let (disks, clocks) = (one_per_member(FreezableFilesystem::new), one_per_member(FakeWallClock::new));
         let mut builder =
             ProcessEnsembleBuilder::new(&vec![ServerSoftware::Menagerie(binary.clone()); MEMBERS.into()])?;
         if let Some(prefix) = network {

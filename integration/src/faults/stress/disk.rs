@@ -18,7 +18,7 @@ const MOUNT_POINT: &str = "disk";
 
 /// A file system that can be frozen or filled. It is unmounted and deleted on drop.
 #[derive(Debug)]
-pub struct FreezableDisk {
+pub struct FreezableFilesystem {
     home: TempDir,
 }
 
@@ -30,7 +30,7 @@ pub struct FilesystemFreezeGuard {
     watchdog: Child,
 }
 
-impl FreezableDisk {
+impl FreezableFilesystem {
     /// Creates and mounts an empty file system.
     ///
     /// # Errors
@@ -42,7 +42,7 @@ impl FreezableDisk {
         std::fs::create_dir(&mount_point)?;
         run(Command::new("mkfs.ext4").args(["-q", "-m", "0"]).arg(&image))?;
         run(Command::new("mount").args(["-o", "loop"]).arg(&image).arg(mount_point))?;
-        Ok(FreezableDisk { home })
+        Ok(FreezableFilesystem { home })
     }
 
     /// Returns the mount point.
@@ -80,7 +80,7 @@ impl Drop for FilesystemFreezeGuard {
     }
 }
 
-impl Drop for FreezableDisk {
+impl Drop for FreezableFilesystem {
     fn drop(&mut self) {
         // A lazy unmount completes once no process has files open on the file system.
         if let Err(error) = run(Command::new("umount").arg("-l").arg(self.mount_point())) {

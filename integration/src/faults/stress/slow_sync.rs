@@ -10,7 +10,7 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use super::disk::FreezableDisk;
+use super::disk::FreezableFilesystem;
 use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 use crate::harness::raw::{AsyncRawSession, EmptyBody};
@@ -28,7 +28,7 @@ const SETTLE_TIME: Duration = Duration::from_secs(12);
 /// Freezes the disk that holds all members' transaction logs. Reports how many clients lost their session or
 /// connection, and the longest gap between replies.
 pub async fn run(target: &StressedServerSoftware) -> TestResult<StressReport> {
-    let disk = FreezableDisk::new()?;
+    let disk = FreezableFilesystem::new()?;
     let mut builder = target.builder()?;
     for id in 1..=3 {
         let log_dir = disk.mount_point().join(id.to_string());

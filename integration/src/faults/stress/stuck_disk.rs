@@ -11,7 +11,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::CreateMode;
 use tokio::task::JoinSet;
 
-use super::disk::FreezableDisk;
+use super::disk::FreezableFilesystem;
 use super::{StressReport, StressedServerSoftware};
 use crate::TestResult;
 use crate::harness::ensemble::{MemberProcess, ProcessEnsemble};
@@ -36,14 +36,14 @@ const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// it stops before the disks are unmounted.
 struct EnsembleWithDisks {
     ensemble: ProcessEnsemble,
-    disks: Vec<FreezableDisk>,
+    disks: Vec<FreezableFilesystem>,
 }
 
 impl EnsembleWithDisks {
     fn start(target: &StressedServerSoftware) -> std::io::Result<Self> {
         let (mut builder, mut disks) = (target.builder()?, Vec::new());
         for id in 1..=3 {
-            let disk = FreezableDisk::new()?;
+            let disk = FreezableFilesystem::new()?;
             builder = builder.set_for(id, "dataLogDir", &disk.mount_point().display().to_string());
             disks.push(disk);
         }

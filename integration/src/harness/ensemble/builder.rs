@@ -2,7 +2,7 @@
 
 use std::io;
 
-use super::member_spec::{MemberSpec, MemberVotingRole};
+use super::member_spec::{MemberVotingRole, TestMemberSpec};
 use super::{MemberProcess, ProcessEnsemble, network};
 use crate::harness::software::ServerSoftware;
 
@@ -11,7 +11,7 @@ use crate::harness::software::ServerSoftware;
 #[derive(Clone, Debug)]
 #[must_use = "the ensemble does not run until `start` is called"]
 pub struct ProcessEnsembleBuilder {
-    pub(super) members: Vec<(ServerSoftware, MemberSpec)>,
+    pub(super) members: Vec<(ServerSoftware, TestMemberSpec)>,
     /// Settings for one member, or for all if the id is `None`. The last value of a key wins.
     settings: Vec<(Option<i64>, String, String)>,
     dynamic: bool,
@@ -22,7 +22,7 @@ impl ProcessEnsembleBuilder {
     pub fn new(software_list: &[ServerSoftware]) -> io::Result<Self> {
         let mut members = Vec::new();
         for (software, id) in software_list.iter().zip(1..) {
-            members.push((software.clone(), MemberSpec::on_loopback(id)?));
+            members.push((software.clone(), TestMemberSpec::on_loopback(id)?));
         }
         let builder = ProcessEnsembleBuilder { members, settings: Vec::new(), dynamic: false };
         Ok(builder.set_all(&[
@@ -69,7 +69,7 @@ impl ProcessEnsembleBuilder {
     }
 
     /// Modifies the addresses, role or namespace of member `id`.
-    pub fn configure_member(mut self, id: i64, change: impl FnOnce(&mut MemberSpec)) -> Self {
+    pub fn configure_member(mut self, id: i64, change: impl FnOnce(&mut TestMemberSpec)) -> Self {
         if let Some((_, spec)) = self.members.iter_mut().find(|(_, spec)| spec.id == id) {
             change(spec);
         }
@@ -103,7 +103,7 @@ impl ProcessEnsembleBuilder {
     /// Creates the members' directories and configuration files without starting them.
     pub fn prepare(self) -> io::Result<ProcessEnsemble> {
         let home = tempfile::Builder::new().prefix("menagerie-ensemble-").tempdir()?;
-        let specs: Vec<MemberSpec> = self.members.iter().map(|(_, spec)| spec.clone()).collect();
+        let specs: Vec<TestMemberSpec> = self.members.iter().map(|(_, spec)| spec.clone()).collect();
         let mut members = Vec::new();
         for (software, spec) in &self.members {
             members.push(self.create_member(home.path(), software.clone(), spec.clone(), &specs)?);
@@ -117,8 +117,8 @@ impl ProcessEnsembleBuilder {
         &self,
         parent: &std::path::Path,
         software: ServerSoftware,
-        spec: MemberSpec,
-        all: &[MemberSpec],
+        spec: TestMemberSpec,
+        all: &[TestMemberSpec],
     ) -> io::Result<MemberProcess> {
         let home = parent.join(spec.id.to_string());
         let applies = |setting: &&(Option<i64>, String, String)| setting.0.is_none_or(|id| id == spec.id);

@@ -10,7 +10,7 @@ use super::logs::MergedTxnLog;
 use super::workload::RandomWorkload;
 use super::{ProcessEnsemble, ProcessEnsembleBuilder, network};
 use crate::TestResult;
-use crate::check::{self, ClientHistory, ConsistencyCheckHistory, HistorySummary, SyncOpConsistencyLevel};
+use crate::check::{self, CheckedHistoryOpCounts, ClientHistory, ConsistencyCheckHistory, SyncOpConsistencyLevel};
 use crate::harness::software::ServerSoftware;
 
 /// Number of members.
@@ -53,7 +53,7 @@ pub fn run(
     clients: usize,
     steps: usize,
     seed: u64,
-) -> TestResult<HistorySummary> {
+) -> TestResult<CheckedHistoryOpCounts> {
     let mut rng = fastrand::Rng::with_seed(seed);
     let mut ensemble = ensemble_builder(software, prefix)?.start()?;
     let servers = ensemble.members().iter().map(|member| member.spec().client_address()).collect();
@@ -122,7 +122,7 @@ fn check_history(
     clients: Vec<ClientHistory>,
     committed: Vec<TxnRecord>,
     guarantee: SyncOpConsistencyLevel,
-) -> TestResult<HistorySummary> {
+) -> TestResult<CheckedHistoryOpCounts> {
     let history = ConsistencyCheckHistory { clients, committed };
     let summary = check::check_with(&history, guarantee)?;
     println!("{} transactions, {summary:?}: no violation found", history.committed.len());

@@ -7,7 +7,7 @@ use std::time::Duration;
 use std::{fs, io};
 
 use super::WAIT_TIMEOUT;
-use super::member_spec::MemberSpec;
+use super::member_spec::TestMemberSpec;
 use crate::harness::four_letter::{self, SrvrStatus};
 use crate::harness::process;
 use crate::harness::software::ServerSoftware;
@@ -19,14 +19,19 @@ const FOUR_LETTER_TIMEOUT: Duration = Duration::from_secs(5);
 #[derive(Debug)]
 pub struct MemberProcess {
     software: ServerSoftware,
-    spec: MemberSpec,
+    spec: TestMemberSpec,
     home: PathBuf,
     process: process::RestartableProcess,
 }
 
 impl MemberProcess {
     /// Creates the directory `home` and writes `zoo.cfg` and `myid`. Does not start the member.
-    pub(super) fn new(software: ServerSoftware, spec: MemberSpec, home: PathBuf, zoo_cfg: &str) -> io::Result<Self> {
+    pub(super) fn new(
+        software: ServerSoftware,
+        spec: TestMemberSpec,
+        home: PathBuf,
+        zoo_cfg: &str,
+    ) -> io::Result<Self> {
         let member = MemberProcess { software, spec, process: process::RestartableProcess::new(home.clone()), home };
         fs::create_dir_all(member.data_dir())?;
         fs::write(member.data_dir().join("myid"), format!("{}\n", member.spec.id))?;
@@ -35,7 +40,7 @@ impl MemberProcess {
     }
 
     /// Returns the member's id, addresses and role.
-    pub fn spec(&self) -> &MemberSpec {
+    pub fn spec(&self) -> &TestMemberSpec {
         &self.spec
     }
 

@@ -17,7 +17,7 @@ pub enum MemberVotingRole {
 
 /// The id, addresses and role of one member.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct MemberSpec {
+pub struct TestMemberSpec {
     /// The server id: the `N` in `server.N`.
     pub id: i64,
     /// The IP address: loopback, or an address in a test network namespace.
@@ -34,12 +34,12 @@ pub struct MemberSpec {
     pub namespace: Option<String>,
 }
 
-impl MemberSpec {
+impl TestMemberSpec {
     /// Creates a voting member on 127.0.0.1 with three currently free ports.
     pub fn on_loopback(id: i64) -> io::Result<Self> {
         let (quorum, election, client) = (port::free()?, port::free()?, port::free()?);
         let (host, role) = (Ipv4Addr::LOCALHOST.into(), MemberVotingRole::Participant);
-        Ok(MemberSpec { id, host, quorum, election, client, role, namespace: None })
+        Ok(TestMemberSpec { id, host, quorum, election, client, role, namespace: None })
     }
 
     /// Returns the address to which clients connect.
@@ -56,7 +56,7 @@ impl MemberSpec {
         format!("{}:{}:{role}", SocketAddr::from((self.host, self.quorum)), self.election)
     }
 
-    /// Returns [`MemberSpec::server_value`] followed by the client address, as in a dynamic configuration file.
+    /// Returns [`TestMemberSpec::server_value`] followed by the client address, as in a dynamic configuration file.
     pub fn dynamic_value(&self) -> String {
         format!("{};{}", self.server_value(), self.client_address())
     }

@@ -35,7 +35,7 @@ use super::software::ServerSoftware;
 
 pub use builder::ProcessEnsembleBuilder;
 pub use member::MemberProcess;
-pub use member_spec::{MemberSpec, MemberVotingRole};
+pub use member_spec::{MemberVotingRole, TestMemberSpec};
 
 /// Timeout for conditions that must eventually hold. It is generous because several JVMs may start at once on a loaded
 /// machine.
@@ -125,8 +125,8 @@ impl ProcessEnsemble {
     /// It joins the ensemble only after a `reconfig`.
     pub fn add(&mut self, software: ServerSoftware, role: MemberVotingRole) -> io::Result<i64> {
         let id = self.ids().into_iter().max().unwrap_or(0) + 1;
-        let spec = MemberSpec { role, ..MemberSpec::on_loopback(id)? };
-        let mut all: Vec<MemberSpec> = self.members.iter().map(|member| member.spec().clone()).collect();
+        let spec = TestMemberSpec { role, ..TestMemberSpec::on_loopback(id)? };
+        let mut all: Vec<TestMemberSpec> = self.members.iter().map(|member| member.spec().clone()).collect();
         all.push(spec.clone());
         let home = self.home.as_ref().map_or_else(std::env::temp_dir, |home| home.path().to_owned());
         self.members.push(self.builder.create_member(&home, software, spec, &all)?);

@@ -27,9 +27,9 @@ struct PreviousServiceRegistration(i64, String);
 
 /// On drop, stores the actor's current session id in its stashed `PreviousServiceRegistration`, because the
 /// registration may have moved to a new session during the step.
-struct RegistrationSessionUpdateGuard<'a>(&'a RecipeActor);
+struct RecordSessionIdOnDrop<'a>(&'a RecipeActor);
 
-impl Drop for RegistrationSessionUpdateGuard<'_> {
+impl Drop for RecordSessionIdOnDrop<'_> {
     fn drop(&mut self) {
         if let Some(PreviousServiceRegistration(_, id)) = self.0.unstash() {
             self.0.stash(PreviousServiceRegistration(self.0.client.session_id(), id));
@@ -44,7 +44,7 @@ impl RecipeScenario for DiscoveryScenario {
     }
 
     async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
-        let _recorder = RegistrationSessionUpdateGuard(actor);
+        let _recorder = RecordSessionIdOnDrop(actor);
         if let Some(resolver) = tolerate(resolver(actor).await)? {
             resolve(actor, &resolver)?;
         }
@@ -63,7 +63,7 @@ impl RecipeScenario for DiscoveryScenario {
 
     async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
         let resolver = resolver(actor).await?;
-        let recorder = RegistrationSessionUpdateGuard(actor);
+        let recorder = RecordSessionIdOnDrop(actor);
         let registration = register(actor).await?;
         update(actor, &registration, FINAL).await?;
         while resolve(actor, &resolver)? != vec![FINAL; actor.actors] {

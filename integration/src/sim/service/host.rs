@@ -9,7 +9,7 @@ use menagerie_core::replica::pipeline::{
     RequestPipelineHost,
 };
 use menagerie_core::replica::read::{self, ReadRequestCaller};
-use menagerie_core::replica::{ConnId, ReplicaRequest, ReplyAndWatchEventSink, SharedReplicaState};
+use menagerie_core::replica::{ConnId, ReplicaClientRequest, ReplyAndWatchEventSink, SharedReplicaState};
 use menagerie_core::state::auth::{AclVerdictCache, AuthConfig};
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{PathWatchRequest, ReplyHeader, RequestHeader};
@@ -120,7 +120,7 @@ pub struct SimConnectionOutput {
     /// Frames for the client, without length prefixes.
     pub frames: Vec<Bytes>,
     /// Requests for the replica.
-    pub requests: Vec<ReplicaRequest>,
+    pub requests: Vec<ReplicaClientRequest>,
     /// True if the connection must be closed after the frames are sent.
     pub close: bool,
 }

@@ -42,7 +42,7 @@ use crate::check::{self, ConsistencyCheckHistory};
 use crate::sim::command::RunnableSimulation;
 use crate::sim::disk::SimDisk;
 use crate::sim::network::SimMemberIndex;
-use crate::sim::world::{self, SimulationModel};
+use crate::sim::world::{self, SimWorldExtension};
 use clients::SimClients;
 use damage::StorageFaultStep;
 use member::{ServerSimMember, SimMemberPersistentState, SimMemberVolatileState};
@@ -82,7 +82,7 @@ pub struct ServerSimReport {
     /// Number of times that a member discarded its tree because a quorum agreed on a different digest.
     pub outvoted: u64,
     /// The clients' operations.
-    pub clients: check::HistorySummary,
+    pub clients: check::CheckedHistoryOpCounts,
 }
 
 /// A message on a client connection.
@@ -123,7 +123,7 @@ pub enum ServerSimEvent {
 pub struct ServerSimState {
     pub(super) clients: SimClients,
     pub(super) operator: SimReconfigClient,
-    pub(super) trees: trees::SimSnapshotTransfers,
+    pub(super) trees: trees::SimSnapshotAndDigestState,
     /// Number of expired sessions.
     pub(super) expired: usize,
     /// Number of times that a running member rebuilt its state from disk.
@@ -134,7 +134,7 @@ pub struct ServerSimState {
     pub(super) is_without_quorum: bool,
 }
 
-impl SimulationModel for ServerSimState {
+impl SimWorldExtension for ServerSimState {
     type Bug = ServerSimBug;
     type Event = ServerSimEvent;
     type Process = SimMemberVolatileState;

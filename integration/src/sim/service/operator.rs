@@ -1,6 +1,6 @@
 //! The reconfiguration workload: a simulated operator sends random `reconfig` requests to the current leader.
 
-use menagerie_core::replica::{ConnId, ReplicaInput, ReplicaRequest};
+use menagerie_core::replica::{ConnId, ReplicaClientRequest, ReplicaInput};
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{ConnectRequest, ConnectResponse, ReconfigRequest};
@@ -42,7 +42,7 @@ impl ServerSimWorld {
             {
                 self.model.operator.xid += 1;
                 let (xid, body) = (self.model.operator.xid, self.draw_reconfig().to_bytes());
-                let request = ReplicaRequest { conn, session, ids: [].into(), xid, op: OpCode::Reconfig, body };
+                let request = ReplicaClientRequest { conn, session, ids: [].into(), xid, op: OpCode::Reconfig, body };
                 self.input(leader, ReplicaInput::Request(request))
             }
             _ => {

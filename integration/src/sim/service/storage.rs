@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use menagerie_core::replica::SharedReplicaState;
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{
     self, Disk, EpochFile, Error, LocalHistoryIntegrity, LogAndSnapshotStore, LogAndSnapshotStoreOptions, MemDisk,
     RecoveredData, StorageRecoveryOptions, StorageStartOptions, StorageStartupOutput, TxnLogOptions, WATERMARKS_FILE,
@@ -112,7 +112,7 @@ impl SimMemberDataDir {
         let StorageStartupOutput { data, history, store } = storage::start(&disk, dir, self.log_dir, &self.options)?;
         if data.report.snapshot.is_none() && !matches!(history, LocalHistoryIntegrity::Lost { .. }) {
             // Write an initial snapshot, because recovery refuses a log without one.
-            let (cursor, options) = (SnapshotCursor::new(&data.tree), SnapshotOptions::default());
+            let (cursor, options) = (SnapshotCursor::new(&data.tree), SnapshotWriteOptions::default());
             snapshot::write(disk.as_ref(), dir, cursor, &data.sessions, &options, |visit| visit(&data.tree))?;
         }
         let epochs = match (history, self.planted_bug) {
@@ -359,7 +359,7 @@ impl SimMemberDataDir {
         // If the tree is ahead of the log, a server waits for the log or abandons the snapshot. The simulator abandons
         // it.
         let is_logged = |zxid| zxid <= self.last_logged_zxid;
-        let (dir, options) = (Path::new(DIR), SnapshotOptions::default());
+        let (dir, options) = (Path::new(DIR), SnapshotWriteOptions::default());
         match snapshot::write_once_logged(&self.disk, dir, cursor, &sessions, &options, with_tree, is_logged) {
             Ok(_) | Err(Error::TreeReplaced) => {}
             Err(error) => return Err(error),

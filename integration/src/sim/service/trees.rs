@@ -26,7 +26,7 @@ const CORRUPTED_PATH: &str = "/zookeeper";
 /// The snapshots in transit, and the state of the injected fault that corrupts one member's tree: whether it waits for
 /// the next snapshot, whether it has spread to all voters, and how often each member has discarded its tree.
 #[derive(Debug, Default)]
-pub struct SimSnapshotTransfers {
+pub struct SimSnapshotAndDigestState {
     /// For each link, the sender of a snapshot and its position and sessions when the transfer began.
     sending: BTreeMap<LinkId, (SimMemberIndex, SnapshotCursor, BTreeMap<i64, i32>)>,
     received: BTreeMap<LinkId, SimTreeSnapshot>,

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use menagerie_core::client::Version;
 use menagerie_core::state::tree::SnapshotCursor;
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{self, Disk, RealDisk, StorageRecoveryOptions};
 use menagerie_core::wire::CreateMode;
 use menagerie_core::wire::txn::{Txn, TxnHeader};
@@ -141,7 +141,7 @@ fn corrupt(member: &MemberProcess) -> TestResult {
     let mut state = storage::recover(&disk, &dir, &dir, &StorageRecoveryOptions::default())?;
     let change = Txn::SetData { path: "/value".to_owned(), data: Some("wrong".into()), version: 0 };
     state.tree.apply(&TxnHeader::default(), &change, &mut Vec::new());
-    let (cursor, options) = (SnapshotCursor::new(&state.tree), SnapshotOptions::default());
+    let (cursor, options) = (SnapshotCursor::new(&state.tree), SnapshotWriteOptions::default());
     snapshot::write(disk.as_ref(), &dir, cursor, &state.sessions, &options, |visit| visit(&state.tree))?;
     Ok(())
 }

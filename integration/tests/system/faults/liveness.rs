@@ -7,7 +7,7 @@ use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::{Decode, Encode};
 use menagerie_core::wire::proto::{PathRecord, PathWatchRequest, StatResponse};
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::ensemble::{MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec};
 use menagerie_integration::harness::mixed::ServerSoftwarePair;
 use menagerie_integration::harness::peer_proxy::QuorumPortProxy;
 use menagerie_integration::harness::raw::{self, RawConnection};
@@ -217,7 +217,7 @@ fn zookeeper_follower_confirms_syncs() -> TestResult {
 #[test]
 fn best_candidate_with_a_closed_quorum_port_is_passed_over() -> TestResult {
     let mut ensemble = three()?.prepare()?;
-    let closed = MemberSpec { quorum: port::free()?, ..ensemble.member(3).spec().clone() };
+    let closed = TestMemberSpec { quorum: port::free()?, ..ensemble.member(3).spec().clone() };
     for id in [1, 2] {
         ensemble.member(id).set(&[("server.3".into(), closed.server_value())])?;
     }
@@ -264,7 +264,7 @@ fn only_reachable_member_copies_a_snapshot_and_leads() -> TestResult {
 fn members_vote_over_a_connection_from_the_smaller_id() -> TestResult {
     let mut ensemble = three()?.prepare()?;
     let spec = ensemble.member(1).spec().clone();
-    let closed = MemberSpec { election: port::free()?, ..spec.clone() };
+    let closed = TestMemberSpec { election: port::free()?, ..spec.clone() };
     ensemble.member(3).set(&[("server.1".into(), closed.server_value())])?;
     // Member 3 would try the address in member 1's greeting, unless it is a wildcard.
     ensemble.member(1).set(&[("server.1".into(), format!("0.0.0.0:{}:{}", spec.quorum, spec.election))])?;

@@ -16,7 +16,7 @@ use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::mixed::ServerSoftwarePair;
-use menagerie_integration::harness::raw::{RawBody, RawConnection, create_request};
+use menagerie_integration::harness::raw::{RawConnection, RawRequestBody, create_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::{process, requirement, wait};
@@ -59,7 +59,7 @@ fn keeper_reads_filter_children_and_fail_independently() -> TestResult {
     for (filter, expected) in [(0, &["p", "e"][..]), (1, &["p"][..]), (2, &["e"][..])] {
         let mut record = BytesMut::from(&read("/d").to_bytes()[..]);
         record.put_u8(filter);
-        let (_, body) = connection.request(1, OpCode::FilteredList, &RawBody(&record))?;
+        let (_, body) = connection.request(1, OpCode::FilteredList, &RawRequestBody(&record))?;
         assert_eq!(GetChildren2Response::from_bytes(&body)?.children, expected);
     }
 
@@ -69,7 +69,7 @@ fn keeper_reads_filter_children_and_fail_independently() -> TestResult {
         read(path).encode(&mut record);
     }
     MultiRequest::default().encode(&mut record);
-    let record = RawBody(&record);
+    let record = RawRequestBody(&record);
     let (header, _) = connection.request(1, OpCode::MultiRead, &record)?;
     assert_eq!(header.err, ErrorCode::MarshallingError.code(), "ZooKeeper's form applies until the flags are read");
     assert!(has_flags(&mut connection)?);
@@ -140,7 +140,7 @@ fn extensions_do_not_reveal_identity_records() -> TestResult {
 
     let mut record = BytesMut::from(&read("/zookeeper").to_bytes()[..]);
     record.put_u8(0);
-    let (_, body) = connection.request(1, OpCode::FilteredList, &RawBody(&record))?;
+    let (_, body) = connection.request(1, OpCode::FilteredList, &RawRequestBody(&record))?;
     let filtered = GetChildren2Response::from_bytes(&body)?.children;
     let request = ChildrenPageRequest { path: "/zookeeper".into(), cursor: 0, limit: 10 };
     let (_, body) = connection.request(1, OpCode::GetChildrenPage, &request)?;

@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, Version};
 use menagerie_core::state::tree::{DataTree, SnapshotCursor};
-use menagerie_core::storage::snapshot::{self, SnapshotOptions};
+use menagerie_core::storage::snapshot::{self, SnapshotWriteOptions};
 use menagerie_core::storage::{Disk, RealDisk, TxnLog, TxnLogOptions};
 use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
@@ -30,7 +30,7 @@ use tokio::task::{JoinSet, block_in_place};
 #[tokio::test(flavor = "multi_thread")]
 async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
     let Some(pair) = ServerSoftwarePair::find()? else { return Ok(()) };
-    let host = block_in_place(|| ShellScriptEnsemble::start(&pair))?;
+    let host = block_in_place(|| ScriptManagedEnsemble::start(&pair))?;
     let hosts = host.ensemble.connect_string();
     let client = Client::builder().hosts(&hosts).session_timeout(LONG_SESSION).connect().await?;
     let session = client.session_id();
@@ -139,7 +139,7 @@ fn acl_scheme_missing_from_the_config_blocks_migration() -> TestResult {
     let directory = home.path().join("version-2");
     fs::create_dir(&directory)?;
     let (tree, disk) = (DataTree::new(), Arc::new(RealDisk) as Arc<dyn Disk>);
-    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotOptions::default());
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
     snapshot::write(disk.as_ref(), &directory, cursor, &BTreeMap::new(), &options, |see| see(&tree))?;
     let create = |path: &str, scheme: &str| {
         let (path, acl) = (path.to_owned(), vec![Acl::new(Perms::ALL, scheme, "alice")]);
@@ -182,12 +182,12 @@ async fn keep_writing(client: Client) {
 }
 
 /// Three members on one host that are started and stopped by shell scripts, as an operator would do it.
-struct ShellScriptEnsemble {
+struct ScriptManagedEnsemble {
     ensemble: ProcessEnsemble,
     scripts: PathBuf,
 }
 
-impl ShellScriptEnsemble {
+impl ScriptManagedEnsemble {
     fn start(pair: &ServerSoftwarePair) -> TestResult<Self> {
         let builder = ProcessEnsembleBuilder::three(&pair.zookeeper)?;
         let ensemble = builder.prepare()?;
@@ -199,7 +199,7 @@ impl ShellScriptEnsemble {
         let stop = "cd \"$(dirname \"$1\")\" && pid=$(cat pid) && kill -TERM $pid\n\
             while [ -e /proc/$pid ] && ! grep -q '^State:.Z' /proc/$pid/status; do sleep 0.05; done\n";
         fs::write(scripts.join("stop"), stop)?;
-        let host = ShellScriptEnsemble { ensemble, scripts };
+        let host = ScriptManagedEnsemble { ensemble, scripts };
         for member in host.ensemble.members() {
             let start = host.scripts.join("start-zookeeper");
             assert!(Command::new("sh").arg(start).arg(member.config_path()).status()?.success());
@@ -255,7 +255,7 @@ impl ShellScriptEnsemble {
     }
 }
 
-impl Drop for ShellScriptEnsemble {
+impl Drop for ScriptManagedEnsemble {
     fn drop(&mut self) {
         for member in self.ensemble.members() {
             let pid = fs::read_to_string(member.home().join("pid")).unwrap_or_default();

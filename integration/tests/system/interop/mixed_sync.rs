@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, CreateOptions, ReconfigBuilder, Version};
 use menagerie_core::wire::CreateMode;
 use menagerie_integration::harness::ensemble::logs::MergedTxnLog;
 use menagerie_integration::harness::ensemble::{
-    MemberProcess, MemberSpec, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder, WAIT_TIMEOUT,
+    MemberProcess, MemberVotingRole, ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec, WAIT_TIMEOUT,
 };
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, ServerSoftwarePair, letter};
 use menagerie_integration::harness::offline;
@@ -347,7 +347,7 @@ async fn reconfig_and_reaping_work_through_a_mixed_follower() -> TestResult {
         let at_leader = ensemble.connect_to(&[leader]).await?;
 
         // An observer can be added to the configuration before it is running.
-        let absent = MemberSpec { role: MemberVotingRole::Observer, ..MemberSpec::on_loopback(9)? };
+        let absent = TestMemberSpec { role: MemberVotingRole::Observer, ..TestMemberSpec::on_loopback(9)? };
         let (listed, _) =
             client.reconfigure(&ReconfigBuilder::incremental().join(9, absent.dynamic_value().parse()?)).await?;
         assert!(listed.members.contains_key(&9), "{}: {listed}", layout.name());

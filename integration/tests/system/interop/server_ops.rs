@@ -9,7 +9,7 @@ use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::offline;
 use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
-use menagerie_integration::harness::raw::{EmptyBody, RawBody, create_request, set_data_request};
+use menagerie_integration::harness::raw::{EmptyBody, RawRequestBody, create_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 
@@ -27,7 +27,7 @@ fn unsupported_requests_are_rejected_like_zookeeper() -> TestResult {
         let lines = compare(&[("reconfigEnabled", reconfig_enabled)], |steps| {
             let request = ReconfigRequest { joining: Some("server.2=a:1:2;3".into()), ..Default::default() };
             steps.send("reconfig", OpCode::Reconfig, &request)?;
-            steps.send("reconfig cut short", OpCode::Reconfig, &RawBody(&[0, 0]))?;
+            steps.send("reconfig cut short", OpCode::Reconfig, &RawRequestBody(&[0, 0]))?;
             for (label, token) in [("no", None), ("an empty", Some("")), ("some", Some("token"))] {
                 let token = SaslToken { token: token.map(Into::into) };
                 steps.send(&format!("sasl with {label} token"), OpCode::Sasl, &token)?;
@@ -37,8 +37,12 @@ fn unsupported_requests_are_rejected_like_zookeeper() -> TestResult {
                 steps.send_expecting_close(&format!("op {code}"), code, &EmptyBody)?;
             }
             let auth = OpCode::Auth.code();
-            steps.send_expecting_close("auth cut short", auth, &RawBody(&[0, 0]))?;
-            steps.send_expecting_close("auth without data", auth, &RawBody(b"\0\0\0\0\0\0\0\x06digest\xff\xff\xff\xff"))
+            steps.send_expecting_close("auth cut short", auth, &RawRequestBody(&[0, 0]))?;
+            steps.send_expecting_close(
+                "auth without data",
+                auth,
+                &RawRequestBody(b"\0\0\0\0\0\0\0\x06digest\xff\xff\xff\xff"),
+            )
         })?;
         let refusal = if reconfig_enabled == "true" { "Unimplemented" } else { "ReconfigDisabled" };
         assert_eq!(lines[0], format!("reconfig: 2 {refusal}"));

@@ -18,14 +18,14 @@ use menagerie_integration::harness::zookeeper::ZooKeeperInstall;
 const END_MARKER: &str = "printwatches is on\n";
 
 /// A shell command, and the expected difference between the two shells, if any.
-struct ShellStep {
+struct ShellParityTestStep {
     line: &'static str,
     /// ZooKeeper's output, Menagerie's output, and the reason for the difference.
     differs: Option<(&'static str, &'static str, &'static str)>,
 }
 
-const fn same(line: &'static str) -> ShellStep {
-    ShellStep { line, differs: None }
+const fn same(line: &'static str) -> ShellParityTestStep {
+    ShellParityTestStep { line, differs: None }
 }
 
 const fn differs(
@@ -33,11 +33,11 @@ const fn differs(
     zookeeper: &'static str,
     menagerie: &'static str,
     reason: &'static str,
-) -> ShellStep {
-    ShellStep { line, differs: Some((zookeeper, menagerie, reason)) }
+) -> ShellParityTestStep {
+    ShellParityTestStep { line, differs: Some((zookeeper, menagerie, reason)) }
 }
 
-const SCRIPT: &[ShellStep] = &[
+const SCRIPT: &[ShellParityTestStep] = &[
     same("create /a hello"),
     same("create /a/b x"),
     same("create -s /a/s- y"),

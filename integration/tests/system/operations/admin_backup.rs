@@ -9,7 +9,7 @@ use menagerie_core::wire::CreateMode;
 use menagerie_integration::harness::ensemble::MemberProcess;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::http::{self, AdminHttpClient, HttpResponse, SUPER_USER};
-use menagerie_integration::harness::offline::{self, OfflineToolOutput};
+use menagerie_integration::harness::offline::{self, OfflineToolRunResult};
 use menagerie_integration::harness::{binary, process};
 use menagerie_integration::{LONG_SESSION, TestResult};
 use tokio::task::JoinSet;
@@ -61,7 +61,7 @@ async fn restore_never_mixes_two_histories() -> TestResult {
     let first = backup(http, &home)?;
     create_with_retry(&client, "/later").await?;
     let second = backup(http, &home)?;
-    let refused = |output: OfflineToolOutput, message: &str| {
+    let refused = |output: OfflineToolRunResult, message: &str| {
         assert!(output.code == 1 && output.stderr.contains(message), "{output:?}");
     };
     refused(offline::run(&["restore"], &[&first.file, &source.config_path()])?, "Stop that server first");
@@ -257,12 +257,12 @@ fn backup(http: AdminHttpClient, home: &tempfile::TempDir) -> TestResult<BackupF
     Ok(BackupFile { file, zxid: after("zxid")?.to_owned(), digest: after("digest")?.to_owned() })
 }
 
-fn restore(file: &Path, member: &MemberProcess, options: &[&str]) -> std::io::Result<OfflineToolOutput> {
+fn restore(file: &Path, member: &MemberProcess, options: &[&str]) -> std::io::Result<OfflineToolRunResult> {
     offline::run(&[&["restore"], options].concat(), &[file, &member.config_path()])
 }
 
 /// Runs `menagerie restore --server` on the members with these ports.
-fn restore_running(file: &Path, ports: &[AdminHttpClient], options: &[&str]) -> std::io::Result<OfflineToolOutput> {
+fn restore_running(file: &Path, ports: &[AdminHttpClient], options: &[&str]) -> std::io::Result<OfflineToolRunResult> {
     let urls: Vec<String> = ports.iter().map(|http| format!("http://127.0.0.1:{}", http.0)).collect();
     let auth = file.with_file_name("auth");
     offline::run(&[&["restore", "--server", &urls.join(",")][..], options, &["--auth-file"]].concat(), &[&auth, file])

@@ -5,7 +5,9 @@ use std::time::Duration;
 use menagerie_core::client::ReconfigBuilder;
 use menagerie_core::wire::ErrorCode;
 use menagerie_integration::TestResult;
-use menagerie_integration::harness::ensemble::{MemberSpec, MemberVotingRole, ProcessEnsembleBuilder, WAIT_TIMEOUT};
+use menagerie_integration::harness::ensemble::{
+    MemberVotingRole, ProcessEnsembleBuilder, TestMemberSpec, WAIT_TIMEOUT,
+};
 use menagerie_integration::harness::software::ServerSoftware;
 use tokio::task::block_in_place;
 
@@ -16,7 +18,7 @@ async fn reconfig_rejects_a_new_voter_until_it_runs() -> TestResult {
     let mut ensemble = block_in_place(|| builder.start())?;
     let client = ensemble.connect().await?;
     let new = ensemble.add(ServerSoftware::menagerie()?, MemberVotingRole::Observer)?;
-    let voter = MemberSpec { role: MemberVotingRole::Participant, ..ensemble.member(new).spec().clone() };
+    let voter = TestMemberSpec { role: MemberVotingRole::Participant, ..ensemble.member(new).spec().clone() };
     let join = ReconfigBuilder::incremental().join(new, voter.dynamic_value().parse()?);
     let refused = client.reconfigure(&join).await;
     assert_eq!(refused.err().and_then(|error| error.code()), Some(ErrorCode::NewConfigNoQuorum));

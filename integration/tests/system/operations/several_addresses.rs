@@ -13,7 +13,9 @@ use menagerie_core::wire::{CreateMode, HostPort};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::binary::{CargoProfile, binary, menagerie_run};
 use menagerie_integration::harness::ensemble::network::{ip, permitted};
-use menagerie_integration::harness::ensemble::{MemberProcess, MemberSpec, ProcessEnsemble, ProcessEnsembleBuilder};
+use menagerie_integration::harness::ensemble::{
+    MemberProcess, ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec,
+};
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::harness::wait;
 use tokio::task::block_in_place;
@@ -272,7 +274,7 @@ fn mount_hosts_file(names: &Path) -> TestResult {
 /// Prepares an ensemble and replaces the loopback addresses in each `server.N` line with the result of `rewrite`.
 fn prepare_with_addresses(
     builder: ProcessEnsembleBuilder,
-    rewrite: impl Fn(&MemberSpec, &str) -> String,
+    rewrite: impl Fn(&TestMemberSpec, &str) -> String,
 ) -> TestResult<ProcessEnsemble> {
     let ensemble = builder.prepare()?;
     for member in ensemble.members() {

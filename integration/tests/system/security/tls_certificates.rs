@@ -4,7 +4,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use CertVerdict::{Accepted, Refused, RefusedByMenagerie};
+use ExpectedCertVerdict::{Accepted, Refused, RefusedByMenagerie};
 use menagerie_core::client::{Client, ConnectFailure, SessionState};
 use menagerie_core::security::tls::{TlsConfig, TlsHandshakeFailureReason};
 use menagerie_core::server::{Server, ServerConfig};
@@ -26,7 +26,7 @@ use tokio::task::block_in_place;
 
 /// The expected result of validating a certificate.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum CertVerdict {
+enum ExpectedCertVerdict {
     Accepted,
     /// The certificate is rejected by both Menagerie and ZooKeeper.
     Refused(TlsHandshakeFailureReason),
@@ -37,7 +37,7 @@ enum CertVerdict {
 type EditCertParamsFn = fn(&mut CertificateParams);
 
 /// A test case: a description, a certificate with its key, and the expected result.
-type CertTestCase = (&'static str, CertificateAndKey, CertVerdict);
+type CertTestCase = (&'static str, CertificateAndKey, ExpectedCertVerdict);
 
 fn dns(name: &str) -> SanType {
     SanType::DnsName(name.try_into().unwrap_or_else(|_| unreachable!("{name} is ASCII")))
@@ -49,7 +49,7 @@ const REVOKED_SERIAL: u64 = 666;
 
 /// Test cases that apply to both client and server certificates.
 #[rustfmt::skip]
-const COMMON_CASES: &[(&str, EditCertParamsFn, CertVerdict)] = &[
+const COMMON_CASES: &[(&str, EditCertParamsFn, ExpectedCertVerdict)] = &[
     ("signed by the CA", |_| {}, Accepted),
     ("expired", |params| params.not_after = date_time_ymd(2020, 1, 1), Refused(TlsHandshakeFailureReason::OutOfDate)),
     ("not valid yet", |params| params.not_before = date_time_ymd(2100, 1, 1), Refused(TlsHandshakeFailureReason::OutOfDate)),
@@ -62,7 +62,7 @@ const COMMON_CASES: &[(&str, EditCertParamsFn, CertVerdict)] = &[
 
 /// Test cases for server certificates only. The client connects to 127.0.0.1.
 #[rustfmt::skip]
-const SERVER_CASES: &[(&str, EditCertParamsFn, CertVerdict)] = &[
+const SERVER_CASES: &[(&str, EditCertParamsFn, ExpectedCertVerdict)] = &[
     ("for the address alone", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 1].into())], Accepted),
     ("for another address", |params| params.subject_alt_names = vec![SanType::IpAddress([127, 0, 0, 9].into())], Refused(TlsHandshakeFailureReason::WrongName)),
     ("for another host", |params| params.subject_alt_names = vec![dns("zk9.example.org")], Refused(TlsHandshakeFailureReason::WrongName)),
@@ -92,7 +92,7 @@ fn self_signed(name: &str, is_ca: bool) -> TestResult<CertificateAndKey> {
 /// unknown CA. Returns them with the PEM contents of the trust store.
 fn build_cases(
     authority: &CertificateAuthority,
-    table: &[&[(&'static str, EditCertParamsFn, CertVerdict)]],
+    table: &[&[(&'static str, EditCertParamsFn, ExpectedCertVerdict)]],
 ) -> TestResult<(Vec<CertTestCase>, String)> {
     let mut cases = Vec::new();
     for (name, change, verdict) in table.iter().copied().flatten() {
@@ -131,7 +131,7 @@ fn build_cases(
 
 /// Returns the cases for certificates issued by an intermediate CA.
 fn chains(authority: &CertificateAuthority) -> TestResult<Vec<CertTestCase>> {
-    let table: [(&str, EditCertParamsFn, bool, CertVerdict); 4] = [
+    let table: [(&str, EditCertParamsFn, bool, ExpectedCertVerdict); 4] = [
         ("complete chain", |_| {}, true, Accepted),
         ("incomplete chain", |_| {}, false, Refused(TlsHandshakeFailureReason::UnknownIssuer)),
         (
@@ -156,7 +156,7 @@ fn chains(authority: &CertificateAuthority) -> TestResult<Vec<CertTestCase>> {
     cases.collect()
 }
 
-fn expected_failure(verdict: CertVerdict) -> Option<TlsHandshakeFailureReason> {
+fn expected_failure(verdict: ExpectedCertVerdict) -> Option<TlsHandshakeFailureReason> {
     match verdict {
         Accepted => None,
         Refused(failure) | RefusedByMenagerie(failure) => Some(failure),
@@ -231,7 +231,7 @@ async fn server_certificates_are_validated_like_zookeeper() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn client_certificates_are_validated_like_zookeeper() -> TestResult {
     let authority = CertificateAuthority::new()?;
-    let for_servers: &[(&str, EditCertParamsFn, CertVerdict)] = &[(
+    let for_servers: &[(&str, EditCertParamsFn, ExpectedCertVerdict)] = &[(
         "for servers",
         |params| params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth],
         Refused(TlsHandshakeFailureReason::WrongPurpose),

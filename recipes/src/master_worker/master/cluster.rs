@@ -62,7 +62,7 @@ pub(super) struct MasterTaskState {
 pub(super) struct WorkerSchedulingState {
     pub(super) registration: Option<(WorkerRecord, Stat)>,
     pub(super) has_inbox: bool,
-    pub(super) assigned: BTreeMap<TaskName, TaskAssignmentState>,
+    pub(super) assigned: BTreeMap<TaskName, TaskAssignmentLiveness>,
     /// The time until which the master does not write to the inbox, after an ACL or a quota has rejected a write.
     pub(super) backoff_until: Option<Instant>,
     /// The time since which the worker has been reserved for isolated tasks.
@@ -74,7 +74,7 @@ pub(super) struct WorkerSchedulingState {
 
 /// The state of an assignment.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum TaskAssignmentState {
+pub(super) enum TaskAssignmentLiveness {
     Live,
     /// The worker that received the assignment has died.
     Orphaned {
@@ -320,8 +320,8 @@ impl MasterSchedulingState {
     /// Queues the write that takes an unfinished task back, if one of its `holders` has died.
     fn recover(&mut self, task: &TaskName, holders: &[WorkerName], stat: &Stat, record: TaskRecord) {
         let orphaned = holders.iter().find_map(|worker| match self.workers.get(worker)?.assigned.get(task)? {
-            TaskAssignmentState::Orphaned { was_alone, czxid } => Some((worker, *was_alone, *czxid)),
-            TaskAssignmentState::Live => None,
+            TaskAssignmentLiveness::Orphaned { was_alone, czxid } => Some((worker, *was_alone, *czxid)),
+            TaskAssignmentLiveness::Live => None,
         });
         let Some((worker, was_alone, czxid)) = orphaned else { return };
         // An assignment that is older than the task was made for an earlier task with the same idempotency key.
@@ -343,7 +343,7 @@ impl MasterSchedulingState {
         &mut self,
         worker: &WorkerName,
         registration: Option<(WorkerRecord, Stat)>,
-        inbox: Option<BTreeMap<TaskName, TaskAssignmentState>>,
+        inbox: Option<BTreeMap<TaskName, TaskAssignmentLiveness>>,
     ) {
         let entry = self.workers.entry(Arc::clone(worker)).or_default();
         let before: Vec<_> = entry.assigned.keys().cloned().collect();
@@ -370,7 +370,7 @@ impl MasterSchedulingState {
         if assigned.contains_key(task) {
             return false;
         }
-        assigned.insert(Arc::clone(task), TaskAssignmentState::Live);
+        assigned.insert(Arc::clone(task), TaskAssignmentLiveness::Live);
         self.holders.entry(Arc::clone(task)).or_default().push(Arc::clone(worker));
         self.unschedule(task);
         true

@@ -170,13 +170,13 @@ mod tests {
     use super::*;
     use crate::master_worker::paths::MasterWorkerPaths;
 
-    struct DispatchFixture {
+    struct TaskDispatchFixture {
         cluster: MasterSchedulingState,
         turn: u64,
         now: Instant,
     }
 
-    impl DispatchFixture {
+    impl TaskDispatchFixture {
         /// Creates the workers `a`, `b` and so on with the given records.
         fn new(workers: &[&'static str]) -> Self {
             let mut cluster = MasterSchedulingState::new(MasterWorkerPaths::new("/"), Duration::ZERO);
@@ -184,7 +184,7 @@ mod tests {
                 let registration = (WorkerRecord::decode(&(*record).into()), Stat::default());
                 cluster.on_worker_read(&name.to_string().into(), Some(registration), Some(BTreeMap::new()));
             }
-            DispatchFixture { cluster, turn: 0, now: Instant::now() }
+            TaskDispatchFixture { cluster, turn: 0, now: Instant::now() }
         }
 
         /// Adds tasks that are numbered from 0, and returns the assignments in the form `a0 b1`.
@@ -207,20 +207,20 @@ mod tests {
 
     #[test]
     fn tasks_go_by_priority_to_the_least_loaded_worker_of_their_kind() {
-        let mut fixture = DispatchFixture::new(&["slots=1 kinds=k", "slots=3 kinds=k"]);
+        let mut fixture = TaskDispatchFixture::new(&["slots=1 kinds=k", "slots=3 kinds=k"]);
         assert_eq!(fixture.submit(&["other", "k", "priority=-1 k", "priority=5 k", "k", "k"]), "a3 b1 b4 b5");
         assert_eq!(fixture.finish("a", "3"), "a2");
     }
 
     #[test]
     fn suspects_fill_only_half_of_a_worker() {
-        let mut fixture = DispatchFixture::new(&["slots=4"]);
+        let mut fixture = TaskDispatchFixture::new(&["slots=4"]);
         assert_eq!(fixture.submit(&["deaths=1 k", "deaths=1 k", "deaths=1 k", "k"]), "a0 a1 a3");
     }
 
     #[test]
     fn isolated_tasks_drain_one_worker_while_the_others_continue() {
-        let mut fixture = DispatchFixture::new(&["slots=2", "slots=2"]);
+        let mut fixture = TaskDispatchFixture::new(&["slots=2", "slots=2"]);
         assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
         assert_eq!(fixture.submit(&["isolate=true k", "isolate=true k", "k", "k"]), "b4");
         assert_eq!(fixture.finish("a", "0"), "a2");
@@ -230,7 +230,7 @@ mod tests {
 
     #[test]
     fn hung_task_does_not_block_an_isolated_one_forever() {
-        let mut fixture = DispatchFixture::new(&["slots=2"]);
+        let mut fixture = TaskDispatchFixture::new(&["slots=2"]);
         assert_eq!(fixture.submit(&["k"]), "a0");
         assert_eq!(fixture.submit(&["isolate=true k", "k"]), "");
         fixture.now += RESERVATION_TIMEOUT;
@@ -242,7 +242,7 @@ mod tests {
     /// It waited there behind a hung task, even when another worker became idle.
     #[test]
     fn isolated_task_is_not_assigned_to_a_full_worker() {
-        let mut fixture = DispatchFixture::new(&["slots=1", "slots=1"]);
+        let mut fixture = TaskDispatchFixture::new(&["slots=1", "slots=1"]);
         assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
         fixture.now += RESERVATION_TIMEOUT;
@@ -254,7 +254,7 @@ mod tests {
     /// task was prefetched behind a hung handler, and waited there even when another worker became idle.
     #[test]
     fn isolated_task_is_not_prefetched_behind_a_hung_handler() {
-        let mut fixture = DispatchFixture::new(&["slots=2 prefetch=1", "slots=2 prefetch=1"]);
+        let mut fixture = TaskDispatchFixture::new(&["slots=2 prefetch=1", "slots=2 prefetch=1"]);
         assert_eq!(fixture.submit(&["k", "k"]), "a0 b1");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
         fixture.now += RESERVATION_TIMEOUT;
@@ -264,7 +264,7 @@ mod tests {
 
     #[test]
     fn reservation_moves_away_from_a_worker_that_stays_full() {
-        let mut fixture = DispatchFixture::new(&["slots=1", "slots=2"]);
+        let mut fixture = TaskDispatchFixture::new(&["slots=1", "slots=2"]);
         assert_eq!(fixture.submit(&["k", "k", "k"]), "a0 b1 b2");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
         fixture.now += RESERVATION_TIMEOUT;

@@ -17,9 +17,9 @@ const MAX_BUFFERED_EVENTS: usize = 1 << 18;
 ///
 /// A watch buffers only 4,096 events, which a bulk submit produces while the master waits for one reply. A task on the
 /// session's thread therefore moves them to a larger buffer, even while the application's runtime is busy.
-pub(super) struct MasterWatchFeed(Arc<SharedMasterWatchFeed>);
+pub(super) struct MasterWatchFeed(Arc<MasterWatchEventBuffer>);
 
-struct SharedMasterWatchFeed {
+struct MasterWatchEventBuffer {
     state: Mutex<MasterWatchFeedState>,
     has_events: Notify,
 }
@@ -39,7 +39,7 @@ impl MasterWatchFeed {
             watches.push(until_answered(|| client.watch(directory, AddWatchMode::PersistentRecursive)).await?);
         }
         let state = Mutex::new(MasterWatchFeedState { watches, events: Vec::new(), waker: Waker::noop().clone() });
-        let shared = Arc::new(SharedMasterWatchFeed { state, has_events: Notify::new() });
+        let shared = Arc::new(MasterWatchEventBuffer { state, has_events: Notify::new() });
         let background = Arc::clone(&shared);
         client.spawn_on_session_thread(poll_fn(move |context| {
             let mut state = background.lock();
@@ -77,7 +77,7 @@ impl Drop for MasterWatchFeed {
     }
 }
 
-impl SharedMasterWatchFeed {
+impl MasterWatchEventBuffer {
     fn lock(&self) -> MutexGuard<'_, MasterWatchFeedState> {
         // No code panics while holding this lock.
         self.state.lock().unwrap_or_else(PoisonError::into_inner)

@@ -29,7 +29,7 @@ use crate::common::retry::{Backoff, pause_after, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::flush;
-use crate::guard::held::HeldResourceOptions;
+use crate::guard::held::GuardLifetimeOptions;
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::next_session;
@@ -173,7 +173,7 @@ impl Master {
         };
         let election = async {
             paths.ensure(client).await?;
-            claim.acquire(HeldResourceOptions::until_expiry("master")).await
+            claim.acquire(GuardLifetimeOptions::until_expiry("master")).await
         };
         let Some(won) = shutdown.run_until_requested(election).await.transpose()? else { return Ok(()) };
         let end = self.act_as_master(client, paths, &won, shutdown).await;

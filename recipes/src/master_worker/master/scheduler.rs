@@ -15,7 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use tracing::{debug, info, warn};
 
 use super::cluster::{
-    MasterFetchedTask, MasterSchedulingState, TaskAssignmentState, TaskCleanupWrite, WorkerSchedulingState,
+    MasterFetchedTask, MasterSchedulingState, TaskAssignmentLiveness, TaskCleanupWrite, WorkerSchedulingState,
 };
 use super::dispatch::AssignmentPlan;
 use super::feed::MasterWatchFeed;
@@ -231,8 +231,11 @@ impl<'a> MasterTaskScheduler<'a> {
         };
         if has_changed {
             if known.is_some() {
-                let orphans =
-                    inbox.iter().flat_map(BTreeMap::values).filter(|held| **held != TaskAssignmentState::Live).count();
+                let orphans = inbox
+                    .iter()
+                    .flat_map(BTreeMap::values)
+                    .filter(|held| **held != TaskAssignmentLiveness::Live)
+                    .count();
                 info!(%worker, orphans, "worker left");
                 self.listener.emit(MasterEvent::WorkerLeft { worker: worker.to_string(), orphans });
             }
@@ -249,7 +252,7 @@ impl<'a> MasterTaskScheduler<'a> {
         &mut self,
         worker: &str,
         registered: Option<Zxid>,
-    ) -> Result<Option<BTreeMap<TaskName, TaskAssignmentState>>, Error> {
+    ) -> Result<Option<BTreeMap<TaskName, TaskAssignmentLiveness>>, Error> {
         let MasterTerm { client, paths, .. } = self.term;
         let listing = optional(until_answered(|| client.get_children_with_stat(&paths.inbox(worker))).await)?;
         let Some((tasks, inbox)) = listing else { return Ok(None) };
@@ -264,9 +267,9 @@ impl<'a> MasterTaskScheduler<'a> {
         let holding = |czxid: Zxid| {
             let was_alone = orphans == 1 && inbox.mzxid <= czxid;
             if is_orphaned(czxid) {
-                TaskAssignmentState::Orphaned { was_alone, czxid }
+                TaskAssignmentLiveness::Orphaned { was_alone, czxid }
             } else {
-                TaskAssignmentState::Live
+                TaskAssignmentLiveness::Live
             }
         };
         Ok(Some(created.into_iter().map(|(task, czxid)| (task, holding(czxid))).collect()))

@@ -31,7 +31,7 @@ use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, flush, run_and_drain};
 use crate::execution::error::HandlerError;
 use crate::execution::slots::TaskHandlerLimiter;
-use crate::guard::held::{HeldResource, HeldResourceOptions};
+use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::reliable_write::parents::ParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::next_session;
@@ -322,7 +322,7 @@ impl Worker {
         let mut backoff = Backoff::new();
         loop {
             paths.ensure(client).await?;
-            match claim.acquire(HeldResourceOptions::until_expiry("worker")).await {
+            match claim.acquire(GuardLifetimeOptions::until_expiry("worker")).await {
                 Err(Error::Client(error)) if error.is_no_node() => {
                     warn!(worker = self.name, %error, "master-worker directories were deleted; recreating them");
                     backoff.pause().await;

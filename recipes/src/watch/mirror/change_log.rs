@@ -11,13 +11,13 @@ const MIN_CAPACITY: usize = 64;
 /// It holds up to as many changes as the mirror has znodes, or `MIN_CAPACITY` if that is more. A reader that falls
 /// further behind compares whole snapshots, which then costs no more than reading the changes would have.
 #[derive(Debug, Default)]
-pub(super) struct MirrorChangeLog {
+pub(super) struct CacheMirrorChangeLog {
     paths: VecDeque<Arc<str>>,
     /// The position after the newest change.
     end: u64,
 }
 
-impl MirrorChangeLog {
+impl CacheMirrorChangeLog {
     /// Records a change of `path` in a mirror that has `znodes` entries.
     pub(super) fn record(&mut self, path: Arc<str>, znodes: usize) {
         self.paths.push_back(path);
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn reader_gets_only_new_paths_until_it_falls_behind() {
-        let (mut log, mut position) = (MirrorChangeLog::default(), 0);
+        let (mut log, mut position) = (CacheMirrorChangeLog::default(), 0);
         let mut count_after = |changes: usize| {
             (0..changes).for_each(|number| log.record(number.to_string().into(), 100));
             log.read_from(&mut position).map(|paths| paths.len())

@@ -9,7 +9,7 @@ use std::task::{Context, Poll};
 use futures_util::stream::{self, BoxStream, Stream, StreamExt};
 use tokio::sync::watch;
 
-use super::InMemoryMirrorState;
+use super::CacheMirrorState;
 use super::snapshot::{CacheEntry, CachedNode};
 use crate::common::error::Error;
 
@@ -98,19 +98,19 @@ pub struct CacheEventStream<T> {
 
 /// The state of one event stream: the last state it has seen, and the events not yet yielded.
 struct CacheEventStreamState<T> {
-    view: watch::Receiver<InMemoryMirrorState<T>>,
-    seen: InMemoryMirrorState<T>,
+    view: watch::Receiver<CacheMirrorState<T>>,
+    seen: CacheMirrorState<T>,
     /// The position of `seen` in the change log.
     position: u64,
     queue: VecDeque<Result<CacheEvent<T>, Error>>,
 }
 
 impl<T: Send + Sync + 'static> CacheEventStream<T> {
-    pub(super) fn new(mut view: watch::Receiver<InMemoryMirrorState<T>>) -> Self {
+    pub(super) fn new(mut view: watch::Receiver<CacheMirrorState<T>>) -> Self {
         // Treat the current state as unseen, so that the stream starts with the existing znodes.
         view.mark_changed();
         let reader =
-            CacheEventStreamState { view, seen: InMemoryMirrorState::default(), position: 0, queue: VecDeque::new() };
+            CacheEventStreamState { view, seen: CacheMirrorState::default(), position: 0, queue: VecDeque::new() };
         CacheEventStream { items: stream::unfold(reader, CacheEventStreamState::next).fuse().boxed() }
     }
 
@@ -155,8 +155,8 @@ impl<T> CacheEventStreamState<T> {
 
 /// Appends the events that lead from `old` to `new`. Compares only the `changed` paths, if they are known.
 fn diff_states<T>(
-    old: &InMemoryMirrorState<T>,
-    new: &InMemoryMirrorState<T>,
+    old: &CacheMirrorState<T>,
+    new: &CacheMirrorState<T>,
     changed: Option<BTreeSet<Arc<str>>>,
     events: &mut VecDeque<Result<CacheEvent<T>, Error>>,
 ) {

@@ -19,8 +19,8 @@ use tokio::sync::watch;
 
 use crate::common::codec::CodecError;
 use crate::common::error::Error;
-use change_log::MirrorChangeLog;
-use updater::MirrorUpdater;
+use change_log::CacheMirrorChangeLog;
+use updater::CacheMirrorUpdater;
 
 pub use events::{CacheEvent, CacheEventStream};
 pub(crate) use scope::{CacheMirrorScope, PathFilter};
@@ -32,14 +32,14 @@ pub(crate) type DecodeFn<T> = Arc<dyn Fn(&Bytes) -> Result<T, CodecError> + Send
 /// An in-memory copy of a subtree. A background task updates it while this handle or any of its [`CacheEventStream`]
 /// streams exists.
 pub(crate) struct TreeMirror<T> {
-    view: watch::Receiver<InMemoryMirrorState<T>>,
+    view: watch::Receiver<CacheMirrorState<T>>,
 }
 
 /// The mirrored znodes, and how up to date they are.
-struct InMemoryMirrorState<T> {
+struct CacheMirrorState<T> {
     snapshot: CacheSnapshot<T>,
     /// The recent changes to `snapshot`.
-    changes: MirrorChangeLog,
+    changes: CacheMirrorChangeLog,
     /// The number of completed full reads.
     syncs: u64,
     /// The number of times `is_current` has changed to `false`.
@@ -54,8 +54,8 @@ impl<T: Send + Sync + 'static> TreeMirror<T> {
     /// Spawns the updater task with `Client::spawn`. After a session expiry, the task continues in a new session,
     /// unless `client` is bound or single-session.
     pub(crate) fn start(client: &Client, scope: CacheMirrorScope, decode: DecodeFn<T>) -> Self {
-        let (sender, view) = watch::channel(InMemoryMirrorState::default());
-        client.spawn(MirrorUpdater::new(scope, decode, sender).run(client.clone()));
+        let (sender, view) = watch::channel(CacheMirrorState::default());
+        client.spawn(CacheMirrorUpdater::new(scope, decode, sender).run(client.clone()));
         TreeMirror { view }
     }
 
@@ -101,11 +101,11 @@ impl<T: Send + Sync + 'static> TreeMirror<T> {
     }
 }
 
-impl<T> Default for InMemoryMirrorState<T> {
+impl<T> Default for CacheMirrorState<T> {
     fn default() -> Self {
-        InMemoryMirrorState {
+        CacheMirrorState {
             snapshot: CacheSnapshot::default(),
-            changes: MirrorChangeLog::default(),
+            changes: CacheMirrorChangeLog::default(),
             syncs: 0,
             suspensions: 0,
             is_current: false,
@@ -114,11 +114,11 @@ impl<T> Default for InMemoryMirrorState<T> {
     }
 }
 
-impl<T> InMemoryMirrorState<T> {
+impl<T> CacheMirrorState<T> {
     /// Returns a copy without the change log, in constant time.
     fn without_log(&self) -> Self {
         let (snapshot, fatal_error) = (self.snapshot.clone(), self.fatal_error.clone());
-        InMemoryMirrorState { snapshot, changes: MirrorChangeLog::default(), fatal_error, ..*self }
+        CacheMirrorState { snapshot, changes: CacheMirrorChangeLog::default(), fatal_error, ..*self }
     }
 }
 

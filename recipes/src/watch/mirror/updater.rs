@@ -16,7 +16,7 @@ use tracing::{debug, debug_span};
 
 use super::scope::CacheMirrorScope;
 use super::snapshot::{CacheEntry, CacheSnapshot, descendants};
-use super::{DecodeFn, InMemoryMirrorState};
+use super::{CacheMirrorState, DecodeFn};
 use crate::common::error::{Error, is_session_over};
 use crate::common::retry::until_answered;
 use crate::session::binding::next_session;
@@ -27,10 +27,10 @@ const MAX_CONCURRENT_READS: usize = 128;
 /// The maximum number of changed paths per update, so that a burst of changes is published in parts.
 const MAX_BATCH_PATHS: usize = 1024;
 
-pub(super) struct MirrorUpdater<T> {
+pub(super) struct CacheMirrorUpdater<T> {
     scope: CacheMirrorScope,
     decode: DecodeFn<T>,
-    view: watch::Sender<InMemoryMirrorState<T>>,
+    view: watch::Sender<CacheMirrorState<T>>,
 }
 
 /// The result of reading a set of paths. `None` means that the znode is missing or excluded.
@@ -38,7 +38,7 @@ type FetchedCacheEntries<T> = Vec<(Arc<str>, Option<CacheEntry<T>>)>;
 
 /// The notifications received from the persistent watch since the last update.
 #[derive(Debug, Default)]
-struct PendingMirrorEvents {
+struct PendingCacheWatchEvents {
     paths: BTreeSet<String>,
     /// Whether events may have been missed, so that everything must be reread.
     resync: bool,
@@ -46,13 +46,9 @@ struct PendingMirrorEvents {
     ended: bool,
 }
 
-impl<T: Send + Sync + 'static> MirrorUpdater<T> {
-    pub(super) fn new(
-        scope: CacheMirrorScope,
-        decode: DecodeFn<T>,
-        view: watch::Sender<InMemoryMirrorState<T>>,
-    ) -> Self {
-        MirrorUpdater { scope, decode, view }
+impl<T: Send + Sync + 'static> CacheMirrorUpdater<T> {
+    pub(super) fn new(scope: CacheMirrorScope, decode: DecodeFn<T>, view: watch::Sender<CacheMirrorState<T>>) -> Self {
+        CacheMirrorUpdater { scope, decode, view }
     }
 
     /// Updates the mirror until its last receiver is dropped or a fatal error occurs.
@@ -111,7 +107,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         let mode = if self.scope.is_one_node() { AddWatchMode::Persistent } else { AddWatchMode::PersistentRecursive };
         // Set the watch before the first read, so that no later change is missed.
         let mut watch = until_answered(|| client.watch(root, mode)).await?;
-        let mut pending = PendingMirrorEvents { resync: true, ..PendingMirrorEvents::default() };
+        let mut pending = PendingCacheWatchEvents { resync: true, ..PendingCacheWatchEvents::default() };
         loop {
             if pending.ended {
                 // This request fails with the error that ended the session.
@@ -130,15 +126,15 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
     }
 
     /// Waits for one watch event, then also collects the events that are already queued.
-    async fn next_changes(&self, watch: &mut PersistentWatch) -> PendingMirrorEvents {
-        let mut pending = PendingMirrorEvents::default();
+    async fn next_changes(&self, watch: &mut PersistentWatch) -> PendingCacheWatchEvents {
+        let mut pending = PendingCacheWatchEvents::default();
         self.record_event(watch.next().await, &mut pending);
         self.drain_events(watch, MAX_BATCH_PATHS, &mut pending);
         pending
     }
 
     /// Collects queued watch events without waiting, until `max_paths` paths are pending.
-    fn drain_events(&self, watch: &mut PersistentWatch, max_paths: usize, pending: &mut PendingMirrorEvents) {
+    fn drain_events(&self, watch: &mut PersistentWatch, max_paths: usize, pending: &mut PendingCacheWatchEvents) {
         while !pending.ended
             && pending.paths.len() < max_paths
             && let Some(event) = watch.next().now_or_never()
@@ -147,7 +143,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         }
     }
 
-    fn record_event(&self, event: Option<WatchedEvent>, pending: &mut PendingMirrorEvents) {
+    fn record_event(&self, event: Option<WatchedEvent>, pending: &mut PendingCacheWatchEvents) {
         match event {
             Some(event) if event.kind == WatchedEventKind::Resynced => pending.resync = true,
             Some(event) if !event.kind.is_final() => {
@@ -166,10 +162,10 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
         &self,
         client: &Client,
         watch: &mut PersistentWatch,
-    ) -> Result<PendingMirrorEvents, client::Error> {
+    ) -> Result<PendingCacheWatchEvents, client::Error> {
         let span = debug_span!("mirror.read", root = &**self.scope.root(), znodes = tracing::field::Empty);
         let known = self.known();
-        let mut pending = PendingMirrorEvents::default();
+        let mut pending = PendingCacheWatchEvents::default();
         let mut reading = pin!(self.read(client, vec![Arc::clone(self.scope.root())], None, &known));
         let found = loop {
             tokio::select! {
@@ -291,7 +287,7 @@ impl<T: Send + Sync + 'static> MirrorUpdater<T> {
     }
 }
 
-impl<T> MirrorUpdater<T> {
+impl<T> CacheMirrorUpdater<T> {
     fn suspend(&self) {
         self.view.send_if_modified(|view| {
             let was_current = std::mem::take(&mut view.is_current);
@@ -301,7 +297,7 @@ impl<T> MirrorUpdater<T> {
     }
 }
 
-impl<T> Drop for MirrorUpdater<T> {
+impl<T> Drop for CacheMirrorUpdater<T> {
     fn drop(&mut self) {
         // The task ends without an error if its runtime shuts down.
         self.suspend();
@@ -322,7 +318,7 @@ fn entry_from_error<T>(error: client::Error) -> Result<Option<CacheEntry<T>>, cl
 
 /// Applies read results to the snapshot, and logs the changes. Returns `true` if there were any.
 fn apply<T>(
-    InMemoryMirrorState { snapshot, changes, .. }: &mut InMemoryMirrorState<T>,
+    CacheMirrorState { snapshot, changes, .. }: &mut CacheMirrorState<T>,
     found: FetchedCacheEntries<T>,
 ) -> bool {
     let mut changed = false;

@@ -5,10 +5,10 @@ use std::num::NonZeroU32;
 use menagerie_core::wire::proto::OperatorAction;
 
 use super::super::command::ShellCommand;
-use super::{CommandSpec, JSON};
+use super::{JSON, ShellCommandSpec};
 
-pub(super) const COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
+pub(super) const COMMANDS: &[ShellCommandSpec] = &[
+    ShellCommandSpec {
         name: "endsession",
         flags: &[JSON],
         args: "session",
@@ -21,7 +21,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Action(OperatorAction::EndSession { session: session.cast_signed() }))
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "moveleader",
         flags: &[JSON],
         args: "[id]",
@@ -36,7 +36,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Action(OperatorAction::MoveLeader { to: to.transpose()? }))
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "takesnapshot",
         flags: &[JSON],
         args: "",
@@ -44,7 +44,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |_| Ok(ShellCommand::Action(OperatorAction::TakeSnapshot)),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "setlimit",
         flags: &[JSON],
         args: "identity rate",
@@ -59,7 +59,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Action(OperatorAction::SetRateLimit { identity, per_second }))
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "dellimit",
         flags: &[JSON],
         args: "identity",
@@ -69,7 +69,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Action(OperatorAction::RemoveRateLimit { identity: args.require("the identity")? }))
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "listlimits",
         flags: &[JSON],
         args: "",

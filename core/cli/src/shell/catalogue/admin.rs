@@ -3,10 +3,10 @@
 use super::super::args::{FlagSpec, ParsedArgs};
 use super::super::command::{ReconfigArgs, ShellCommand};
 use super::super::quota::{QuotaLimitField, QuotaLimits};
-use super::{CommandSpec, JSON};
+use super::{JSON, ShellCommandSpec};
 
-pub(super) const COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
+pub(super) const COMMANDS: &[ShellCommandSpec] = &[
+    ShellCommandSpec {
         name: "listquota",
         flags: &[JSON],
         args: "path",
@@ -14,7 +14,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "  -1 means no limit.",
         parse: |args| Ok(ShellCommand::ListQuota { path: args.path(false)? }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "setquota",
         flags: &[
             FlagSpec::with_value(
@@ -41,7 +41,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::SetQuota { path: args.path(false)?, limits })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "delquota",
         flags: &[
             FlagSpec::switch("n", "remove only the soft znode limit"),
@@ -57,7 +57,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::DelQuota { path: args.path(false)?, only })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "config",
         flags: &[
             FlagSpec::switch("c", "print the version and a client connect string"),
@@ -70,7 +70,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |args| Ok(ShellCommand::Config { client: args.has("c"), watch: args.has("w"), stat: args.has("s") }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "reconfig",
         flags: &[
             FlagSpec::switch("s", "print the Stat too"),

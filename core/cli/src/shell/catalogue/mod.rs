@@ -13,7 +13,7 @@ use super::args::{FlagSpec, ParsedArgs};
 use super::command::ShellCommand;
 
 /// The syntax, help text and parser of one command.
-pub(super) struct CommandSpec {
+pub(super) struct ShellCommandSpec {
     pub(super) name: &'static str,
     pub(super) flags: &'static [FlagSpec],
     /// Usage string for the positional arguments, such as `path [data]`.
@@ -25,7 +25,7 @@ pub(super) struct CommandSpec {
     pub(super) parse: fn(&mut ParsedArgs) -> Result<ShellCommand, String>,
 }
 
-impl CommandSpec {
+impl ShellCommandSpec {
     /// Returns the usage string without the command's name, such as `[-s] [-v version] path data`.
     pub(super) fn usage(&self) -> String {
         let flags = self.flags.iter().map(|flag| match flag.value {
@@ -37,16 +37,16 @@ impl CommandSpec {
 }
 
 /// All command groups, in the order in which `help` lists them.
-const TABLES: [&[CommandSpec]; 6] =
+const TABLES: [&[ShellCommandSpec]; 6] =
     [znodes::COMMANDS, subtrees::COMMANDS, watches::COMMANDS, admin::COMMANDS, actions::COMMANDS, session::COMMANDS];
 
 /// Iterates over all commands.
-pub(super) fn commands() -> impl Iterator<Item = &'static CommandSpec> {
+pub(super) fn commands() -> impl Iterator<Item = &'static ShellCommandSpec> {
     TABLES.into_iter().flatten()
 }
 
 /// Looks up a command by name, ignoring case.
-pub(super) fn find(name: &str) -> Option<&'static CommandSpec> {
+pub(super) fn find(name: &str) -> Option<&'static ShellCommandSpec> {
     commands().find(|spec| spec.name.eq_ignore_ascii_case(name))
 }
 
@@ -80,9 +80,9 @@ mod tests {
     #[test]
     fn usage_lists_flags_then_arguments() {
         assert_eq!(
-            find("SET").map(CommandSpec::usage).unwrap_or_default(),
+            find("SET").map(ShellCommandSpec::usage).unwrap_or_default(),
             "[-s] [-v version] [-b] [--json] path data"
         );
-        assert_eq!(find("close").map(CommandSpec::usage).unwrap_or_default(), "");
+        assert_eq!(find("close").map(ShellCommandSpec::usage).unwrap_or_default(), "");
     }
 }

@@ -1,10 +1,10 @@
 //! Definitions of the commands that control the session and the shell itself.
 
 use super::super::command::ShellCommand;
-use super::{CommandSpec, JSON};
+use super::{JSON, ShellCommandSpec};
 
-pub(super) const COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
+pub(super) const COMMANDS: &[ShellCommandSpec] = &[
+    ShellCommandSpec {
         name: "cd",
         flags: &[],
         args: "[path]",
@@ -12,7 +12,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "  Without a path, returns to the root. In any path, . is the current znode and .. is the parent.",
         parse: |args| Ok(ShellCommand::Cd { path: if args.is_empty() { "/".to_owned() } else { args.path(false)? } }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "pwd",
         flags: &[JSON],
         args: "",
@@ -20,7 +20,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |_| Ok(ShellCommand::Pwd),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "addauth",
         flags: &[],
         args: "scheme auth",
@@ -31,7 +31,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::AddAuth { scheme, auth: args.next().unwrap_or_default().into() })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "whoami",
         flags: &[JSON],
         args: "",
@@ -39,7 +39,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |_| Ok(ShellCommand::WhoAmI),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "connect",
         flags: &[],
         args: "[hosts]",
@@ -47,7 +47,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "  Closes the current session, which removes its ephemeral znodes and watches.",
         parse: |args| Ok(ShellCommand::Connect { hosts: args.next() }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "close",
         flags: &[],
         args: "",
@@ -55,7 +55,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "  The session's ephemeral znodes are deleted immediately.",
         parse: |_| Ok(ShellCommand::Close),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "version",
         flags: &[JSON],
         args: "",
@@ -63,7 +63,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |_| Ok(ShellCommand::Version),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "history",
         flags: &[JSON],
         args: "",
@@ -71,7 +71,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |_| Ok(ShellCommand::History),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "redo",
         flags: &[],
         args: "number",
@@ -83,7 +83,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Redo { number })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "help",
         flags: &[],
         args: "[command]",
@@ -91,7 +91,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |args| Ok(ShellCommand::Help { topic: args.next() }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "quit",
         flags: &[],
         args: "",

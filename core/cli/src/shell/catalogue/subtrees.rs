@@ -3,15 +3,15 @@
 use super::super::args::{FlagSpec, ParsedArgs};
 use super::super::command::{DiffArgs, ExportArgs, ImportArgs, ShellCommand};
 use super::super::find::FindFilter;
-use super::{CommandSpec, JSON};
+use super::{JSON, ShellCommandSpec};
 
 const COPY_NOTES: &str = "  The new path must not exist, and its parent must. Data and ACLs are kept; versions, times \
     and sequence counters start again.\n  Ephemeral znodes are refused. Container and TTL znodes become persistent.\n  \
     Up to 512 KiB, the command is one transaction. It fails if another client changes or deletes a source znode \
     meanwhile.\n  A new child also makes mv fail, but cp may succeed without copying it.";
 
-pub(super) const COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
+pub(super) const COMMANDS: &[ShellCommandSpec] = &[
+    ShellCommandSpec {
         name: "tree",
         flags: &[
             FlagSpec::with_value("d", "depth", "descend at most this many levels"),
@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Tree { path: args.path_or_current()?, depth, stat: args.has("s") })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "find",
         flags: &[
             FlagSpec::with_value("name", "glob", "the znode's name matches this pattern: * ? [a-z] [!a]"),
@@ -51,7 +51,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Find { path: args.path_or_current()?, filter, stat: args.has("s") })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "diff",
         flags: &[FlagSpec::with_value("to", "hosts", "read the second subtree from this ensemble"), JSON],
         args: "path [path]",
@@ -74,7 +74,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             }
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "cp",
         flags: &[],
         args: "path new-path",
@@ -82,7 +82,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: COPY_NOTES,
         parse: |args| Ok(ShellCommand::Copy { from: args.path(false)?, to: args.path(false)? }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "mv",
         flags: &[],
         args: "path new-path",
@@ -90,7 +90,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: COPY_NOTES,
         parse: |args| Ok(ShellCommand::Move { from: args.path(false)?, to: args.path(false)? }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "recipes",
         flags: &[JSON],
         args: "path",
@@ -102,7 +102,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
                 includes cons.",
         parse: |args| Ok(ShellCommand::Recipes { path: args.path(false)? }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "export",
         flags: &[FlagSpec::switch("f", "overwrite the file if it exists"), JSON],
         args: "path [file]",
@@ -114,7 +114,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Export(ExportArgs { path, file: args.next(), replace: args.has("f") }))
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "import",
         flags: &[
             FlagSpec::switch("n", "dry run: report the changes without making them"),

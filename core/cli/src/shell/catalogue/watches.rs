@@ -4,10 +4,10 @@ use menagerie_core::client::AddWatchMode;
 
 use super::super::args::FlagSpec;
 use super::super::command::{ShellCommand, WatchKindFilter};
-use super::CommandSpec;
+use super::ShellCommandSpec;
 
-pub(super) const COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
+pub(super) const COMMANDS: &[ShellCommandSpec] = &[
+    ShellCommandSpec {
         name: "addWatch",
         flags: &[FlagSpec::with_value(
             "m",
@@ -26,7 +26,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::AddWatch { path: args.path(false)?, mode })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "removewatches",
         flags: &[
             FlagSpec::switch("c", "child watches, set by ls or addWatch"),
@@ -46,7 +46,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::RemoveWatches { path: args.path(false)?, kinds })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "printwatches",
         flags: &[],
         args: "[on|off]",

@@ -8,10 +8,10 @@ use menagerie_core::wire::CreateMode;
 
 use super::super::args::{FlagSpec, ParsedArgs};
 use super::super::command::{ShellCommand, ZnodeDataFormat};
-use super::{BASE64, CommandSpec, IF_ACL_VERSION, IF_VERSION, JSON, STAT};
+use super::{BASE64, IF_ACL_VERSION, IF_VERSION, JSON, STAT, ShellCommandSpec};
 
-pub(super) const COMMANDS: &[CommandSpec] = &[
-    CommandSpec {
+pub(super) const COMMANDS: &[ShellCommandSpec] = &[
+    ShellCommandSpec {
         name: "ls",
         flags: &[
             STAT,
@@ -28,7 +28,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Ls { path, stat: args.has("s"), watch, recursive: args.has("R") })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "get",
         flags: &[
             STAT,
@@ -52,7 +52,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Get { path, stat: args.has("s"), watch, data_format })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "set",
         flags: &[FlagSpec::switch("s", "print the new Stat"), IF_VERSION, BASE64, JSON],
         args: "path data",
@@ -64,7 +64,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Set { path, data, stat: args.has("s"), version: version(args)? })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "create",
         flags: &[
             FlagSpec::switch("s", "sequential: the server appends the next number to the name"),
@@ -83,7 +83,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "  acl is a list such as world:anyone:r,digest:bob:<hash>:cdrwa; the default is world:anyone:cdrwa",
         parse: create,
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "delete",
         flags: &[IF_VERSION],
         args: "path",
@@ -99,7 +99,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Delete { path, version })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "deleteall",
         flags: &[FlagSpec::with_value("b", "batch", "number of znodes deleted per transaction (default 1000)")],
         args: "path",
@@ -112,7 +112,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::DeleteAll { path: args.path(false)?, batch })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "stat",
         flags: &[FlagSpec::switch("w", "set a watch that fires when the znode is created, changed or deleted"), JSON],
         args: "path",
@@ -124,7 +124,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::Stat { path, watch })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "sync",
         flags: &[],
         args: "path",
@@ -133,7 +133,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
                 it.",
         parse: |args| Ok(ShellCommand::Sync { path: args.path(false)? }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "getAcl",
         flags: &[STAT, JSON],
         args: "path",
@@ -141,7 +141,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
         notes: "",
         parse: |args| Ok(ShellCommand::GetAcl { path: args.path(false)?, stat: args.has("s") }),
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "setAcl",
         flags: &[
             FlagSpec::switch("s", "print the new Stat"),
@@ -160,7 +160,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::SetAcl { path, acl, stat, version: version(args)?, recursive })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "getEphemerals",
         flags: &[JSON],
         args: "[path]",
@@ -170,7 +170,7 @@ pub(super) const COMMANDS: &[CommandSpec] = &[
             Ok(ShellCommand::GetEphemerals { prefix: if args.is_empty() { "/".to_owned() } else { args.path(true)? } })
         },
     },
-    CommandSpec {
+    ShellCommandSpec {
         name: "getAllChildrenNumber",
         flags: &[JSON],
         args: "path",

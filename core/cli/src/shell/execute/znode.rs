@@ -9,7 +9,7 @@ use serde_json::json;
 use super::super::command::{ShellCommand, ZnodeDataFormat};
 use super::super::format;
 use super::super::json::{self, DataJson, StatJson, ZnodeJson};
-use super::super::watches::WatchInterest;
+use super::super::watches::WatchedChangeKind;
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 
@@ -103,7 +103,7 @@ impl ShellCommandRunner<'_> {
             return self.client.get_children_with_stat(path).await;
         }
         let (names, stat, watch) = self.client.get_children_and_watch(path).await?;
-        self.watches.add(path, WatchInterest::Children, watch);
+        self.watches.add(path, WatchedChangeKind::Children, watch);
         Ok((names, stat))
     }
 
@@ -112,7 +112,7 @@ impl ShellCommandRunner<'_> {
             return self.client.get_data(path).await;
         }
         let (data, stat, watch) = self.client.get_data_and_watch(path).await?;
-        self.watches.add(path, WatchInterest::Data, watch);
+        self.watches.add(path, WatchedChangeKind::Data, watch);
         Ok((data, stat))
     }
 
@@ -120,7 +120,7 @@ impl ShellCommandRunner<'_> {
     async fn stat(&self, path: &str, watch: bool, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let stat = if watch {
             let (stat, watch) = self.client.exists_and_watch(path).await?;
-            self.watches.add(path, WatchInterest::Data, watch);
+            self.watches.add(path, WatchedChangeKind::Data, watch);
             stat
         } else {
             self.client.exists(path).await?

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::super::{ClientSession, ConnectionState, SessionConfig, SessionOutput};
+use super::super::{ClientConnectionPhase, ClientSession, SessionConfig, SessionOutput};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::{WatchedEvent, WatchedEventKind};
 use crate::client::net::four_letter::ServingState;
@@ -27,12 +27,12 @@ pub(super) const ID: i64 = 0x10;
 
 /// A test call that stores its result.
 #[derive(Debug, Clone, Default)]
-pub(super) struct TestCall {
+pub(super) struct RecordingCallResponder {
     result: Rc<RefCell<Option<RawCallResult>>>,
     abandoned: Rc<Cell<bool>>,
 }
 
-impl TestCall {
+impl RecordingCallResponder {
     pub(super) fn abandon(&self) {
         self.abandoned.set(true);
     }
@@ -58,7 +58,7 @@ impl TestCall {
     }
 }
 
-impl CallResponder for TestCall {
+impl CallResponder for RecordingCallResponder {
     fn is_abandoned(&self) -> bool {
         self.abandoned.get()
     }
@@ -98,14 +98,14 @@ impl ApplicationWatchSink for TestWatch {
 
 /// A request as decoded by the server.
 #[derive(Debug, PartialEq, Eq)]
-pub(super) struct SentRequest {
+pub(super) struct DecodedClientRequest {
     pub(super) xid: i32,
     pub(super) op: OpCode,
     pub(super) record: Bytes,
 }
 
 pub(super) struct SessionHarness {
-    pub(super) session: ClientSession<TestCall, TestWatch>,
+    pub(super) session: ClientSession<RecordingCallResponder, TestWatch>,
     pub(super) now: ClientSessionElapsedTime,
     /// Creates the SASL exchange for each connection.
     pub(super) new_sasl_exchange: fn() -> Option<Box<dyn SaslExchange>>,
@@ -216,7 +216,7 @@ impl SessionHarness {
     /// Fails the open connection, or the latest connection attempt, with this error.
     pub(super) fn fail_connection_with(&mut self, kind: io::ErrorKind) {
         let host = self.session.host.clone().unwrap();
-        if matches!(self.session.connection_state, ConnectionState::Connecting { .. }) {
+        if matches!(self.session.connection_state, ClientConnectionPhase::Connecting { .. }) {
             self.session.on_connect_failed(self.now, &host, &kind.into());
         } else {
             self.session.on_disconnected(self.now, &kind.into());
@@ -270,13 +270,13 @@ impl SessionHarness {
     }
 
     /// Takes the requests that the session has ready to send.
-    pub(super) fn sent(&mut self) -> Vec<SentRequest> {
+    pub(super) fn sent(&mut self) -> Vec<DecodedClientRequest> {
         let mut bytes = BytesMut::from(&self.bytes()[..]);
         let mut sent = Vec::new();
         while let Some(frame) = frame::take(&mut bytes, usize::MAX).unwrap() {
             let mut reader = JuteReader::new(&frame);
             let RequestHeader { xid, op } = RequestHeader::decode(&mut reader).unwrap();
-            sent.push(SentRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() });
+            sent.push(DecodedClientRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() });
         }
         sent
     }
@@ -307,27 +307,27 @@ impl SessionHarness {
         self.drain_outputs();
     }
 
-    pub(super) fn command(&mut self, command: SessionCommand<TestCall, TestWatch>) {
+    pub(super) fn command(&mut self, command: SessionCommand<RecordingCallResponder, TestWatch>) {
         self.session.handle(self.now, command);
         self.drain_outputs();
     }
 
-    fn submit(&mut self, mut request: UnsentRequest<TestCall, TestWatch>) -> TestCall {
-        let call = TestCall::default();
+    fn submit(&mut self, mut request: UnsentRequest<RecordingCallResponder, TestWatch>) -> RecordingCallResponder {
+        let call = RecordingCallResponder::default();
         request.responder = Some(call.clone());
         self.command(SessionCommand::Submit(request));
         call
     }
 
-    pub(super) fn read(&mut self) -> TestCall {
+    pub(super) fn read(&mut self) -> RecordingCallResponder {
         self.submit(UnsentRequest::new(OpCode::GetData, false, None, &EmptyRecord))
     }
 
-    pub(super) fn write(&mut self) -> TestCall {
+    pub(super) fn write(&mut self) -> RecordingCallResponder {
         self.submit(UnsentRequest::new(OpCode::SetData, true, None, &EmptyRecord))
     }
 
-    pub(super) fn auth(&mut self) -> TestCall {
+    pub(super) fn auth(&mut self) -> RecordingCallResponder {
         self.submit(UnsentRequest::new(
             OpCode::Auth,
             false,
@@ -337,12 +337,12 @@ impl SessionHarness {
     }
 
     /// Submits a request that sets a watch on `/a`.
-    pub(super) fn watch(&mut self, kind: WatchKind) -> (TestCall, TestWatch, WatchId) {
+    pub(super) fn watch(&mut self, kind: WatchKind) -> (RecordingCallResponder, TestWatch, WatchId) {
         self.watch_at("/a", kind)
     }
 
     /// Submits a request that sets a watch on `path`.
-    pub(super) fn watch_at(&mut self, path: &str, kind: WatchKind) -> (TestCall, TestWatch, WatchId) {
+    pub(super) fn watch_at(&mut self, path: &str, kind: WatchKind) -> (RecordingCallResponder, TestWatch, WatchId) {
         self.serial += 1;
         let id = WatchId { path: path.into(), kind, serial: self.serial };
         let watched = TestWatch::default();
@@ -351,14 +351,14 @@ impl SessionHarness {
         (self.submit(request), watched, id)
     }
 
-    pub(super) fn close(&mut self) -> TestCall {
-        let call = TestCall::default();
+    pub(super) fn close(&mut self) -> RecordingCallResponder {
+        let call = RecordingCallResponder::default();
         self.command(SessionCommand::Close(Some(call.clone())));
         call
     }
 
-    pub(super) fn detach(&mut self) -> TestCall {
-        let call = TestCall::default();
+    pub(super) fn detach(&mut self) -> RecordingCallResponder {
+        let call = RecordingCallResponder::default();
         self.command(SessionCommand::Detach(Some(call.clone())));
         call
     }

@@ -23,7 +23,7 @@ use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
 use crate::server::mailbox::EventLoopInput;
 use crate::server::{EventLoopPauseGuard, ServerContext, ZabRole};
-use crate::storage::{self, Backup, BackupError, EpochFile, RestoreOptions};
+use crate::storage::{self, Backup, BackupError, BackupRestoreOptions, EpochFile};
 use crate::wire::{ErrorCode, Zxid};
 
 type RestoreStepFn = fn(&ServerContext, &mut HttpRequest) -> Result<HttpResponse, AdminError>;
@@ -143,14 +143,14 @@ fn abort(context: &ServerContext, _: &mut HttpRequest) -> Result<HttpResponse, A
 /// The server's state does not change yet.
 fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup, HttpResponse), AdminError> {
     let without_ephemerals = parameter(request, "without_ephemerals", false)?;
-    let epochs_ahead = parameter(request, "epochs_ahead", RestoreOptions::default().epochs_ahead)?;
+    let epochs_ahead = parameter(request, "epochs_ahead", BackupRestoreOptions::default().epochs_ahead)?;
     let mut backup = receive_backup(context, request)?;
     let backup_zxid = backup.tree.last_zxid();
     // The restored state needs an epoch above this server's. If members choose different epochs, `menagerie restore`
     // detects that from the zxids in their responses.
     let epochs_ahead = epochs_ahead.max(highest_epoch(context)?.saturating_add(1).saturating_sub(backup_zxid.epoch()));
     backup
-        .start_new_history(RestoreOptions { without_ephemerals, epochs_ahead })
+        .start_new_history(BackupRestoreOptions { without_ephemerals, epochs_ahead })
         .map_err(|error| backup_error(&error))?;
     let fields =
         json!({ "last_zxid": backup_zxid.0, "new_zxid": backup.tree.last_zxid().0, "digest": backup.tree.digest() });

@@ -13,16 +13,16 @@ use crate::server::admin::request::HttpRequest;
 use crate::server::config::directories::disk;
 
 #[derive(Default)]
-pub(super) struct BackupTransferLock(Arc<Mutex<BackupTransferState>>);
+pub(super) struct BackupTransferLock(Arc<Mutex<AdminSnapshotRateLimitState>>);
 
 /// State kept from one snapshot or restore to the next.
 #[derive(Default)]
-pub(super) struct BackupTransferState {
+pub(super) struct AdminSnapshotRateLimitState {
     /// Monotonic time, in milliseconds, at which the last snapshot finished.
     pub(super) last_snapshot_ms: Option<u64>,
 }
 
-pub(super) type BackupTransferGuard = OwnedMutexGuard<BackupTransferState>;
+pub(super) type BackupTransferGuard = OwnedMutexGuard<AdminSnapshotRateLimitState>;
 
 impl BackupTransferLock {
     pub(super) fn try_lock(&self, context: &ServerContext) -> Result<BackupTransferGuard, AdminError> {

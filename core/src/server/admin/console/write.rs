@@ -9,7 +9,7 @@ use bytes::Bytes;
 
 use super::context::ConsoleRequest;
 use super::error::ConsoleError;
-use crate::replica::{ConnId, ReplicaRequest};
+use crate::replica::{ConnId, ReplicaClientRequest};
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
 use crate::server::mailbox::EventLoopInput;
 use crate::server::telemetry::audit::{AuditRecord, AuditedRequest};
@@ -88,7 +88,7 @@ impl<'a> InProcessConnection<'a> {
     /// Sends a request and returns the reply without its length prefix, or `None` on a timeout or a closed connection.
     async fn request(&self, session: i64, xid: i32, op: OpCode, body: Bytes) -> Option<Bytes> {
         let context = &self.console_request.context;
-        let requests = vec![ReplicaRequest {
+        let requests = vec![ReplicaClientRequest {
             conn: self.conn,
             session,
             ids: self.console_request.ids.clone().into(),

@@ -18,7 +18,7 @@ use limits::RateLimitTable;
 
 /// The state that a server keeps for operator actions.
 #[derive(Debug, Default)]
-pub(crate) struct OperatorActionState {
+pub(crate) struct OperatorActionContext {
     pub(crate) limits: RateLimitTable,
     /// The number of actions passed to the replica, from which each gets its connection id.
     submitted: AtomicU64,

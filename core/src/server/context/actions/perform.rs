@@ -10,7 +10,7 @@ use tokio::time::{sleep, timeout};
 use super::limits::parse_identity;
 use super::{OperatorActionCaller, OperatorActionError};
 use crate::replica::rate_limits::{LIMITS_PATH, MAX_LIMITS};
-use crate::replica::{ConnId, ReplicaRequest};
+use crate::replica::{ConnId, ReplicaClientRequest};
 use crate::server::config::directories::disk;
 use crate::server::context::ServerContext;
 use crate::server::context::registry::{ConnectionHandle, ConnectionOutboxMessage};
@@ -221,7 +221,7 @@ async fn submit(
     let handle = Arc::new(ConnectionHandle::new((caller.ip, 0).into(), context.clock, metrics, &context.registry));
     context.registry.insert(conn, Arc::clone(&handle));
     let (ids, op, body) = (caller.ids.as_slice().into(), OpCode::OperatorAction, action.to_bytes());
-    let requests = vec![ReplicaRequest { conn, session: 0, ids, xid: 0, op, body }];
+    let requests = vec![ReplicaClientRequest { conn, session: 0, ids, xid: 0, op, body }];
     context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
     // Sending fails only if the server is stopping, which cancels the action.
     let _ = context.events.send(EventLoopInput::Requests { requests, sent_ms: context.clock.monotonic_ms() });

@@ -45,9 +45,9 @@ impl Default for ExpensiveReadGate {
 }
 
 /// Counts one waiting read until it is dropped.
-struct ReadGateWaiterGuard<'a>(&'a AtomicUsize);
+struct ExpensiveReadWaiterGuard<'a>(&'a AtomicUsize);
 
-impl Drop for ReadGateWaiterGuard<'_> {
+impl Drop for ExpensiveReadWaiterGuard<'_> {
     fn drop(&mut self) {
         self.0.fetch_sub(1, Ordering::Relaxed);
     }
@@ -60,7 +60,7 @@ impl ExpensiveReadGate {
     /// Dropping the future gives up its position. A future that is kept but not polled blocks the reads behind it.
     pub(crate) async fn acquire(&self, cost: usize) -> Option<OwnedSemaphorePermit> {
         self.waiting.fetch_add(1, Ordering::Relaxed);
-        let _waiting = ReadGateWaiterGuard(&self.waiting);
+        let _waiting = ExpensiveReadWaiterGuard(&self.waiting);
         let first_large = if cost > LARGE_READ_COST { self.first_large.acquire().await.ok() } else { None };
         while first_large.is_some() && self.unsent.is_exceeded() {
             tokio::time::sleep(MEMORY_POLL_INTERVAL).await;

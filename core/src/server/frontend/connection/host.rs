@@ -5,7 +5,7 @@ use std::sync::atomic::Ordering;
 
 use bytes::{Buf, Bytes, BytesMut};
 
-use super::scheduler::{RequestScheduler, RequestSchedulingContext};
+use super::scheduler::{ConnectionFairnessThrottle, RequestSchedulingContext};
 use super::{LENGTH_BYTES, buffers};
 use crate::replica::fairness::InFlightWriteWindow;
 use crate::replica::pipeline::{
@@ -83,7 +83,7 @@ pub(super) struct ConnectionPipelineHost {
     pub(super) large_request: Option<LargeRequestPermit>,
     /// This connection's position in the server-wide queue for write permits.
     pub(super) permits: WritePermitWaiter,
-    pub(super) scheduler: RequestScheduler,
+    pub(super) scheduler: ConnectionFairnessThrottle,
     /// Monotonic start time of this iteration, in milliseconds. The clock is read per iteration, not per request.
     pub(super) now_ms: u64,
     /// A message that the task took from the queue while waiting. It precedes the messages that are still queued.
@@ -112,7 +112,7 @@ impl ConnectionPipelineHost {
             input_capacity: input.capacity(),
             large_request: None,
             permits: context.write_throttle.waiter(),
-            scheduler: RequestScheduler::default(),
+            scheduler: ConnectionFairnessThrottle::default(),
             now_ms: 0,
             first_message: None,
             finished_permits: WritePermit::default(),
@@ -149,7 +149,7 @@ impl ConnectionPipelineHost {
         }
     }
 
-    fn scheduler_and_client(&mut self) -> (&mut RequestScheduler, RequestSchedulingContext<'_>) {
+    fn scheduler_and_client(&mut self) -> (&mut ConnectionFairnessThrottle, RequestSchedulingContext<'_>) {
         let ConnectionPipelineHost { context, handle, session, now_ms, scheduler, .. } = self;
         (scheduler, RequestSchedulingContext { context, handle, session: *session, now_ms: *now_ms })
     }

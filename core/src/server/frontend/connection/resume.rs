@@ -12,7 +12,7 @@ use bytes::{Buf, Bytes};
 use super::{ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES};
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
 use crate::replica::session_identity::HashedSessionIdentity;
-use crate::replica::{ReplicaRequest, accept_response};
+use crate::replica::{ReplicaClientRequest, accept_response};
 use crate::security::tls::ClientAuth;
 use crate::server::ServerContext;
 use crate::server::context::registry::ConnectionOutboxMessage;
@@ -207,7 +207,7 @@ impl ClientConnection {
             return;
         }
         let body = HashedSessionIdentity::of(id).into_body();
-        let request = ReplicaRequest { conn, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
+        let request = ReplicaClientRequest { conn, session, ids: [].into(), xid: 0, op: OpCode::Auth, body };
         context.metrics.replica_queue.fetch_add(1, Ordering::Relaxed);
         // The send fails only if the server is stopping.
         let _ = context

@@ -21,7 +21,7 @@ const TIMEOUT_PER_PAUSE: u64 = 3;
 /// The waiting time after which pings are answered ahead of the waiting request.
 const STALL_MS: u64 = 100;
 
-type ReadGatePermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>> + Send + Sync>>;
+type ExpensiveReadPermitFuture = Pin<Box<dyn Future<Output = Option<OwnedSemaphorePermit>> + Send + Sync>>;
 
 /// The connection whose request is scheduled, at the monotonic time `now_ms`.
 pub(super) struct RequestSchedulingContext<'a> {
@@ -33,7 +33,7 @@ pub(super) struct RequestSchedulingContext<'a> {
 
 /// The scheduling state of one connection.
 #[derive(Default)]
-pub(super) struct RequestScheduler {
+pub(super) struct ConnectionFairnessThrottle {
     pub(super) window: InFlightWriteWindow,
     wait: RequestWaitReason,
     /// The monotonic time at which the current wait began, in milliseconds.
@@ -53,12 +53,12 @@ enum RequestWaitReason {
     /// The end of the delay before a very costly write, such as a large multi or a recursive delete.
     Pause { end_ms: u64 },
     /// The read gate's permit, after a pause. `queued` is the position in the gate's queue.
-    Gate { cost: usize, start_ms: u64, queued: Option<ReadGatePermitFuture> },
+    Gate { cost: usize, start_ms: u64, queued: Option<ExpensiveReadPermitFuture> },
     /// The connection's next iteration, which will serve the expensive read with the read gate's `permit`.
     Iteration { cost: usize, permit: Option<OwnedSemaphorePermit> },
 }
 
-impl RequestScheduler {
+impl ConnectionFairnessThrottle {
     pub(super) fn is_waiting(&self) -> bool {
         !matches!(self.wait, RequestWaitReason::Nothing)
     }

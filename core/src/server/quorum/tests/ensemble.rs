@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 
-use super::member::{TestMember, TestMemberView};
+use super::member::{ObservedTestMemberState, TestMember};
 use super::*;
 use crate::zab::ZabRole;
 
@@ -12,11 +12,11 @@ const PAYLOADS: usize = 1000;
 async fn wait_for(
     members: &[TestMember],
     description: &str,
-    holds: impl Fn(&[TestMemberView]) -> bool,
-) -> Vec<TestMemberView> {
+    holds: impl Fn(&[ObservedTestMemberState]) -> bool,
+) -> Vec<ObservedTestMemberState> {
     let wait = async {
         loop {
-            let views: Vec<TestMemberView> = members.iter().map(TestMember::view).collect();
+            let views: Vec<ObservedTestMemberState> = members.iter().map(TestMember::view).collect();
             if holds(&views) {
                 return views;
             }
@@ -32,11 +32,11 @@ async fn wait_for(
     views
 }
 
-fn all_serve(views: &[TestMemberView]) -> bool {
+fn all_serve(views: &[ObservedTestMemberState]) -> bool {
     leader(views).is_some() && views.iter().all(|view| view.role != ZabRole::Looking)
 }
 
-fn leader(views: &[TestMemberView]) -> Option<usize> {
+fn leader(views: &[ObservedTestMemberState]) -> Option<usize> {
     views.iter().position(|view| matches!(view.role, ZabRole::Leading { .. }))
 }
 

@@ -12,7 +12,7 @@ use crate::zab::{
     Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer, ZabRole,
 };
 
-enum TestMemberEvent {
+enum QuorumTestMemberInput {
     Inputs(PeerInputBatch),
     Propose(Bytes),
     Stop,
@@ -20,14 +20,14 @@ enum TestMemberEvent {
 
 /// The member state that tests can inspect.
 #[derive(Clone, Debug)]
-pub(super) struct TestMemberView {
+pub(super) struct ObservedTestMemberState {
     pub(super) role: ZabRole,
     pub(super) committed: Vec<(Zxid, Bytes)>,
 }
 
 pub(super) struct TestMember {
-    events: mpsc::Sender<TestMemberEvent>,
-    view: Arc<Mutex<TestMemberView>>,
+    events: mpsc::Sender<QuorumTestMemberInput>,
+    view: Arc<Mutex<ObservedTestMemberState>>,
     thread: Option<JoinHandle<()>>,
 }
 
@@ -36,9 +36,9 @@ impl TestMember {
         let (events, receiver) = mpsc::channel();
         let sender = Mutex::new(events.clone());
         let inputs: PeerInputSink =
-            Arc::new(move |batch| drop(sender.lock().unwrap().send(TestMemberEvent::Inputs(batch))));
+            Arc::new(move |batch| drop(sender.lock().unwrap().send(QuorumTestMemberInput::Inputs(batch))));
         let quorum = start_transport(settings(server_id, members), inputs, Arc::default()).await.unwrap();
-        let view = Arc::new(Mutex::new(TestMemberView { role: ZabRole::Looking, committed: Vec::new() }));
+        let view = Arc::new(Mutex::new(ObservedTestMemberState { role: ZabRole::Looking, committed: Vec::new() }));
         let config =
             ZabConfig { tick_ms: 500, init_limit: 60, sync_limit: 40, ..ZabConfig::new(server_id, members.clone()) };
         let log = InMemoryTxnLogTail::new(Zxid::ZERO, Vec::<LogEntry>::new(), usize::MAX, usize::MAX);
@@ -51,19 +51,19 @@ impl TestMember {
         TestMember { events, view, thread: Some(thread) }
     }
 
-    pub(super) fn view(&self) -> TestMemberView {
+    pub(super) fn view(&self) -> ObservedTestMemberState {
         self.view.lock().unwrap().clone()
     }
 
     pub(super) fn propose(&self, payload: Bytes) {
-        self.events.send(TestMemberEvent::Propose(payload)).unwrap();
+        self.events.send(QuorumTestMemberInput::Propose(payload)).unwrap();
     }
 }
 
 /// Stops the thread and closes the sockets, simulating a crash.
 impl Drop for TestMember {
     fn drop(&mut self) {
-        let _ = self.events.send(TestMemberEvent::Stop);
+        let _ = self.events.send(QuorumTestMemberInput::Stop);
         if let Some(thread) = self.thread.take() {
             let _ = thread.join();
         }
@@ -74,20 +74,22 @@ struct TestMemberLoop {
     peer: ZabPeer,
     quorum: QuorumTransport,
     started: Instant,
-    view: Arc<Mutex<TestMemberView>>,
+    view: Arc<Mutex<ObservedTestMemberState>>,
     local: VecDeque<ZabInput>,
 }
 
 impl TestMemberLoop {
-    fn run(mut self, events: &mpsc::Receiver<TestMemberEvent>) {
+    fn run(mut self, events: &mpsc::Receiver<QuorumTestMemberInput>) {
         loop {
             self.dispatch_outputs();
             let wait = self.peer.poll_timeout().saturating_sub(self.now_ms());
             match events.recv_timeout(Duration::from_millis(wait)) {
-                Ok(TestMemberEvent::Inputs(batch)) => batch.inputs.into_iter().for_each(|input| self.input(input)),
-                Ok(TestMemberEvent::Propose(payload)) => drop(self.peer.propose(self.now_ms(), &payload)),
+                Ok(QuorumTestMemberInput::Inputs(batch)) => {
+                    batch.inputs.into_iter().for_each(|input| self.input(input))
+                }
+                Ok(QuorumTestMemberInput::Propose(payload)) => drop(self.peer.propose(self.now_ms(), &payload)),
                 Err(mpsc::RecvTimeoutError::Timeout) => self.input(ZabInput::Tick),
-                Ok(TestMemberEvent::Stop) | Err(mpsc::RecvTimeoutError::Disconnected) => return,
+                Ok(QuorumTestMemberInput::Stop) | Err(mpsc::RecvTimeoutError::Disconnected) => return,
             }
         }
     }

@@ -86,7 +86,7 @@ impl ReceivedSnapshotStore for RecordingSnapshotStore {
 
 struct TestSnapshot(usize);
 
-impl SnapshotSource for TestSnapshot {
+impl LearnerSnapshotSource for TestSnapshot {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&(self.0 as u64).to_be_bytes())?;
         let piece = vec![7; 3000];
@@ -153,7 +153,7 @@ impl InspectableQuorumTransport {
     }
 
     /// Queues a snapshot and wakes the writer.
-    fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: impl SnapshotSource) {
+    fn send_snapshot(&self, link: LinkId, zxid: Zxid, source: impl LearnerSnapshotSource) {
         self.quorum.send_snapshot(link, zxid, Box::new(source));
         self.quorum.wake();
     }

@@ -69,7 +69,7 @@ async fn packets_and_a_snapshot_of_ten_megabytes_arrive_in_order() {
 /// A snapshot that keeps writing until the link closes.
 struct EndlessSnapshot;
 
-impl SnapshotSource for EndlessSnapshot {
+impl LearnerSnapshotSource for EndlessSnapshot {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&u64::MAX.to_be_bytes())?;
         loop {
@@ -95,7 +95,7 @@ async fn snapshot_progress_counts_as_learner_liveness() {
 /// A snapshot that fails partway through.
 struct FailingSnapshot;
 
-impl SnapshotSource for FailingSnapshot {
+impl LearnerSnapshotSource for FailingSnapshot {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         out.write_all(&1000_u64.to_be_bytes())?;
         Err(io::Error::other("the state cannot be written"))
@@ -105,7 +105,7 @@ impl SnapshotSource for FailingSnapshot {
 /// A complete snapshot followed by a wrong signature.
 struct BadSignatureSnapshot;
 
-impl SnapshotSource for BadSignatureSnapshot {
+impl LearnerSnapshotSource for BadSignatureSnapshot {
     fn write_to(self: Box<Self>, out: &mut dyn Write) -> io::Result<()> {
         let mut signature = bytes::BytesMut::new();
         signature.put_str("BenWasNot!");

@@ -13,7 +13,7 @@ use super::namespaces::NamespaceMetricsTable;
 use super::operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
 use super::timeline::WriteLatencyTracker;
 use super::values::CounterMetric;
-use crate::inspect::activity::{ClientDetails, MemberReport};
+use crate::inspect::activity::{MemberReport, ReportedClientIdentity};
 use crate::state::auth;
 use crate::wire::{Id, Zxid};
 
@@ -112,12 +112,12 @@ pub(crate) struct SampledClientIdentity {
 }
 
 impl SampledClientIdentity {
-    pub(crate) fn details(&self) -> ClientDetails {
+    pub(crate) fn details(&self) -> ReportedClientIdentity {
         let identity = match self.ids.iter().find(|id| !matches!(id.scheme.as_str(), "ip" | "super")) {
             Some(id) => format!("{}:{:.MAX_NAME_CHARS$}", id.scheme, auth::loggable_name(id)),
             None => format!("ip:{}", self.remote.ip()),
         };
-        ClientDetails {
+        ReportedClientIdentity {
             session: Some(format!("{:#x}", self.session)),
             address: Some(self.remote.to_string()),
             identity: Some(identity),

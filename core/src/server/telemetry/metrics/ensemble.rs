@@ -67,7 +67,7 @@ impl EnsembleMetrics {
 
 /// A sample of Zab's election and replication progress.
 #[derive(Clone, Copy)]
-pub(crate) struct ZabProgress {
+pub(crate) struct ZabMetricsSample {
     is_electing: bool,
     elections_ended: u64,
     role: ZabRole,
@@ -75,10 +75,10 @@ pub(crate) struct ZabProgress {
     committed: Zxid,
 }
 
-impl ZabProgress {
+impl ZabMetricsSample {
     pub(crate) fn sample(peer: &ZabPeer, role: ZabRole) -> Self {
         let is_electing = peer.server_state() == ServerState::Looking;
-        ZabProgress {
+        ZabMetricsSample {
             is_electing,
             elections_ended: peer.elections_ended(),
             role,
@@ -88,9 +88,9 @@ impl ZabProgress {
     }
 }
 
-/// Derives [`EnsembleMetrics`] from successive [`ZabProgress`] samples.
+/// Derives [`EnsembleMetrics`] from successive [`ZabMetricsSample`] samples.
 pub(crate) struct ZabMetricsRecorder {
-    last: ZabProgress,
+    last: ZabMetricsSample,
     /// The time at which the last election started or ended.
     phase_since_ms: u64,
     role_since_ms: u64,
@@ -100,7 +100,7 @@ pub(crate) struct ZabMetricsRecorder {
 
 impl ZabMetricsRecorder {
     pub(crate) fn new(now_ms: u64) -> Self {
-        let last = ZabProgress {
+        let last = ZabMetricsSample {
             is_electing: false,
             elections_ended: 0,
             role: ZabRole::Looking,
@@ -111,7 +111,7 @@ impl ZabMetricsRecorder {
     }
 
     /// Records the progress after the iteration that started at monotonic time `now_ms`.
-    pub(crate) fn record(&mut self, now: ZabProgress, now_ms: u64, metrics: &EnsembleMetrics) {
+    pub(crate) fn record(&mut self, now: ZabMetricsSample, now_ms: u64, metrics: &EnsembleMetrics) {
         let last = std::mem::replace(&mut self.last, now);
         if (now.elections_ended, now.is_electing) != (last.elections_ended, last.is_electing) {
             self.time_elections(last, now_ms, metrics);
@@ -139,8 +139,8 @@ impl ZabMetricsRecorder {
 
     /// Records election counts and durations. An election can start and end within one iteration if the other votes
     /// have already arrived.
-    fn time_elections(&mut self, before: ZabProgress, now_ms: u64, metrics: &EnsembleMetrics) {
-        let begun = |at: ZabProgress| at.elections_ended + u64::from(at.is_electing);
+    fn time_elections(&mut self, before: ZabMetricsSample, now_ms: u64, metrics: &EnsembleMetrics) {
+        let begun = |at: ZabMetricsSample| at.elections_ended + u64::from(at.is_electing);
         metrics.elections_begun.add(begun(self.last).saturating_sub(begun(before)));
         let since_ms = std::mem::replace(&mut self.phase_since_ms, now_ms);
         for election in before.elections_ended..self.last.elections_ended {
@@ -205,7 +205,7 @@ mod tests {
             (900, false, 3, ZabRole::Looking, 0x3_0000_0009, 0x3_0000_0008),
         ] {
             meter.record(
-                ZabProgress {
+                ZabMetricsSample {
                     is_electing,
                     elections_ended,
                     role,

@@ -17,14 +17,12 @@ pub(crate) use activity::{
     SampledClientMessage, SlowRequestSample,
 };
 pub(crate) use batch::ReplyBatchMetrics;
-pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabProgress};
+pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabMetricsSample};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
 pub(crate) use operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
-pub(crate) use values::{
-    CounterMetric, Histogram, MetricSummaryValues, StallDetectionTimer, SummaryMetric, nth_sample,
-};
+pub(crate) use values::{CounterMetric, Histogram, MetricSummaryValues, SummaryMetric, ThreadStallTimer, nth_sample};
 
 /// The server's counters, measurements and gauges. `srst` resets them, with the exceptions listed at `reset`.
 ///
@@ -124,10 +122,10 @@ pub(crate) struct ServerMetrics {
     /// Gauge of the log entries queued for the disk thread.
     pub(crate) disk_queue: AtomicUsize,
     /// Stall timers for the current event-loop iteration and the current log write.
-    pub(crate) in_iteration: StallDetectionTimer,
-    pub(crate) in_log_write: StallDetectionTimer,
+    pub(crate) in_iteration: ThreadStallTimer,
+    pub(crate) in_log_write: ThreadStallTimer,
     /// Stall timer for the disk writer's other short operations, such as a file check or an epoch write.
-    pub(crate) in_file_operation: StallDetectionTimer,
+    pub(crate) in_file_operation: ThreadStallTimer,
 }
 
 /// The results of scrubbing (the periodic verification of the data files) since startup. `srst` does not reset them.

@@ -197,9 +197,9 @@ fn bucket_lower_bound(bucket: usize) -> u64 {
 /// Measures how long a thread has been working on its current task, so that other threads can detect a stall. Stores
 /// the monotonic start time in milliseconds plus one, or 0 while idle.
 #[derive(Debug, Default)]
-pub(crate) struct StallDetectionTimer(AtomicU64);
+pub(crate) struct ThreadStallTimer(AtomicU64);
 
-impl StallDetectionTimer {
+impl ThreadStallTimer {
     pub(crate) fn begin(&self, now_ms: u64) {
         self.0.store(now_ms.saturating_add(1), Ordering::Relaxed);
     }

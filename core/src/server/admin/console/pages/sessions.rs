@@ -10,7 +10,7 @@ use super::clients::SessionConnectionLookup;
 use super::components::{ago, decimal, fact, filter, number, paged, path_link, session_link, table};
 use super::data::preview;
 use super::operator;
-use super::sortable::{SortableColumn, SortableTable};
+use super::sortable::{SortableColumn, SortableHtmlTable};
 use crate::inspect::text::duration;
 use crate::replica::ConnId;
 use crate::server::admin::console::context::ConsoleRequest;
@@ -35,7 +35,7 @@ pub(super) fn list(request: &ConsoleRequest) -> Markup {
     if !wanted.is_empty() {
         sessions.retain(|(id, _)| format!("{id:#x} {}", clients.address(*id).unwrap_or_default()).contains(wanted));
     }
-    let table = SortableTable { id: "sessions", default: "Requests/s", columns: columns(request, &clients) };
+    let table = SortableHtmlTable { id: "sessions", default: "Requests/s", columns: columns(request, &clients) };
     table.sort(request, &mut sessions);
     let (shown, pager) = paged(request, &sessions);
     html! {

@@ -10,14 +10,14 @@ type TableCellGetter<'a, T, R> = Box<dyn Fn(&T) -> R + 'a>;
 
 /// A function that returns a row's sort key in one column. Unless the order is reversed, numbers sort descending and
 /// text ascending.
-enum ColumnSortKey<'a, T> {
+enum ColumnSortKeyFn<'a, T> {
     Number(TableCellGetter<'a, T, Option<f64>>),
     Text(TableCellGetter<'a, T, String>),
 }
 
 pub(super) struct SortableColumn<'a, T> {
     name: &'static str,
-    key: Option<ColumnSortKey<'a, T>>,
+    key: Option<ColumnSortKeyFn<'a, T>>,
     cell: TableCellGetter<'a, T, Markup>,
 }
 
@@ -29,7 +29,7 @@ impl<'a, T: 'a> SortableColumn<'a, T> {
 
     /// Returns a column that is sorted by the text `key`.
     pub(super) fn text(name: &'static str, key: impl Fn(&T) -> String + 'a, cell: impl Fn(&T) -> Markup + 'a) -> Self {
-        SortableColumn { name, key: Some(ColumnSortKey::Text(Box::new(key))), cell: Box::new(cell) }
+        SortableColumn { name, key: Some(ColumnSortKeyFn::Text(Box::new(key))), cell: Box::new(cell) }
     }
 
     /// Returns a right-aligned column of numbers. A row without a value has an empty cell, and counts as the smallest.
@@ -39,15 +39,15 @@ impl<'a, T: 'a> SortableColumn<'a, T> {
         format: impl Fn(f64) -> String + 'a,
     ) -> Self {
         let cell = move |row: &T| value(row).map(&format).unwrap_or_default().render();
-        SortableColumn { name, key: Some(ColumnSortKey::Number(Box::new(value))), cell: Box::new(cell) }
+        SortableColumn { name, key: Some(ColumnSortKeyFn::Number(Box::new(value))), cell: Box::new(cell) }
     }
 
     fn is_number(&self) -> bool {
-        matches!(self.key, Some(ColumnSortKey::Number(_)))
+        matches!(self.key, Some(ColumnSortKeyFn::Number(_)))
     }
 }
 
-pub(super) struct SortableTable<'a, T> {
+pub(super) struct SortableHtmlTable<'a, T> {
     /// The name of the query parameter that holds the order, and the `id` of the enclosing card.
     pub(super) id: &'static str,
     /// The name of the column that sorts the table by default. A leading `-` reverses the order.
@@ -55,16 +55,16 @@ pub(super) struct SortableTable<'a, T> {
     pub(super) columns: Vec<SortableColumn<'a, T>>,
 }
 
-impl<T> SortableTable<'_, T> {
+impl<T> SortableHtmlTable<'_, T> {
     /// Sorts `rows` as requested. Equal rows keep their order.
     pub(super) fn sort(&self, request: &ConsoleRequest, rows: &mut Vec<T>) {
         let (name, is_reversed) = self.order(request);
         let directed = |order: Ordering| if is_reversed { order.reverse() } else { order };
         match self.columns.iter().find(|column| column.name == name).and_then(|column| column.key.as_ref()) {
-            Some(ColumnSortKey::Number(key)) => {
+            Some(ColumnSortKeyFn::Number(key)) => {
                 sort_by_keys(rows, |row| key(row).unwrap_or(-1.0), |left, right| directed(right.total_cmp(left)));
             }
-            Some(ColumnSortKey::Text(key)) => sort_by_keys(rows, key, |left, right| directed(left.cmp(right))),
+            Some(ColumnSortKeyFn::Text(key)) => sort_by_keys(rows, key, |left, right| directed(left.cmp(right))),
             None => {}
         }
     }

@@ -7,7 +7,7 @@ use maud::{Markup, html};
 
 use super::components::{decimal, number, size};
 use super::members::{self, MemberDisplayStatus};
-use super::sortable::{SortableColumn, SortableTable};
+use super::sortable::{SortableColumn, SortableHtmlTable};
 use super::{findings, operator};
 use crate::inspect::activity::{LoadHistoryPoint, MemberReport};
 use crate::server::admin::console::context::ConsoleRequest;
@@ -62,7 +62,7 @@ fn load(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Markup {
         ),
         measure("Free disk", |report| report.disk.free_bytes.map(|free| free as f64), bytes),
     ];
-    let (table, mut rows) = (SortableTable { id: "members", default: "Member", columns }, Vec::from_iter(members));
+    let (table, mut rows) = (SortableHtmlTable { id: "members", default: "Member", columns }, Vec::from_iter(members));
     table.sort(request, &mut rows);
     html! {
         section.card id="members" {

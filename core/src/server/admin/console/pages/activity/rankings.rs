@@ -6,14 +6,14 @@ use maud::{Markup, Render, html};
 
 use super::{bytes, milliseconds};
 use crate::inspect::activity::{
-    ClientDetails, IdentityTrafficReport, LatencyBreakdown, SlowRequest, TrafficRankings, TrafficRates,
+    IdentityTrafficReport, LatencyBreakdown, ReportedClientIdentity, SlowRequest, TrafficRankings, TrafficRates,
 };
 use crate::inspect::text::duration;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::pages::components::{decimal, path_link, shorten};
 use crate::server::admin::console::pages::members::MemberDisplayStatus;
 use crate::server::admin::console::pages::operator;
-use crate::server::admin::console::pages::sortable::{SortableColumn, SortableTable};
+use crate::server::admin::console::pages::sortable::{SortableColumn, SortableHtmlTable};
 use crate::server::admin::console::params::link;
 
 /// Rows shown per table, after sorting.
@@ -25,7 +25,7 @@ const MAX_SLOW_AGE_MS: i64 = 15 * 60 * 1000;
 #[derive(Default)]
 struct TrafficRow {
     /// The row's client or identity. In a row for a path, the path's main writer.
-    client: ClientDetails,
+    client: ReportedClientIdentity,
     member: String,
     rates: TrafficRates,
     op: String,
@@ -98,7 +98,7 @@ fn clients(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficR
 fn identities(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRankings)]) -> Markup {
     let merged = IdentityTrafficReport::merge(hitters.iter().flat_map(|(_, hitters)| &hitters.identities));
     let rows = merged.into_iter().map(|entry| TrafficRow {
-        client: ClientDetails { identity: entry.identity, ..ClientDetails::default() },
+        client: ReportedClientIdentity { identity: entry.identity, ..ReportedClientIdentity::default() },
         rates: entry.rates,
         op: entry.op,
         path: entry.path,
@@ -134,7 +134,7 @@ fn paths(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRan
     let last = [
         SortableColumn::plain("Mostly", |row: &TrafficRow| row.op.render()),
         SortableColumn::plain("Main writer", |row: &TrafficRow| {
-            html! { @if row.client != ClientDetails::default() { (client(&row.client)) } }
+            html! { @if row.client != ReportedClientIdentity::default() { (client(&row.client)) } }
         }),
     ];
     ranking(request, ("paths", "Paths"), first, last, merge(rows, name))
@@ -177,7 +177,7 @@ fn ranking<'a>(
         SortableColumn::number("Bytes/s", |row: &TrafficRow| Some(row.rates.bytes_per_s), bytes),
     ]);
     first.extend(last);
-    let table = SortableTable { id, default: "Messages/s", columns: first };
+    let table = SortableHtmlTable { id, default: "Messages/s", columns: first };
     table.sort(request, &mut rows);
     rows.truncate(MAX_ROWS);
     html! {
@@ -232,7 +232,7 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> M
         stage("Quorum", |split| split.quorum_ms),
         stage("Apply", |split| split.apply_ms),
     ];
-    let table = SortableTable { id: "slow", default: "-Age", columns };
+    let table = SortableHtmlTable { id: "slow", default: "-Age", columns };
     table.sort(request, &mut rows);
     rows.truncate(MAX_ROWS);
     let own = members.iter().find(|member| member.is_this).and_then(MemberDisplayStatus::report);
@@ -253,7 +253,7 @@ fn slow_requests(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> M
 }
 
 /// Renders the visible details of a client, with a link to its session.
-fn client(details: &ClientDetails) -> Markup {
+fn client(details: &ReportedClientIdentity) -> Markup {
     let href = details.session.as_deref().map(|session| link("session", &[("id", session)]));
     let login = details.identity.as_deref().filter(|identity| !identity.starts_with("ip:"));
     html! {
