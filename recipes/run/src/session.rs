@@ -76,7 +76,7 @@ impl ConnectCliOptions {
         };
         let credentials = SaslCredentials::read(self.jaas.as_deref(), properties).map_err(MenagerieRunError::usage)?;
         let builder = credentials.apply_to(builder).map_err(MenagerieRunError::usage)?;
-        let builder = builder.tls_from(properties).map_err(MenagerieRunError::usage)?;
+        let builder = builder.properties_from(properties).map_err(MenagerieRunError::usage)?;
         // Creating a session also goes through the leader, so it counts as the first sync.
         let (sender, confirmed) = watch::channel(Instant::now());
         let client = builder.connect().await.map_err(|error| {

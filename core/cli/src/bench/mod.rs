@@ -217,7 +217,7 @@ async fn connect(options: &BenchOptions) -> Result<Client, BenchError> {
     // `single_session` keeps an expired session from being replaced unnoticed. The clients run on the caller's runtime,
     // because one shared session thread would limit the load that they can generate.
     let builder = builder.single_session().dedicated_thread(false);
-    let builder = builder.tls_from(options.client_configuration.as_deref());
+    let builder = builder.properties_from(options.client_configuration.as_deref());
     let builder = builder.map_err(|error| BenchError::Usage(error.to_string()))?;
     builder.connect().await.map_err(|error| server_error(options, "connect", error))
 }

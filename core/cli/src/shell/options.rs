@@ -93,7 +93,7 @@ impl ShellOptions {
         let builder = builder.session_timeout(Duration::from_millis(self.timeout));
         let credentials = SaslCredentials::read(self.jaas.as_deref(), self.client_configuration.as_deref());
         let builder = credentials.map_err(ShellError::usage)?.apply_to(builder).map_err(ShellError::usage)?;
-        let builder = builder.tls_from(self.client_configuration.as_deref()).map_err(ShellError::usage)?;
+        let builder = builder.properties_from(self.client_configuration.as_deref()).map_err(ShellError::usage)?;
         self.login.apply_to(builder)?.connect_lazily().map_err(ShellError::usage)
     }
 

@@ -5,7 +5,7 @@ use std::io::{BufRead, BufReader, Read};
 use super::super::super::record::{ExportLine, ExportedZnode};
 use crate::shell::error::ShellError;
 
-/// Maximum line length in bytes. Comfortably fits a maximum-size znode whose data is entirely escaped.
+/// Maximum line length in bytes. Fits a znode of the default maximum size even if all of its data is escaped.
 const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
 
 /// Summary of an export file that has passed validation.
