@@ -382,3 +382,15 @@ async fn host_removed_during_a_handshake_is_not_used() {
         assert_eq!(client.state(), SessionState::Connecting);
     }
 }
+
+/// Regression test: the task that warns of a missing chroot kept the client, and so its session, open.
+#[tokio::test(start_paused = true)]
+async fn dropping_a_client_with_a_missing_chroot_closes_it() {
+    let servers = FakeServers::start(FakeEnsembleState { has_znodes: false, ..HEALTHY });
+    let client = servers.client("one:1/app").await;
+    tokio::time::sleep(MARGIN).await;
+    let weak = client.downgrade();
+    drop(client);
+    tokio::time::sleep(TIMEOUT).await;
+    assert!(weak.upgrade().is_none());
+}

@@ -20,7 +20,7 @@ pub(crate) async fn warn_until_created(client: WeakClient, first: Call<Option<St
         return;
     }
     let mut warnings = None;
-    while let Some((call, timeout, chroot)) = client.upgrade().as_ref().map(check_chroot) {
+    while let Some((call, timeout, chroot)) = client.upgrade().map(|client| check_chroot(&client)) {
         let warnings = warnings.get_or_insert_with(|| WarningBackoff::new(timeout));
         let mut changed = match call.await {
             Ok((None, watch)) => Box::pin(watch.changed()),

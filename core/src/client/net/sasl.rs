@@ -1,7 +1,5 @@
 //! SASL DIGEST-MD5 authentication, including nonce generation.
 
-use std::fmt::Write;
-
 use super::login::{SaslBeginFuture, SaslExchange, SaslMechanism};
 use crate::security::sasl::{self, DigestMd5Response, SaslServiceKind};
 use crate::wire::Secret;
@@ -54,9 +52,5 @@ impl SaslExchange for DigestMd5Exchange {
 fn nonce() -> Result<String, getrandom::Error> {
     let mut bytes = [0; 16];
     getrandom::fill(&mut bytes)?;
-    Ok(bytes.iter().fold(String::new(), |mut text, byte| {
-        // Writing into a `String` cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    }))
+    Ok(format!("{:032x}", u128::from_be_bytes(bytes)))
 }

@@ -45,7 +45,7 @@ impl ReconfigBuilder {
 
     /// Adds a server, or replaces the one with this ID. `member` must include a client address.
     ///
-    /// For a [`ReconfigBuilder::whole`] change, this adds the server to the new membership.
+    /// For a [`ReconfigBuilder::whole`] change, this adds the server to the new membership, but not to a group.
     pub fn join(mut self, id: i64, member: ConfiguredMember) -> Self {
         match &mut self.change {
             ReconfigMembershipChange::Incremental { joining, .. } => joining.push((id, member)),
@@ -56,12 +56,19 @@ impl ReconfigBuilder {
         self
     }
 
-    /// Removes a server.
+    /// Removes a server. For a [`ReconfigBuilder::whole`] change, this also removes its weight and its group entry.
     pub fn leave(mut self, id: i64) -> Self {
         match &mut self.change {
             ReconfigMembershipChange::Incremental { leaving, .. } => leaving.push(id),
             ReconfigMembershipChange::Whole(members) => {
                 members.members.remove(&id);
+                if let Some(hierarchy) = &mut members.hierarchy {
+                    hierarchy.weights.remove(&id);
+                    hierarchy.groups.retain(|_, group| {
+                        group.retain(|member| *member != id);
+                        !group.is_empty()
+                    });
+                }
             }
         }
         self
@@ -196,5 +203,13 @@ mod tests {
         let text = "server.1=a:1:2:participant;0.0.0.0:3,server.2=b:2888:3888:participant;0.0.0.0:2181,group.1=1:2";
         assert_eq!(record.new_members.as_deref(), Some(text));
         assert_eq!((record.joining, record.leaving), (None, None));
+    }
+
+    #[test]
+    fn leaving_server_is_removed_from_groups_and_weights() {
+        let text = "server.1=a:1:2;3\nserver.2=b:1:2;3\nserver.3=c:1:2;3\ngroup.1=1:2:3\nweight.3=2";
+        let record = ReconfigBuilder::whole(text.parse().unwrap()).leave(3).record();
+        let sent: EnsembleConfig = record.new_members.unwrap().replace(',', "\n").parse().unwrap();
+        assert!(sent.validation_error(false).is_none(), "{sent}");
     }
 }

@@ -126,11 +126,7 @@ impl Client {
     /// Returns the znode's `Stat`, or `None`, and a watch for its next creation, data change or deletion.
     pub fn exists_and_watch(&self, path: &str) -> Call<(Option<Stat>, OneshotWatch)> {
         self.read_with_watch(OpCode::Exists, WatchKind::Exist, path, |meta, result| {
-            let stat = match missing_is_none(result) {
-                Ok(None) => None,
-                Ok(Some(record)) => Some(meta.decode::<StatResponse>(Ok(record))?.stat),
-                Err(cause) => return Err(meta.error(cause)),
-            };
+            let stat = DECODE_EXISTS(meta, result)?;
             Ok((stat, OneshotWatch::new(meta.take_registration()?)))
         })
     }
