@@ -112,8 +112,15 @@ pub(super) fn trust(config: &TlsConfig) -> Result<TrustStore, TlsError> {
     let revoked = config.revoked.as_deref().map(store::revocations).transpose()?.unwrap_or_default();
     // As in Java, a private key entry in a trust store makes its own certificate trusted.
     let own = contents.keys.into_iter().filter_map(|(_, chain)| chain.into_iter().next());
-    let trust =
-        TrustStore::new(contents.certificates.into_iter().chain(own).collect(), &revoked).map_err(setting_error)?;
+    let trust = TrustStore::new(contents.certificates.into_iter().chain(own).collect(), &revoked).map_err(|error| {
+        TlsError::Content {
+            origin: config.revoked.clone().unwrap_or_default().display().to_string(),
+            reason: format!(
+                "cannot use a revocation list ({error}): it must be a complete list of version 2, which `openssl ca` \
+                 writes if its configuration sets `crlnumber`"
+            ),
+        }
+    })?;
     if trust.is_empty() {
         let reason = "it has no certificates to trust".to_owned();
         return Err(TlsError::Content { origin: store.to_string(), reason });
@@ -140,5 +147,14 @@ mod tests {
             let error = server(&TlsConfig::default().identity_pem(keys + CERTIFICATE)).unwrap_err().to_string();
             assert!(error.contains(cause) && error.contains(next_step), "{error}");
         }
+    }
+
+    #[test]
+    fn unusable_revocation_list_error_names_the_file() {
+        let mut file = tempfile::NamedTempFile::new().unwrap();
+        std::io::Write::write_all(&mut file, b"-----BEGIN X509 CRL-----\nMAA=\n-----END X509 CRL-----\n").unwrap();
+        let config = TlsConfig { revoked: Some(file.path().into()), ..TlsConfig::trusting_pem(CERTIFICATE) };
+        let error = trust(&config).unwrap_err().to_string();
+        assert!(error.contains(file.path().to_str().unwrap()) && error.contains("version 2"), "{error}");
     }
 }

@@ -96,6 +96,20 @@ impl<'a> ParsedCertificate<'a> {
         self.0.issuer().as_raw() == self.0.subject().as_raw()
     }
 
+    /// Returns whether this CA's name constraints permit `host`, which is a DNS name or an IP address (RFC 5280,
+    /// section 4.2.1.10).
+    pub(super) fn permits_host(&self, host: &str) -> bool {
+        let Ok(Some(constraints)) = self.0.name_constraints() else { return !self.has_name_constraints() };
+        let (permitted, excluded) = (&constraints.value.permitted_subtrees, &constraints.value.excluded_subtrees);
+        let host = host.trim_end_matches('.').to_ascii_lowercase();
+        let is_excluded = excluded.iter().flatten().any(|subtree| {
+            is_in_subtree(&host, &subtree.base) == Some(true)
+                || matches!(subtree.base, GeneralName::DNSName(domain) if name_matches(&host, domain))
+        });
+        let is_permitted = permitted.iter().flatten().filter_map(|subtree| is_in_subtree(&host, &subtree.base)).max();
+        !is_excluded && is_permitted.unwrap_or(true)
+    }
+
     /// Returns whether the certificate has name constraints. An unparsable extension counts as a constraint.
     pub(super) fn has_name_constraints(&self) -> bool {
         !matches!(self.0.name_constraints(), Ok(None))
@@ -164,6 +178,26 @@ impl<'a> ParsedCertificate<'a> {
     }
 }
 
+/// Returns whether the lowercase `host` is in a name constraint's `subtree`, or `None` if the constraint is for another
+/// type of name.
+fn is_in_subtree(host: &str, subtree: &GeneralName<'_>) -> Option<bool> {
+    match (subtree, host.parse::<IpAddr>()) {
+        (GeneralName::DNSName(domain), Err(_)) => {
+            let is_at_label = |rest: &str| rest.is_empty() || rest.ends_with('.') || domain.starts_with('.');
+            Some(domain.is_empty() || host.strip_suffix(&domain.to_ascii_lowercase()).is_some_and(is_at_label))
+        }
+        (GeneralName::IPAddress(range), Ok(host)) => {
+            let (network, mask) = range.split_at(range.len() / 2);
+            Some(match (host.to_canonical(), address(network)?, address(mask)?) {
+                (IpAddr::V4(host), IpAddr::V4(network), IpAddr::V4(mask)) => host & mask == network & mask,
+                (IpAddr::V6(host), IpAddr::V6(network), IpAddr::V6(mask)) => host & mask == network & mask,
+                _ => false,
+            })
+        }
+        _ => None,
+    }
+}
+
 /// Returns the text of a name's attribute. Unlike `as_str`, this accepts a `TeletexString`, as Java does.
 fn attribute_text<'a>(attribute: &AttributeTypeAndValue<'a>) -> Option<&'a str> {
     let value = attribute.attr_value();
@@ -184,8 +218,8 @@ impl CertificateNames {
     /// `addresses`, and a DNS name must match one of `hosts`. The common name is used only if both lists are empty.
     pub(super) fn matches_host(&self, host: &str) -> bool {
         let host = host.trim_end_matches('.');
-        if self.hosts.is_empty() && self.addresses.is_empty() {
-            return self.common_name.as_deref().is_some_and(|name| name_matches(name, host));
+        if let Some(name) = self.fallback_host() {
+            return name_matches(name, host);
         }
         match host.parse::<IpAddr>() {
             Ok(address) => self.addresses.contains(&address.to_canonical()) || self.addresses.contains(&address),
@@ -195,8 +229,13 @@ impl CertificateNames {
 
     /// Returns the names that can be resolved through DNS for comparison with a peer's address. Wildcards are excluded.
     pub(super) fn resolvable_names(&self) -> impl Iterator<Item = &str> {
-        let common_name = self.common_name.iter().filter(|_| self.hosts.is_empty() && self.addresses.is_empty());
-        self.hosts.iter().chain(common_name).map(String::as_str).filter(|name| !name.contains(['*', ' ']))
+        self.hosts.iter().map(String::as_str).chain(self.fallback_host()).filter(|name| !name.contains(['*', ' ']))
+    }
+
+    /// Returns the common name if it serves as the host name. A name with a space matches no host.
+    pub(super) fn fallback_host(&self) -> Option<&str> {
+        let is_used = self.hosts.is_empty() && self.addresses.is_empty();
+        self.common_name.as_deref().filter(|name| is_used && !name.contains(' '))
     }
 }
 

@@ -71,7 +71,7 @@ impl TrustStore {
         }
         if !self.certificates.iter().any(|trusted| trusted == leaf) {
             if !certificate.is_version_1() {
-                return self.verify_chain(leaf, intermediates, usage, now);
+                return self.verify_chain(leaf, certificate.names().fallback_host(), intermediates, usage, now);
             }
             verify_v1_issuer(&certificate, &self.certificates, &self.revoked)?;
         }
@@ -89,6 +89,7 @@ impl TrustStore {
     fn verify_chain(
         &self,
         leaf: &CertificateDer<'_>,
+        fallback_host: Option<&str>,
         intermediates: &[CertificateDer<'_>],
         usage: TlsExtendedKeyUsage,
         now: UnixTime,
@@ -105,7 +106,10 @@ impl TrustStore {
             TlsExtendedKeyUsage::Server => KeyUsage::server_auth(),
             TlsExtendedKeyUsage::Client => KeyUsage::client_auth(),
         };
-        let check_all_lists = |path: &VerifiedPath<'_>| self.check_all_lists(path);
+        let check_path = |path: &VerifiedPath<'_>| match fallback_host {
+            Some(host) if !self.permits_host(path, host) => Err(webpki::Error::NameConstraintViolation),
+            _ => self.check_all_lists(path),
+        };
         let chain = certificate.verify_for_usage(
             algorithms().all,
             &self.authorities,
@@ -113,9 +117,18 @@ impl TrustStore {
             now,
             AnyExtendedKeyUsageValidator(usage),
             revocation,
-            Some(&check_all_lists),
+            Some(&check_path),
         );
         chain.map(|_| ()).map_err(to_certificate_error)
+    }
+
+    /// Returns whether the name constraints of every CA in `path` permit `host`, which is the leaf's common name. Using
+    /// that name as a host is this crate's own rule, so this crate must also apply the constraints to it.
+    fn permits_host(&self, path: &VerifiedPath<'_>, host: &str) -> bool {
+        let permits = |der: &CertificateDer<'_>| ParsedCertificate::parse(der).is_some_and(|ca| ca.permits_host(host));
+        let is_anchor = |der: &&CertificateDer<'_>| anchor_from_trusted_cert(der).is_ok_and(|it| it == *path.anchor());
+        (path.anchor().name_constraints.is_none() || self.certificates.iter().find(is_anchor).is_some_and(permits))
+            && path.intermediate_certificates().all(|ca| permits(&ca.der()))
     }
 
     /// Returns whether trusted CAs with different keys have the subject `name`.

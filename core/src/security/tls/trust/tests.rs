@@ -277,3 +277,29 @@ fn revocation_list_with_a_wrong_signature_is_an_error() {
     let verified = trust.verify(&leaf, &[], TlsExtendedKeyUsage::Server, now());
     assert!(format!("{verified:?}").contains("InvalidCrlSignatureForPublicKey"), "{verified:?}");
 }
+
+#[test]
+fn name_constraints_apply_to_a_common_name_that_serves_as_the_host() {
+    use rcgen::{CidrSubnet, DnType, GeneralSubtree, NameConstraints};
+    let mut params = ca_params("dev", 1);
+    let network = GeneralSubtree::IpAddress(CidrSubnet::from_v4_prefix([192, 0, 2, 0], 24));
+    params.name_constraints = Some(NameConstraints {
+        permitted_subtrees: vec![GeneralSubtree::DnsName("dev.example".into()), network],
+        excluded_subtrees: vec![GeneralSubtree::DnsName("old.dev.example".into())],
+    });
+    let ca = TestCa::self_signed(params, KeyPair::generate().unwrap()).unwrap();
+    let is_trusted = |name: &str| {
+        let leaf = signed(&ca, |params| {
+            params.subject_alt_names.clear();
+            params.distinguished_name.push(DnType::CommonName, name);
+            params.is_ca = IsCa::ExplicitNoCa;
+        });
+        trusting(&[ca.der()]).verify(&leaf, &[], TlsExtendedKeyUsage::Server, now()).is_ok()
+    };
+    for name in ["dev.example", "zk1.Dev.example", "192.0.2.7", "Billing Service"] {
+        assert!(is_trusted(name), "{name}");
+    }
+    for name in ["zk1.prod.example", "webdev.example", "zk1.old.dev.example", "198.51.100.7"] {
+        assert!(!is_trusted(name), "{name}");
+    }
+}
