@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
+use menagerie_core::security::kerberos::KerberosEnvVars;
 use menagerie_recipes::Bytes;
 use rustix::fs::{Access, access};
 use rustix::io::Errno;
@@ -50,6 +51,7 @@ impl ChildCommandLine {
     pub(crate) fn build(&self) -> Command {
         let mut command = Command::new(self.words.first().cloned().unwrap_or_default());
         command.args(self.words.iter().skip(1));
+        KerberosEnvVars::restore_for(command.as_std_mut());
         // The command is not in the foreground process group, so reading the terminal would suspend it.
         if io::stdin().is_terminal() {
             command.stdin(Stdio::null());

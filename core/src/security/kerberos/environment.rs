@@ -3,9 +3,13 @@
 use std::collections::BTreeMap;
 use std::ffi::OsString;
 use std::path::PathBuf;
+use std::process::Command;
 
 use super::error::KerberosError;
 use crate::security::sasl::KerberosConfig;
+
+/// Prefix of the variables that hold the user's own values of the replaced ones. An empty value means "not set".
+const SAVED_PREFIX: &str = "MENAGERIE_SAVED_";
 
 /// The environment variables that a process needs for Kerberos authentication. Empty if it does not use Kerberos.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -25,8 +29,24 @@ impl KerberosEnvVars {
         if self.check().is_ok() {
             return Ok(());
         }
-        let mut program = std::process::Command::new(std::env::current_exe()?);
+        let mut program = Command::new(std::env::current_exe()?);
+        for name in self.0.keys() {
+            program.env(format!("{SAVED_PREFIX}{name}"), std::env::var_os(name).unwrap_or_default());
+        }
         Err(program.args(std::env::args_os().skip(1)).envs(&self.0).exec())
+    }
+
+    /// Gives `child` the values that the variables had before `ensure_set`, so that it keeps the user's Kerberos
+    /// identity instead of taking this program's.
+    pub fn restore_for(child: &mut Command) {
+        for name in ["KRB5_CONFIG", "KRB5_KTNAME", "KRB5_CLIENT_KTNAME", "KRB5CCNAME"] {
+            let saved = format!("{SAVED_PREFIX}{name}");
+            let Some(value) = std::env::var_os(&saved) else { continue };
+            child.env_remove(saved).env_remove(name);
+            if !value.is_empty() {
+                child.env(name, value);
+            }
+        }
     }
 
     /// Adds the variables needed to accept authentications (the server side).
@@ -69,5 +89,26 @@ mod tests {
         let settings = KerberosConfig { keytab: Some("/no/such.keytab".into()), ..KerberosConfig::default() };
         let checked = KerberosEnvVars::default().with_acceptor(&settings).check();
         assert!(checked.is_err_and(|error| error.to_string().ends_with("KRB5_KTNAME=/no/such.keytab")));
+    }
+
+    /// Regression test: the commands of `menagerie-run` inherited its keytab and lost the user's ticket cache.
+    #[cfg(unix)]
+    #[test]
+    fn child_process_keeps_the_variables_of_the_user() -> std::io::Result<()> {
+        const USER_CACHE: &str = "FILE:cache-of-the-user";
+        // `ensure_set` replaces the process, so run this test alone in a new one.
+        if std::env::var_os("MENAGERIE_TEST_CHILD").is_none() {
+            let mut test = Command::new(std::env::current_exe()?);
+            test.arg("child_process_keeps_the_variables_of_the_user").env("MENAGERIE_TEST_CHILD", "1");
+            let output = test.env("KRB5CCNAME", USER_CACHE).env_remove("KRB5_CLIENT_KTNAME").output()?;
+            assert!(String::from_utf8_lossy(&output.stdout).contains(" 1 passed"), "{output:?}");
+            return Ok(());
+        }
+        let settings = KerberosConfig { keytab: Some("/no/such.keytab".into()), ..KerberosConfig::default() };
+        KerberosEnvVars::default().with_initiator(&settings).ensure_set()?;
+        let mut child = Command::new("sh");
+        KerberosEnvVars::restore_for(child.args(["-c", "echo $KRB5CCNAME ${KRB5_CLIENT_KTNAME-unset}"]));
+        assert_eq!(String::from_utf8_lossy(&child.output()?.stdout), format!("{USER_CACHE} unset\n"));
+        Ok(())
     }
 }
