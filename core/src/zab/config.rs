@@ -33,7 +33,7 @@ pub struct ZabConfig {
     /// `finalizeWait`).
     pub finalize_ms: u64,
     /// The maximum interval between resends of the same vote, in milliseconds. The minimum is
-    /// [`ZabConfig::finalize_ms`]. A non-voter backs off to at most one second.
+    /// [`ZabConfig::finalize_ms`]. A server that does not vote for itself backs off to at most one second.
     pub max_notification_ms: u64,
     /// The number of transactions kept in memory for DIFF syncs (`commitLogCount`). More are kept while they are
     /// uncommitted, or while a learner has not been sent them yet.

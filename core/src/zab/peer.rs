@@ -66,7 +66,7 @@ pub struct ZabPeer {
     /// Learners that connected before this server's election ended, each with its first packet.
     pub(super) early_learners: BTreeMap<LinkId, Option<ZabPacket>>,
     pub(super) refusals: LeaderSyncRefusalState,
-    /// The time at which the oldest of `early_learners` connected.
+    /// The time at which `early_learners` last became non-empty.
     pub(super) early_learners_since_ms: u64,
     pub(super) role_started_ms: u64,
     /// The time at which this member, in its current role, first learned that a voter has moved on to another election

@@ -10,7 +10,7 @@ use tokio::net::TcpStream;
 use tokio::task::JoinSet;
 
 use super::QuorumTransportState;
-use super::security::PeerStream;
+use super::security::{PeerStream, QuorumTlsMode};
 use crate::dns::{self, DnsLookupPool};
 use crate::server::config::bind;
 use crate::wire::HostPort;
@@ -35,6 +35,8 @@ pub(super) enum OnLookupFailure {
 }
 
 /// Connects to all addresses in parallel. Returns the first connection that succeeds, and its host.
+///
+/// `timeout` starts after the host name lookup, which may take up to `initLimit`.
 pub(super) async fn connect_any(
     shared: &QuorumTransportState,
     addresses: Vec<HostPort>,
@@ -47,17 +49,19 @@ pub(super) async fn connect_any(
         // Peers can advertise any number of other hosts, so only listed ones are remembered.
         let is_listed = shared.addresses.hosts().contains(&host);
         let known = is_listed.then(|| Arc::clone(&shared.resolved_hosts));
-        let open = async move {
-            let resolved = match known {
-                Some(known) => resolve(&host, known, on_lookup_failure).await?,
-                None => dns::lookup_host(&host, port).await?.collect(),
+        let lookup_timeout = timeout.max(shared.settings.init_timeout);
+        dials.spawn(async move {
+            let lookup = async {
+                match known {
+                    Some(known) => resolve(&host, known, on_lookup_failure).await,
+                    None => dns::lookup_host(&host, port).await.map(Iterator::collect),
+                }
             };
-            let stream = connect_in_order(resolved, port).await?;
-            // Only complete messages are written, so Nagle's algorithm would just add latency.
-            stream.set_nodelay(true)?;
-            Ok::<_, io::Error>((security.open(stream, &host).await?, host))
-        };
-        dials.spawn(async move { tokio::time::timeout(timeout, open).await? });
+            // A resolver needs 5 s to pass over a silent name server, which is the whole default `cnxTimeout`.
+            let resolved = tokio::time::timeout(lookup_timeout, lookup).await??;
+            let stream = tokio::time::timeout(timeout, open(&security, resolved, &host, port)).await??;
+            Ok::<_, io::Error>((stream, host))
+        });
     }
     let mut failure = io::Error::new(io::ErrorKind::AddrNotAvailable, "no address is known for this server");
     while let Some(dialled) = dials.join_next().await {
@@ -100,6 +104,13 @@ async fn resolve(host: &str, known: Arc<ResolvedHosts>, on_failure: OnLookupFail
     }
     tracing::warn!(host, "host name lookup failed or is slow; using the last known address");
     Ok(previous)
+}
+
+async fn open(security: &QuorumTlsMode, resolved: Vec<SocketAddr>, host: &str, port: u16) -> io::Result<PeerStream> {
+    let stream = connect_in_order(resolved, port).await?;
+    // Only complete messages are written, so Nagle's algorithm would just add latency.
+    stream.set_nodelay(true)?;
+    security.open(stream, host).await
 }
 
 /// Tries the addresses of one host in the order in which a member tries to bind them. If all fail, returns the first

@@ -380,12 +380,12 @@ impl ElectionPeerTable {
     fn dial(&mut self, peer: ServerId) {
         let own = self.shared.settings.server_id;
         let Some(state) = self.peers.get_mut(&peer) else { return };
+        state.retry = None;
         if peer == own || state.dialling || state.connection.is_some() {
-            state.retry = None;
             return;
         }
         state.dialling = true;
-        state.retry = None;
+        let latest_notification = state.latest_notification.subscribe();
         let (listed, advertised) = (self.shared.addresses.election(peer), state.advertised.clone());
         let (shared, commands) = (Arc::clone(&self.shared), self.commands.clone());
         self.shared.spawn(async move {
@@ -394,7 +394,8 @@ impl ElectionPeerTable {
                 // The peer either closes the connection and connects back, or keeps it and sends its notification.
                 Ok((mut stream, mut input)) => {
                     if input.is_empty() {
-                        drop(tokio::time::timeout(DIAL_BACK_TIMEOUT, stream.read_buf(&mut input)).await);
+                        let read = read_if_kept(&mut stream, &mut input, &latest_notification);
+                        drop(tokio::time::timeout(DIAL_BACK_TIMEOUT, read).await);
                     }
                     if input.is_empty() {
                         ElectionPortEvent::DialBackRequested { peer }
@@ -474,6 +475,23 @@ impl ElectionPeerTable {
             (self.shared.inputs)(input.into());
         }
     }
+}
+
+/// Waits until a peer with a larger id closes the connection or sends data, which shows that it keeps the connection.
+///
+/// A voter only replies to an observer, so this sends the latest notification if the peer stays silent.
+async fn read_if_kept(
+    stream: &mut PeerStream,
+    input: &mut BytesMut,
+    latest_notification: &watch::Receiver<Bytes>,
+) -> io::Result<usize> {
+    if let Ok(read) = tokio::time::timeout(DIAL_BACK_TIMEOUT / 4, stream.read_buf(input)).await {
+        return read;
+    }
+    let frame = latest_notification.borrow().clone();
+    stream.write_all(&frame).await?;
+    stream.flush().await?;
+    stream.read_buf(input).await
 }
 
 /// Connects to a peer, sends the greeting and authenticates if configured. Returns the stream and any bytes read ahead.

@@ -30,9 +30,9 @@ use crate::wire::quorum::{ServerState, VoteNotification};
 const NO_CANDIDATE: i64 = i64::MIN;
 /// How long a server that votes only in the pending configuration stays a candidate, in multiples of `finalize_ms`.
 const CANDIDACY_TIMEOUT_FACTOR: u64 = 10;
-/// The longest interval between a non-voter's notifications, in milliseconds. Voters only reply to a non-voter, so it
-/// may not learn of a new leader before its next notification.
-const MAX_NON_VOTER_RESEND_MS: u64 = 1_000;
+/// The longest interval between the notifications of a non-voter, or of a voter that votes for another server, in
+/// milliseconds. Such a server may learn of a new leader only from the reply to its next notification.
+const MAX_NON_CANDIDATE_RESEND_MS: u64 = 1_000;
 /// The maximum number of peers whose last reply is remembered. Also bounds the set of unreachable non-voters.
 const MAX_TRACKED_PEERS: usize = 256;
 
@@ -176,7 +176,7 @@ impl FastLeaderElection {
         }
     }
 
-    /// Updates the quorums after a configuration was proposed or activated.
+    /// Updates the quorums when a configuration is activated or an election starts.
     pub(super) fn set_members(&mut self, members: &MembershipState) {
         self.quorums = members.quorums().clone();
         self.is_voter = self.quorums.is_voter(self.me);
@@ -355,9 +355,6 @@ impl FastLeaderElection {
         }
         if now_ms >= self.send_at_ms {
             self.resend_interval_ms = (self.resend_interval_ms * 2).min(self.max_resend_ms);
-            if !self.is_voter {
-                self.resend_interval_ms = self.resend_interval_ms.min(MAX_NON_VOTER_RESEND_MS).max(self.min_resend_ms);
-            }
             self.broadcast(now_ms, out);
         }
     }
@@ -494,7 +491,7 @@ impl FastLeaderElection {
     /// A server that does not yet know it is a voter in the pending configuration sends an empty vote and then adopts
     /// the others' vote. Its vote may be needed for a quorum, so the rounds must match.
     fn follow_later_round(&mut self, now_ms: u64, incoming: &VoteNotification, out: &mut VecDeque<ZabOutput>) {
-        if incoming.state == ServerState::Looking && incoming.round > self.round {
+        if self.is_in_later_round(incoming) {
             self.enter_round(now_ms, incoming.round);
             self.new_round(self.initial_vote(now_ms));
             self.broadcast(now_ms, out);
@@ -668,6 +665,9 @@ impl FastLeaderElection {
         }
         if self.vote.is_fallback() && self.vote.leader != NO_CANDIDATE {
             self.fallback.start_turn(now_ms);
+        }
+        if !self.is_voter || self.vote.leader != self.me {
+            self.resend_interval_ms = self.resend_interval_ms.min(MAX_NON_CANDIDATE_RESEND_MS).max(self.min_resend_ms);
         }
         self.send_at_ms = now_ms + self.resend_interval_ms;
         self.update_quorum(now_ms);

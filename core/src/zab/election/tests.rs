@@ -320,3 +320,16 @@ fn fallback_round_defers_joining_a_leader_without_a_quorum() {
     one.receive(900, 2, &claim(notification_from(L, 2, 10, 5)));
     assert_eq!((one.winner(1899), one.winner(1900)), (None, Some(3)));
 }
+
+/// Regression test: after a long outage, a voter that could reach only the winner joined it up to a minute late.
+#[test]
+fn voter_without_a_quorum_soon_asks_whether_its_candidate_has_won() {
+    let mut one = looking_in(1, &(VOTERS.to_owned() + "server.5=e:1:2\nserver.6=f:1:2"));
+    let mut now_ms = 0;
+    for _ in 0..12 {
+        now_ms = one.election.due_ms();
+        one.election.tick(now_ms, &mut one.out);
+    }
+    one.receive(now_ms, 3, &notification_from(L, 3, 1, 5));
+    assert!(one.election.due_ms() <= now_ms + 1_000);
+}

@@ -151,3 +151,20 @@ async fn expanded_ipv6_wildcard_in_a_greeting_is_not_dialled() {
     peer.write_all(&greeting.to_bytes()).await.unwrap();
     assert!(tokio::time::timeout(Duration::from_millis(300), own_host.accept()).await.is_err());
 }
+
+/// Regression test: a voter that could not connect back to an observer kept the observer's connection. Each then waited
+/// for the other's notification, so the observer never found the leader.
+#[tokio::test]
+async fn vote_of_an_observer_reaches_a_voter_that_cannot_connect_back() {
+    let network = network();
+    let mut voter = InspectableQuorumTransport::start(settings(2, &ensemble(&network, 2))).await;
+    // Server 1 advertises a wildcard, and nothing listens at the address that server 2 has for it.
+    let unused = [(); 2].map(|()| std::net::TcpListener::bind("0.0.0.0:0").unwrap());
+    let ports = unused.map(|listener| listener.local_addr().unwrap().port().to_string()).join(":");
+    let own = format!("server.1=0.0.0.0:{ports}:observer\nserver.2={network}.2:{QUORUM_PORT}:{ELECTION_PORT}");
+    let mut observer = InspectableQuorumTransport::start(settings(1, &own.parse().unwrap())).await;
+    observer.quorum.notify(2, &vote(1, 1));
+    voter.until_input(ZabInput::Notification { from: 1, notification: vote(1, 1) }).await;
+    voter.quorum.notify(1, &vote(2, 1));
+    observer.until_input(ZabInput::Notification { from: 2, notification: vote(2, 1) }).await;
+}

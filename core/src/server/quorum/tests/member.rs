@@ -85,7 +85,7 @@ impl TestMemberLoop {
             let wait = self.peer.poll_timeout().saturating_sub(self.now_ms());
             match events.recv_timeout(Duration::from_millis(wait)) {
                 Ok(QuorumTestMemberInput::Inputs(batch)) => {
-                    batch.inputs.into_iter().for_each(|input| self.input(input))
+                    batch.inputs.into_iter().for_each(|input| self.input(input));
                 }
                 Ok(QuorumTestMemberInput::Propose(payload)) => drop(self.peer.propose(self.now_ms(), &payload)),
                 Err(mpsc::RecvTimeoutError::Timeout) => self.input(ZabInput::Tick),
