@@ -11,7 +11,9 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use super::snapshotter::{Snapshotter, log_outcome, uncompressed_bytes};
-use super::space::{DiskSpaceMonitor, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes};
+use super::space::{
+    DiskSpaceMonitor, FreeAndReservedSpace, FreeDiskSpaceProbe, MEASUREMENT_TTL, file_sizes, resume_margin,
+};
 use crate::replica::SharedReplicaState;
 use crate::server::ServerConfig;
 use crate::server::config::directories::disk;
@@ -267,7 +269,7 @@ impl DiskSpaceReclaimJob {
         let bytes = uncompressed_bytes(&self.shared.tree());
         let permille = self.compressed_permille.load(Ordering::Relaxed);
         let relies_on_compression = permille < UNCOMPRESSED_PERMILLE
-            && self.gauge.measure(&self.gauge.snapshot_dir).is_some_and(|space| !snapshot_fits(&space, bytes));
+            && self.gauge.measure(&self.gauge.snapshot_dir).is_some_and(|space| !space.snapshot_fits(bytes));
         if relies_on_compression { bytes * permille / UNCOMPRESSED_PERMILLE } else { bytes }
     }
 
@@ -279,8 +281,12 @@ impl DiskSpaceReclaimJob {
         // Count the log entries that wait for space too, because a sync with the leader can queue more bytes at once
         // than `MARGIN_IN_RESERVES` allows for.
         let waiting_bytes = self.gauge.waiting_bytes.load(Ordering::Relaxed);
-        let is_log_low = logs.usable() < waiting_bytes + MARGIN_IN_RESERVES * logs.default_reserve;
-        let is_snapshot_low = snapshots.usable() < 2 * snapshot_bytes + MARGIN_IN_RESERVES * snapshots.default_reserve;
+        let is_paused = self.metrics.disk_is_full.load(Ordering::Relaxed);
+        let margin = |space: &FreeAndReservedSpace<'_>| {
+            (MARGIN_IN_RESERVES * space.default_reserve).max(resume_margin(space.reserve, is_paused))
+        };
+        let is_log_low = logs.usable() < waiting_bytes + margin(&logs);
+        let is_snapshot_low = snapshots.usable() < 2 * snapshot_bytes + margin(&snapshots);
         if !is_log_low && !is_snapshot_low {
             return None;
         }
@@ -303,14 +309,9 @@ impl DiskSpaceReclaimJob {
             if is_log_low { 0 } else { snapshot_bytes.min(snapshots.usable().saturating_sub(snapshot_bytes)) };
         Some(LowDiskSpaceState {
             is_worth_reclaiming: reclaimable > affordable.max(snapshots.default_reserve.min(logs.default_reserve) / 4),
-            snapshot_fits: snapshot_fits(&snapshots, snapshot_bytes),
+            snapshot_fits: snapshots.snapshot_fits(snapshot_bytes),
         })
     }
-}
-
-/// Returns whether a snapshot of `bytes` fits if it may use most of the reserve.
-fn snapshot_fits(space: &FreeAndReservedSpace<'_>, bytes: u64) -> bool {
-    space.free > bytes + space.default_reserve / 4
 }
 
 #[cfg(test)]

@@ -159,9 +159,12 @@ impl Snapshotter {
         log.snapshot_end.filter(|end| *end > log.last)
     }
 
-    /// Estimates the least size of the next snapshot in bytes, which is 0 with compression. Takes the tree lock.
-    pub(crate) fn min_bytes(&self) -> u64 {
-        if self.options.compression.is_some() { 0 } else { uncompressed_bytes(&self.shared.tree()) }
+    /// Estimates the size range of the next snapshot, in bytes. It starts at 0 with compression, and its end allows for
+    /// sessions. Takes the tree lock.
+    pub(crate) fn expected_bytes(&self) -> std::ops::RangeInclusive<u64> {
+        let bytes = uncompressed_bytes(&self.shared.tree());
+        let min_bytes = if self.options.compression.is_some() { 0 } else { bytes };
+        min_bytes..=2 * bytes
     }
 
     /// Returns whether the snapshot thread is running.
@@ -343,8 +346,8 @@ impl Snapshotter {
 }
 
 /// Estimates the size of an uncompressed snapshot of `tree`, in bytes.
-pub(super) fn uncompressed_bytes(tree: &DataTree) -> u64 {
-    tree.approximate_data_size() + ZNODE_OVERHEAD_BYTES * tree.len() as u64
+pub(crate) fn uncompressed_bytes(tree: &DataTree) -> u64 {
+    tree.approximate_data_size() + tree.acl_bytes() + ZNODE_OVERHEAD_BYTES * tree.len() as u64
 }
 
 /// Logs the outcome of a background snapshot.

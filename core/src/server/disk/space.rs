@@ -1,5 +1,6 @@
 //! Monitors free space in the data directories, so that the disk thread waits for space instead of failing.
 
+use std::ops::RangeInclusive;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
@@ -104,12 +105,13 @@ impl DiskSpaceMonitor {
         self.allowance = self.allowance.saturating_sub(bytes);
     }
 
-    /// Returns whether a snapshot fits above the reserve, assuming that it is as large as the previous one and has at
-    /// least `min_bytes`. Calls `purge` before refusing.
-    pub(crate) fn admit_snapshot(&self, min_bytes: u64, purge: impl FnOnce()) -> bool {
+    /// Returns whether a snapshot fits above the reserve, assuming that it is as large as the previous one, but within
+    /// `expected_bytes`. Calls `purge` before refusing.
+    pub(crate) fn admit_snapshot(&self, expected_bytes: RangeInclusive<u64>, purge: impl FnOnce()) -> bool {
         let snapshot_dir = &self.gauge.snapshot_dir;
         let last = storage::snapshot_files(disk().as_ref(), snapshot_dir).ok().and_then(|mut files| files.pop());
-        let bytes = last.and_then(|file| disk().len(&file.path).ok()).unwrap_or(0).max(min_bytes);
+        let last_bytes = last.and_then(|file| disk().len(&file.path).ok()).unwrap_or(0);
+        let bytes = last_bytes.clamp(*expected_bytes.start(), *expected_bytes.end());
         let fits = || self.gauge.measure(snapshot_dir).is_none_or(|space| space.usable() > bytes);
         if fits() {
             return true;
@@ -202,6 +204,14 @@ impl FreeDiskSpaceProbe {
     }
 }
 
+/// Returns whether `bytes` of a backup fit in `dataDir`. A backup may use most of the reserve, so that it can also be
+/// taken while writes are paused.
+#[cfg(feature = "admin")]
+pub(crate) fn backup_fits(config: &ServerConfig, bytes: u64) -> bool {
+    let probe = FreeDiskSpaceProbe::new(config);
+    probe.measure(&probe.snapshot_dir).is_none_or(|space| space.snapshot_fits(bytes))
+}
+
 /// Returns the free bytes, the total bytes and the free inodes of the file system of `directory`.
 fn file_system_stats(directory: &Path) -> Option<[u64; 3]> {
     let stat = rustix::fs::statvfs(directory).ok().filter(|stat| stat.f_blocks > 0)?;
@@ -236,16 +246,26 @@ impl FreeAndReservedSpace<'_> {
         self.free.saturating_sub(self.reserve)
     }
 
+    /// Returns whether a snapshot of `bytes` fits if it may use most of the reserve.
+    pub(super) fn snapshot_fits(&self, bytes: u64) -> bool {
+        self.free > bytes + self.default_reserve / 4
+    }
+
     /// Returns the number of bytes that may be logged, which is 0 if too few inodes are free.
     fn allowance(&self, was_full: bool) -> u64 {
-        // Hysteresis: resuming requires extra free space, so that the member does not flap with each freed block.
-        let with_margin = |reserve: u64| if was_full { reserve.saturating_add(reserve / 4) } else { reserve };
+        let with_margin = |reserve: u64| reserve.saturating_add(resume_margin(reserve, was_full));
         if self.free_inodes < with_margin(RESERVED_INODES) {
             0
         } else {
             self.free.saturating_sub(with_margin(self.reserve))
         }
     }
+}
+
+/// Returns how much must be free above `reserve` for paused writes to resume, or 0 if they are not paused. This
+/// hysteresis keeps the member from flapping with each freed block.
+pub(super) fn resume_margin(reserve: u64, is_paused: bool) -> u64 {
+    if is_paused { reserve / 4 } else { 0 }
 }
 
 #[cfg(test)]
@@ -288,16 +308,49 @@ mod tests {
         let config = ServerConfig { data_dir, min_free_disk_kb: Some(u64::MAX), ..ServerConfig::default() };
         let (mut space, mut purges) = (DiskSpaceMonitor::new(&config, Arc::default()), 0);
         assert!(!space.admit(1, || purges += 1) && !space.admit(0, || purges += 1));
-        assert!(!space.admit_snapshot(0, || purges += 1));
+        assert!(!space.admit_snapshot(0..=0, || purges += 1));
         assert!(space.metrics.disk_is_full.load(Ordering::Relaxed));
 
         space.gauge.reserve = Some(1);
-        assert!(space.admit(1, || purges += 1) && space.admit_snapshot(0, || purges += 1));
+        assert!(space.admit(1, || purges += 1) && space.admit_snapshot(0..=0, || purges += 1));
         assert!(!space.metrics.disk_is_full.load(Ordering::Relaxed));
         assert_eq!(purges, 2);
 
         assert!(!space.admit(1 << 62, || ()), "larger than any disk");
         space.gauge.reserve = Some(0);
         assert!(space.admit(1 << 62, || ()), "a reserve of 0 disables the check");
+    }
+
+    /// Regression test: with a large reserve, purging stopped before there was enough space to resume writes.
+    #[test]
+    fn paused_server_frees_space_until_it_can_resume() {
+        use crate::server::disk::{purge::PurgeSchedule, reclaim::DiskSpaceReclaimer, snapshotter::Snapshotter};
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(version_dir(home.path())).unwrap();
+        // The log must occupy disk blocks even on a file system that compresses data or allocates it late.
+        let mut log = disk().create(&version_dir(home.path()).join("log.1")).unwrap();
+        let mut entries = vec![0; 17 << 20];
+        fastrand::fill(&mut entries);
+        log.write_all(&entries).unwrap();
+        log.sync_data().unwrap();
+        let mut space = monitor(home.path(), |_| Some([11 << 30, 1 << 40, 1 << 20]));
+        space.gauge.reserve = Some(10 << 30);
+        space.metrics.disk_is_full.store(true, Ordering::Relaxed);
+        assert!(!space.admit(1, || ()));
+        let (config, shared) = (ServerConfig::default(), Arc::new(crate::replica::SharedReplicaState::for_tests()));
+        let purge = Some(PurgeSchedule { delay: Duration::MAX, interval: Duration::MAX });
+        let snapshotter = Snapshotter::new(&config, purge, Arc::clone(&shared), Arc::clone(&space.metrics));
+        assert!(DiskSpaceReclaimer::new(&config, &space, &shared, &space.metrics).is_due(&snapshotter));
+    }
+
+    /// Regression test: only a new snapshot could lower the estimate, so none was written after the tree had shrunk.
+    #[test]
+    fn snapshot_of_a_shrunken_tree_is_admitted() {
+        let home = tempfile::tempdir().unwrap();
+        std::fs::create_dir(version_dir(home.path())).unwrap();
+        std::fs::write(version_dir(home.path()).join("snapshot.1"), [1; 5_000]).unwrap();
+        let space = monitor(home.path(), |_| Some([5_000, 20_000, 100]));
+        assert!(!space.admit_snapshot(3_000..=6_000, || ()));
+        assert!(space.admit_snapshot(1_000..=2_000, || ()));
     }
 }

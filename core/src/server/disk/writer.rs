@@ -195,9 +195,19 @@ impl DiskWriter {
         })
     }
 
+    /// Checks the files before a write that creates one. Fails if a data directory is unusable, because a file in the
+    /// wrong directory would be missing at the next start.
+    fn require_directories(&mut self) -> Result<(), Error> {
+        if self.check_files()? {
+            return Ok(());
+        }
+        let source = std::io::Error::other(self.snapshotter.missing.failure().clone().unwrap_or_default());
+        Err(Error::Io { action: "continue the log in", path: self.space.gauge.log_dir.clone(), source })
+    }
+
     /// Rolls the log. Checks the files first, because only an open log file is checked.
     fn roll(&mut self) -> Result<(), Error> {
-        self.check_files()?;
+        self.require_directories()?;
         self.timed(|writer| writer.store.roll())
     }
 
@@ -337,8 +347,8 @@ impl DiskWriter {
         // Batches arrive in sequence order, so the last one has the highest number.
         let Some(through) = batches.last().map(|batch| batch.through) else { return Ok(()) };
         if self.store.file_bytes() == 0 {
-            // A new log file is about to be created, which needs its directory.
-            self.check_files()?;
+            // A new log file is about to be created.
+            self.require_directories()?;
         }
         let started_ms = self.clock.monotonic_ms();
         self.metrics.in_log_write.begin(started_ms);
@@ -363,7 +373,7 @@ impl DiskWriter {
     /// Performs a disk operation. For a snapshot install, returns the snapshot's state, because rereading it from disk
     /// would keep the leader waiting.
     fn perform(&mut self, operation: NonAppendDiskOperation) -> Result<Option<TreeAndSessions>, Error> {
-        self.check_files()?;
+        self.require_directories()?;
         self.prepare_for(&operation);
         match operation {
             NonAppendDiskOperation::AcceptedEpoch(epoch) => {
@@ -518,8 +528,8 @@ impl DiskWriter {
 
     /// Starts a background snapshot, if the disk has room for it.
     pub(crate) fn start_snapshot(&self) {
-        let min_bytes = self.snapshotter.min_bytes();
-        let admit = |purge: &dyn Fn()| self.space.admit_snapshot(min_bytes, purge);
+        let expected_bytes = self.snapshotter.expected_bytes();
+        let admit = |purge: &dyn Fn()| self.space.admit_snapshot(expected_bytes, purge);
         if timed_except_purge(&self.snapshotter, &self.metrics, self.clock, admit) {
             self.snapshotter.start();
         }
@@ -678,5 +688,25 @@ mod tests {
         let version = writer.snapshotter.files_version();
         writer.snapshotter.shutdown();
         assert_eq!(writer.snapshotter.if_files_unchanged(version, || ()), None);
+    }
+
+    /// Regression test: a new log file was created even in a directory that the check for missing files had refused.
+    #[test]
+    fn refused_directory_gets_no_log_file() {
+        for has_open_log in [true, false] {
+            let (home, (events, _received)) = (tempfile::tempdir().unwrap(), mailbox::open());
+            let mut writer = new_writer(home.path(), Some(0), events);
+            let batch = |zxid| TxnLogBatch { entries: vec![(Zxid(zxid), vec![1; 64].into())], through: 1, sent_ms: 0 };
+            if has_open_log {
+                assert!(writer.log(&[batch(1)]).is_ok());
+            }
+            let dir = home.path().join("version-2");
+            std::fs::rename(&dir, home.path().join("moved")).unwrap();
+            std::fs::create_dir(&dir).unwrap();
+            std::fs::write(dir.join("snapshot.500000000"), "").unwrap();
+            assert!(writer.roll().is_err());
+            assert_eq!(writer.log(&[batch(2)]).is_ok(), has_open_log);
+            assert!(!dir.join("log.2").exists());
+        }
     }
 }

@@ -48,6 +48,8 @@ pub(super) struct AclTable {
     lists: Slab<InternedAcl>,
     /// Keys indexed by the ACL's jute encoding. Two ACLs are equal exactly when their encodings are.
     by_encoding: BTreeMap<Box<[u8]>, AclTableIndex>,
+    /// The total length of the keys of `by_encoding`.
+    encoded_bytes: u64,
     next: AclSerialNumber,
     scratch: BytesMut,
 }
@@ -66,6 +68,7 @@ impl AclTable {
             deny_all: Arc::new(placeholder_acl()),
             lists: Slab::new(),
             by_encoding: BTreeMap::new(),
+            encoded_bytes: 0,
             next: AclSerialNumber(1),
             scratch: BytesMut::new(),
         }
@@ -101,6 +104,7 @@ impl AclTable {
         self.next = AclSerialNumber(number.0 + 1);
         let key = AclTableIndex(self.lists.insert(InternedAcl { acl: acl.into(), number, ref_count: 1 }) as u32);
         self.by_encoding.insert(self.scratch.as_ref().into(), key);
+        self.encoded_bytes += self.scratch.len() as u64;
         key
     }
 
@@ -114,8 +118,13 @@ impl AclTable {
             self.scratch.clear();
             self.scratch.put_vector(&entry.acl);
             self.by_encoding.remove(self.scratch.as_ref());
+            self.encoded_bytes -= self.scratch.len() as u64;
             self.lists.remove(key.0 as usize);
         }
+    }
+
+    pub(super) fn encoded_bytes(&self) -> u64 {
+        self.encoded_bytes
     }
 
     /// Returns the number of znodes that have [`placeholder_acl`].
@@ -152,9 +161,9 @@ mod tests {
         assert_eq!((first, table.number(first)), (second, AclSerialNumber(1)));
         assert_eq!(table.get(first).as_ref(), mine);
         table.release(first);
-        assert_eq!(table.by_number().len(), 1);
+        assert_eq!((table.by_number().len(), table.encoded_bytes()), (1, 26));
         table.release(first);
-        assert_eq!(table.by_number().len(), 0);
+        assert_eq!((table.by_number().len(), table.encoded_bytes()), (0, 0));
         let again = table.acquire(&mine);
         assert_eq!(table.number(again), AclSerialNumber(2), "ACL numbers must not be reused");
     }

@@ -169,6 +169,11 @@ impl DataTree {
         self.data_size + 1
     }
 
+    /// Returns the total encoded size of the distinct ACLs in bytes, without the open ACL.
+    pub fn acl_bytes(&self) -> u64 {
+        self.acls.encoded_bytes()
+    }
+
     /// Returns the number of ephemeral znodes.
     pub fn ephemeral_count(&self) -> usize {
         self.owners.ephemeral_count()

@@ -297,3 +297,21 @@ async fn write_forever(client: Client, writer: u32) {
         }
     }
 }
+
+/// Regression test: a backup was written until the disk was completely full, which could stop the server.
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_that_does_not_fit_is_refused() -> TestResult {
+    let Some(disk) = menagerie_integration::harness::tmpfs::SmallTmpfs::mount(4)? else { return Ok(()) };
+    let (builder, ports) = http::three_members()?;
+    let mut ensemble = builder.set("autopurge.purgeInterval", "0").prepare()?;
+    std::os::unix::fs::symlink(disk.path(), ensemble.member(1).version_dir())?;
+    ensemble.start_all()?;
+    ensemble.wait_until_all_serve()?;
+    let client = ensemble.connect_to(&[1]).await?;
+    for n in 0..4 {
+        client.create(&format!("/n{n}"), vec![1; 550_000], CreateMode::Persistent).await?;
+    }
+    assert_eq!(snapshot(ports[0], "")?.status, 507);
+    assert!(!ensemble.member(1).log().contains("No space left"));
+    Ok(())
+}

@@ -17,10 +17,13 @@ use serde_json::json;
 
 use super::access;
 use super::output::{AdminError, block_on, blocking, success};
-use super::transfers::{BackupRestoreTempDir, BackupTransferGuard, BackupTransferLock, failed_at, parameter};
+use super::transfers::{
+    BackupRestoreTempDir, BackupTransferGuard, BackupTransferLock, failed_at, parameter, require_space,
+};
 use crate::server::admin::request::{HttpPeer, HttpRequest};
 use crate::server::admin::response::HttpResponse;
 use crate::server::config::directories::disk;
+use crate::server::disk::snapshotter::uncompressed_bytes;
 use crate::server::mailbox::EventLoopInput;
 use crate::server::{EventLoopPauseGuard, ServerContext, ZabRole};
 use crate::storage::{self, Backup, BackupError, BackupRestoreOptions, EpochFile};
@@ -145,6 +148,7 @@ fn prepare(context: &ServerContext, request: &mut HttpRequest) -> Result<(Backup
     let without_ephemerals = parameter(request, "without_ephemerals", false)?;
     let epochs_ahead = parameter(request, "epochs_ahead", BackupRestoreOptions::default().epochs_ahead)?;
     let mut backup = receive_backup(context, request)?;
+    require_space(context, uncompressed_bytes(&backup.tree))?;
     let backup_zxid = backup.tree.last_zxid();
     // The restored state needs an epoch above this server's. If members choose different epochs, `menagerie restore`
     // detects that from the zxids in their responses.
@@ -161,15 +165,16 @@ fn receive_backup(context: &ServerContext, request: &mut HttpRequest) -> Result<
     let allow_fuzzy = parameter(request, "allow_fuzzy", false)?;
     let scratch = BackupRestoreTempDir::new(context)?;
     let path = scratch.0.join("upload");
-    save_upload(request, &path)?;
+    save_upload(context, request, &path)?;
     let read = Backup::read(disk().as_ref(), &path, context.config.max_entry_bytes(), fastrand::u64(..), allow_fuzzy);
     read.map_err(|error| backup_error(&error))
 }
 
-fn save_upload(request: &mut HttpRequest, path: &Path) -> Result<(), AdminError> {
+fn save_upload(context: &ServerContext, request: &mut HttpRequest, path: &Path) -> Result<(), AdminError> {
     let mut file = disk().create(path).map_err(failed_at(path))?;
     let interrupted = |error| AdminError::new(StatusCode::BAD_REQUEST, format!("the upload was interrupted: {error}"));
     while let Some(chunk) = block_on(request.chunk()).map_err(interrupted)? {
+        require_space(context, chunk.len() as u64)?;
         file.write_all(&chunk).map_err(failed_at(path))?;
     }
     Ok(())

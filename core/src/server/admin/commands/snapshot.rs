@@ -16,11 +16,14 @@ use tokio::sync::mpsc;
 
 use super::access;
 use super::output::{AdminError, blocking, success};
-use super::transfers::{BackupRestoreTempDir, BackupTransferGuard, BackupTransferLock, failed_at, parameter};
+use super::transfers::{
+    BackupRestoreTempDir, BackupTransferGuard, BackupTransferLock, failed_at, parameter, require_space,
+};
 use crate::server::admin::request::HttpRequest;
 use crate::server::admin::response::{HttpResponse, HttpResponseBody, response};
 use crate::server::config::directories::disk;
 use crate::server::disk::recover::recover_options;
+use crate::server::disk::snapshotter::uncompressed_bytes;
 use crate::server::{ServerContext, ZabRole};
 use crate::storage::{self, Backup};
 use crate::wire::ErrorCode;
@@ -99,7 +102,10 @@ fn take_snapshot(
     is_streamed: bool,
 ) -> Result<HttpResponse, AdminError> {
     let scratch = BackupRestoreTempDir::new(context)?;
-    let written = exact_state(context)?.write(disk().as_ref(), &scratch.0, true).map_err(AdminError::failed)?;
+    let backup = exact_state(context)?;
+    require_space(context, uncompressed_bytes(&backup.tree))?;
+    let written = backup.write(disk().as_ref(), &scratch.0, true).map_err(AdminError::failed)?;
+    drop(backup);
     guard.last_snapshot_ms = Some(context.clock.monotonic_ms());
     tracing::info!(zxid = %written.zxid, bytes = written.bytes, "backup taken");
     let mut response = if is_streamed {

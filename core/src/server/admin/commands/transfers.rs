@@ -11,6 +11,7 @@ use super::output::AdminError;
 use crate::server::ServerContext;
 use crate::server::admin::request::HttpRequest;
 use crate::server::config::directories::disk;
+use crate::server::disk::space::backup_fits;
 
 #[derive(Default)]
 pub(super) struct BackupTransferLock(Arc<Mutex<AdminSnapshotRateLimitState>>);
@@ -57,6 +58,15 @@ impl Drop for BackupRestoreTempDir {
 
 fn remove(dir: &Path) -> io::Result<()> {
     if dir.exists() { fs::remove_dir_all(dir) } else { Ok(()) }
+}
+
+/// Fails if writing `bytes` to `dataDir` could fill the disk, which would stop the server at its next log write.
+pub(super) fn require_space(context: &ServerContext, bytes: u64) -> Result<(), AdminError> {
+    if backup_fits(&context.config, bytes) {
+        return Ok(());
+    }
+    let message = format!("the backup does not fit in {}: add disk space", context.snapshot_dir.display());
+    Err(AdminError::new(StatusCode::INSUFFICIENT_STORAGE, message))
 }
 
 pub(super) fn failed_at(path: &Path) -> impl Fn(io::Error) -> AdminError {
