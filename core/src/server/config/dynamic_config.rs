@@ -153,7 +153,7 @@ fn keep_client_addresses(
         ("clientPort", plain, next.is_some_and(|next| next.client.is_some())),
         ("secureClientPort", previous.secure_client, next.is_some_and(|next| next.secure_client.is_some())),
     ] {
-        if let Some(at) = address.filter(|_| !is_listed && value(key).is_none()) {
+        if let Some(at) = address.filter(|_| !is_listed && value(key).is_none_or(|port| port == "0")) {
             zoo_cfg.extend_from_slice(format!("{key}={}\n{key}Address={}\n", at.port, at.host).as_bytes());
         }
     }
@@ -334,5 +334,12 @@ mod tests {
     fn keys_after_rewrite(old: &str) -> Vec<String> {
         let (new, _) = rewrite(old.as_bytes(), Path::new("/zoo.cfg.dynamic.1"), None).unwrap();
         properties::parse(&new).unwrap().into_iter().map(|property| property.key).collect()
+    }
+
+    #[test]
+    fn listed_port_replaces_a_port_of_zero() {
+        let own =
+            CFG.replace("clientPort=2181", "secureClientPort=0").replace("server.1=a:1:2", "server.1=a:1:2;;2281");
+        assert_stays_tls_only(&own, &[""], "0.0.0.0:2281");
     }
 }
