@@ -8,7 +8,8 @@ use crate::server::telemetry::user::OsUser;
 use crate::server::{ServerContext, VERSION};
 use crate::wire::ensemble::MemberVotingRole;
 
-pub(super) fn conf(context: &ServerContext) -> String {
+pub(super) async fn conf(context: &ServerContext) -> Option<String> {
+    let [data_bytes, log_bytes] = data_directory_sizes(context).await?;
     let config = &context.config;
     let mut text = format!(
         "clientPort={}\nsecureClientPort={}\ndataDir={}\ndataDirSize={}\ndataLogDir={}\ndataLogSize={}\ntickTime={}\n\
@@ -16,9 +17,9 @@ pub(super) fn conf(context: &ServerContext) -> String {
         port(context.address.as_ref().map(|address| *address.borrow())),
         port(context.secure_address),
         context.snapshot_dir.display(),
-        directory_size(&context.snapshot_dir),
+        data_bytes,
         context.log_dir.display(),
-        directory_size(&context.log_dir),
+        log_bytes,
         config.tick_time_ms,
         config.max_client_cnxns,
         config.min_session_timeout_ms,
@@ -29,7 +30,7 @@ pub(super) fn conf(context: &ServerContext) -> String {
     if config.is_distributed() {
         text += &membership(context);
     }
-    text
+    Some(text)
 }
 
 /// Returns the port number, or -1 if there is no address.
@@ -56,10 +57,15 @@ fn membership(context: &ServerContext) -> String {
 
 /// Returns the `dirs` output, or `None` if the server is stopping.
 pub(super) async fn dirs(context: &ServerContext) -> Option<String> {
-    let directories = [context.snapshot_dir.clone(), context.log_dir.clone()];
-    let sizes = tokio::task::spawn_blocking(move || directories.map(|directory| directory_size(&directory)));
-    let [data, log] = sizes.await.ok()?;
+    let [data, log] = data_directory_sizes(context).await?;
     Some(format!("datadir_size: {data}\nlogdir_size: {log}\n"))
+}
+
+/// Returns the sizes of the snapshot and log directories in bytes. Reads them on a blocking thread, so that a slow disk
+/// does not delay the server's other tasks.
+async fn data_directory_sizes(context: &ServerContext) -> Option<[u64; 2]> {
+    let directories = [context.snapshot_dir.clone(), context.log_dir.clone()];
+    tokio::task::spawn_blocking(move || directories.map(|directory| directory_size(&directory))).await.ok()
 }
 
 pub(super) fn envi() -> String {

@@ -36,6 +36,8 @@ enum FourLetterHandler {
     Text(fn(&ServerContext) -> String),
     /// `stmk`, the only command with an argument.
     SetTraceMask,
+    /// `conf`, which reads the disk on a blocking thread.
+    Configuration,
     /// `dirs`, which reads the disk on a blocking thread.
     Directories,
     /// `dump`, which may query the event loop for session expiry times.
@@ -90,6 +92,7 @@ pub(crate) async fn answer(
             context.trace_mask.store(trace_mask, Ordering::Relaxed);
             Some(trace_mask.to_string())
         }
+        FourLetterHandler::Configuration => environment::conf(context).await,
         FourLetterHandler::Directories => environment::dirs(context).await,
         FourLetterHandler::Dump => dump::dump(context).await,
         FourLetterHandler::WatchSummary => Some(watches::wchs(context).await),
@@ -114,13 +117,13 @@ fn find(word: &str) -> Option<FourLetterHandler> {
         "srvr" => srvr,
         "stat" => connections::stat,
         "cons" => connections::cons,
-        "conf" => environment::conf,
         "envi" => |_| environment::envi(),
         "hash" => server::hash,
         "crst" => server::crst,
         "srst" => server::srst,
         "gtmk" => |context| context.trace_mask.load(Ordering::Relaxed).to_string(),
         "stmk" => return Some(FourLetterHandler::SetTraceMask),
+        "conf" => return Some(FourLetterHandler::Configuration),
         "dirs" => return Some(FourLetterHandler::Directories),
         "dump" => return Some(FourLetterHandler::Dump),
         "wchs" => return Some(FourLetterHandler::WatchSummary),
