@@ -385,3 +385,35 @@ async fn lagging_member_does_not_hide_a_task_or_a_dead_letter() -> TestResult {
     assert_ne!(requeued??.name(), "task-old");
     Ok(())
 }
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn status_reports_an_attempt_that_failed_during_a_disconnect() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (client, proxy) = cluster.service.client_with_proxy().await?;
+    let other = cluster.service.client().await?;
+    let task = cluster.tasks_on(&client).submit_raw("echo", "").await?;
+    let mut statuses = task.status();
+    statuses.try_next().await?;
+    proxy.partition().await;
+    // The update of the task's record is the only lasting change of a failed attempt.
+    let path = cluster.path(&format!("tasks/{}", task.name()));
+    other.set_data(&path, "failures=1 error=busy echo", menagerie_core::client::Version::Any).await?;
+    proxy.heal();
+    let status = soon("the failure is reported", statuses.try_next()).await??;
+    assert_eq!(status, Some(TaskStatus::Waiting { attempts: 1, last_error: Some("busy".into()) }));
+    Ok(())
+}
+
+/// Regression test: the close raced with the deletion of the last receipt, which then stayed for a day.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn closing_directly_after_a_submit_leaves_no_receipt() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    for _ in 0..10 {
+        let client = cluster.service.client().await?;
+        drop(cluster.tasks_on(&client).submit_raw("echo", "").await?);
+        client.close().await?;
+    }
+    let receipts = cluster.service.client().await?.get_children(&cluster.path("receipts")).await?;
+    assert!(receipts.is_empty(), "{receipts:?}");
+    Ok(())
+}

@@ -53,8 +53,8 @@
 //!   of another worker's slots, rounded up.
 //! - After a second death, or before its last permitted attempt, a suspect is *isolated*: it runs alone on a worker.
 //!   The master reserves at most a third of the workers for this, rounded up. If a reserved worker is not idle after 30
-//!   seconds, the task runs beside the tasks that remain there, or moves on to another worker if no slot is free.
-//!   Room for a [prefetched](Worker::prefetch) task does not count as a free slot.
+//!   seconds, the task runs beside the tasks that remain there. If no slot is free, the master also reserves another
+//!   worker. Room for a [prefetched](Worker::prefetch) task does not count as a free slot.
 //! - The death is a failure if the worker had only this task, or if the task has already shared four deaths. A task
 //!   does not count as alone if it shared the worker with a task that was then cancelled, because the cancelled task
 //!   may have caused the crash.
@@ -158,7 +158,8 @@
 //! After a lost reply, a submitter creates the same receipt again. Success means that the multi was not applied and no
 //! longer can be. Otherwise the receipt's czxid identifies the tasks, which are next to a sequence number that the
 //! submitter read just before. The submitter deletes the receipt with its next write or after a second. The master
-//! deletes the receipts of dead submitters after its [`result_ttl`](Master::result_ttl).
+//! deletes the receipts of dead submitters after its [`result_ttl`](Master::result_ttl). Closing a client waits for the
+//! deletion only if its [`TaskClient`]s and their task handles have been dropped.
 //!
 //! The master follows `/tasks`, `/workers` and `/assign` with recursive watches, and needs permission to read them. It
 //! lists them after an election, missed events, a lost reply or the deletion of one of them. It then reads the tasks

@@ -55,19 +55,24 @@ impl<'a> AssignmentPlan<'a> {
             available.partition(|(_, worker)| self.count(worker, TaskCrashRisk::Isolated) > 0);
         let max_reserved = (busy.len() + workers.len()).div_ceil(WORKERS_PER_RESERVATION);
         let mut wanted = max_reserved.saturating_sub(busy.len()).min(cluster.ready.count(TaskCrashRisk::Isolated));
-        if wanted > 0 {
+        let is_reserving = wanted > 0;
+        if is_reserving {
             workers.sort_by_key(|(_, worker)| {
-                // A worker that is still full after the timeout may be hung, so its reservation moves to another one.
-                let is_stuck = has_reservation_timed_out(worker, self.now) && !has_free_slot(worker);
-                (!worker.assigned.is_empty(), is_stuck, worker.reserved_since.is_none(), worker.assigned.len())
+                let (since, load) = (worker.reserved_since, worker.assigned.len());
+                (load > 0, is_stuck(worker, self.now), since.is_none(), since, load)
             });
         }
         let workers: Vec<_> = workers.into_iter().map(|(name, _)| Arc::clone(name)).collect();
         let mut unreserved = Vec::new();
         for name in workers {
-            let task = if wanted > 0 { self.first_task(&name, &[TaskCrashRisk::Isolated]) } else { None };
+            let task = if is_reserving { self.first_task(&name, &[TaskCrashRisk::Isolated]) } else { None };
             let Some(worker) = self.cluster.workers.get_mut(&name) else { continue };
-            let Some(task) = task else {
+            // A stuck worker may be hung, so it does not count towards `wanted`. It may also just be slow, so it stays
+            // reserved: with more prefetched tasks, it would never have a free slot.
+            if task.is_some() && is_stuck(worker, self.now) {
+                continue;
+            }
+            let Some(task) = task.filter(|_| wanted > 0) else {
                 worker.reserved_since = None;
                 unreserved.push(name);
                 continue;
@@ -147,6 +152,11 @@ impl<'a> AssignmentPlan<'a> {
         }
         self.planned.push((Arc::clone(name), task));
     }
+}
+
+/// Returns `true` if a reserved worker still has no free slot after `RESERVATION_TIMEOUT`.
+fn is_stuck(worker: &WorkerSchedulingState, now: Instant) -> bool {
+    has_reservation_timed_out(worker, now) && !has_free_slot(worker)
 }
 
 fn has_reservation_timed_out(worker: &WorkerSchedulingState, now: Instant) -> bool {
@@ -263,7 +273,7 @@ mod tests {
     }
 
     #[test]
-    fn reservation_moves_away_from_a_worker_that_stays_full() {
+    fn another_worker_is_reserved_if_the_first_stays_full() {
         let mut fixture = TaskDispatchFixture::new(&["slots=1", "slots=2"]);
         assert_eq!(fixture.submit(&["k", "k", "k"]), "a0 b1 b2");
         assert_eq!(fixture.submit(&["isolate=true k"]), "");
@@ -271,5 +281,19 @@ mod tests {
         assert_eq!(fixture.submit(&["k"]), "");
         assert_eq!(fixture.finish("b", "1"), "", "a reserved worker must not be refilled");
         assert_eq!(fixture.finish("b", "2"), "b3");
+    }
+
+    /// Regression test: a worker was refilled when its reservation timed out. If every worker needed longer than that
+    /// to finish its prefetched tasks, an isolated task did not run until the backlog was empty.
+    #[test]
+    fn slow_reserved_worker_is_not_refilled_with_prefetched_tasks() {
+        let mut fixture = TaskDispatchFixture::new(&["slots=2 prefetch=1", "slots=2 prefetch=1"]);
+        assert_eq!(fixture.submit(&["k", "k", "k", "k"]), "a0 b1 a2 b3");
+        assert_eq!(fixture.submit(&["isolate=true k", "k", "k"]), "");
+        fixture.now += RESERVATION_TIMEOUT;
+        assert_eq!(fixture.submit(&[]), "");
+        assert_eq!(fixture.finish("a", "0"), "");
+        assert_eq!(fixture.finish("a", "2"), "a4");
+        assert_eq!(fixture.finish("b", "1"), "b5");
     }
 }

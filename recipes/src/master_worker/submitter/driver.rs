@@ -1,9 +1,9 @@
 //! The background task that combines the requests of all callers that use one cluster through one client.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, OneshotWatch, WatchedEventKind};
+use menagerie_core::client::{Client, ClientCloseDelayGuard, OneshotWatch, WatchedEventKind};
 use menagerie_core::wire::ErrorCode;
 use tokio::sync::{mpsc, oneshot};
 
@@ -31,6 +31,18 @@ pub(super) struct TaskBatcherHandle {
     creates: mpsc::UnboundedSender<TaskCreateRequest>,
     reads: mpsc::UnboundedSender<TaskOutcomeReadRequest>,
     deletes: mpsc::UnboundedSender<TaskDeleteRequest>,
+    /// Set on drop and shared with the background task, so that the client stays open until that task has deleted its
+    /// receipts and the collected tasks.
+    close_delay: Arc<OnceLock<ClientCloseDelayGuard>>,
+}
+
+impl Drop for TaskBatcherHandle {
+    fn drop(&mut self) {
+        // The master deletes leftovers eventually, so a close during an outage does not wait.
+        if self.client.state().is_connected() {
+            self.close_delay.get_or_init(|| self.client.delay_close());
+        }
+    }
 }
 
 impl TaskBatcherHandle {
@@ -48,7 +60,15 @@ impl TaskBatcherHandle {
         let (creates, create_requests) = mpsc::unbounded_channel();
         let (reads, read_requests) = mpsc::unbounded_channel();
         let (deletes, delete_requests) = mpsc::unbounded_channel();
-        let driver = TaskBatcherHandle { client: client.clone(), paths: Arc::clone(&paths), creates, reads, deletes };
+        let driver = TaskBatcherHandle {
+            client: client.clone(),
+            paths: Arc::clone(&paths),
+            creates,
+            reads,
+            deletes,
+            close_delay: Arc::default(),
+        };
+        let close_delay = Arc::clone(&driver.close_delay);
         // `ended` resolves when the client drops its spawned work, soon after the client has ended. Watching the
         // client's state instead would wake the loops on every reconnect, in an order that simulations cannot
         // reproduce.
@@ -67,6 +87,7 @@ impl TaskBatcherHandle {
                 _ = serve => {}
                 _ = ended => {}
             }
+            drop(close_delay);
         });
         driver
     }

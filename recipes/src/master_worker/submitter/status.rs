@@ -272,6 +272,10 @@ impl TaskStatusWatcher {
         let placement = self.find_placement().await?;
         let (client, paths) = (&self.driver.client, &self.driver.paths);
         let path = paths.task(&self.task);
+        if placement.is_none() {
+            // An assignment can come and go during a disconnect. Only the task's data then shows the failed attempt.
+            self.watches.push(until_answered(|| client.exists_and_watch(&path)).await?.1);
+        }
         let Some((children, stat, watch)) = optional(until_answered(|| client.get_children_and_watch(&path)).await)?
         else {
             return Ok(None);
