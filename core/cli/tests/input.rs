@@ -176,3 +176,16 @@ async fn connect_keeps_the_printwatches_setting() {
     let output = run_with_input(cli(&server.connect_string()), b"printwatches off\nconnect\nprintwatches\n");
     assert_eq!(output.stdout, b"printwatches is off\n", "{output:?}");
 }
+
+#[test]
+fn interactive_shell_starts_on_a_dumb_terminal() {
+    if !Command::new("script").args(["-qec", "true", "/dev/null"]).output().is_ok_and(|it| it.status.success()) {
+        eprintln!("skipped: needs `script` from util-linux");
+        return;
+    }
+    let mut command = Command::new("script");
+    command.args(["-qec", &format!("\"$PROGRAM\" cli --server {CLOSED_ADDRESS}"), "/dev/null"]);
+    command.envs([("PROGRAM", env!("CARGO_BIN_EXE_menagerie")), ("TERM", "dumb"), ("MENAGERIE_HISTORY", "")]);
+    let output = run_with_input(command, b"quit\n");
+    assert!(output.status.success(), "{output:?}");
+}

@@ -31,10 +31,14 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
     let config = Config::builder().completion_type(CompletionType::List).auto_add_history(false);
     let config = config.max_history_size(MAX_HISTORY_LEN).map_err(terminal)?.build();
     let mut editor: Editor<ShellCompleter, FileHistory> = Editor::with_config(config).map_err(terminal)?;
-    let mut external = editor.create_external_printer().map_err(terminal)?;
+    // A terminal without cursor control, such as `TERM=dumb`, cannot print above the prompt.
+    let mut external = editor.create_external_printer().ok();
     // Printing events is best effort.
-    let printer =
-        PromptPrinter::start(move |text| drop(external.print(text))).map_err(|error| terminal(error.into()))?;
+    let printer = PromptPrinter::start(move |text| match &mut external {
+        Some(external) => drop(external.print(text)),
+        None => drop(std::io::stdout().write_all(text.as_bytes())),
+    });
+    let printer = printer.map_err(|error| terminal(error.into()))?;
     let send = printer.sender();
     let print_event = Arc::new(move |text: String| send(style.event(&text)));
     let _entered = runtime.enter();

@@ -1,4 +1,7 @@
-//! Splits a line into words with POSIX shell quoting: whitespace separates words, and quotes and backslashes escape.
+//! Splits a line into words at whitespace.
+//!
+//! POSIX shell quoting applies to a word that starts with a quote, and to an option such as `--name='a b'`. Any other
+//! word is literal, as in `zkCli.sh`, so that JSON without spaces needs no quotes.
 //!
 //! Variables, globs and pipes are not supported.
 
@@ -79,7 +82,9 @@ fn scan(line: &str) -> TokenizedShellLine {
             escaped = false;
             continue;
         }
+        let is_literal = !["'", "\"", "--"].iter().any(|start| line[word.start..].starts_with(start));
         match (c, quote) {
+            ('\\' | '\'' | '"', None) if is_literal => word.text.push(c),
             ('\\', None | Some('"')) => escaped = true,
             ('\'' | '"', None) => open = Some((c, column + 1)),
             (_, Some(quote)) if c == quote => open = None,
@@ -106,8 +111,8 @@ mod tests {
             ("  ls   -s /a\t", &["ls", "-s", "/a"]),
             ("create /a 'two words'", &["create", "/a", "two words"]),
             ("create /a \"two \\\"words\\\" \\n\"", &["create", "/a", "two \"words\" \\n"]),
-            ("a\\ b", &["a b"]),
-            ("a'b c'd", &["ab cd"]),
+            ("--name=a\\ b", &["--name=a b"]),
+            ("--name='b c'd", &["--name=b cd"]),
             ("set /a ''", &["set", "/a", ""]),
             ("'it'\\''s'", &["it's"]),
             ("'a\\b'", &["a\\b"]),
@@ -145,6 +150,14 @@ mod tests {
         fn never_panics(line in ".{0,40}") {
             let _ = split(&line);
             let _ = split_partial(&line);
+        }
+    }
+
+    /// Regression test: unquoted JSON, which `zkCli.sh` accepts, was stored without its quotes and backslashes.
+    #[test]
+    fn unquoted_word_keeps_its_quotes_and_backslashes() {
+        for data in [r#"{"version":1,"dir":"C:\\x"}"#, r"C:\dir", "it's"] {
+            assert_eq!(split(&format!("set /a {data}")).unwrap(), ["set", "/a", data]);
         }
     }
 }
