@@ -50,9 +50,25 @@ const FLAG_DEFAULTS: [(&str, &str); 2] = [("admin.serverAddress", "0.0.0.0"), ("
 /// that a user switching from that image does not start with an empty tree.
 const BITNAMI_VOLUME: &str = "/bitnami/zookeeper";
 
-/// Prefixes of the keys that configure encryption or authentication.
-const SECURITY_KEYS: [&str; 7] =
-    ["ssl", "secureClientPort", "authProvider.", "sessionRequire", "enforce.auth.", "quorum.auth.", "java.security."];
+/// Prefixes of the keys that configure encryption, authentication or authorization.
+const SECURITY_KEYS: [&str; 16] = [
+    "ssl",
+    "secureClientPort",
+    "authProvider.",
+    "sessionRequire",
+    "enforce.auth.",
+    "quorum.auth.",
+    "java.security.",
+    "skipACL",
+    "superUser",
+    "DigestAuthenticationProvider.",
+    "SASLAuthenticationProvider.",
+    "X509AuthenticationProvider.",
+    "portUnification",
+    "client.portUnification",
+    "admin.portUnification",
+    "admin.forceHttps",
+];
 
 /// The keys and values of the `zoo.cfg` being generated.
 #[derive(Default)]
@@ -97,12 +113,16 @@ impl ZooCfgBuilder {
         self.listed_servers().count()
     }
 
-    /// Returns the encryption and authentication keys of these settings that the `existing` entries of a `zoo.cfg` lack
-    /// or set to a different value.
+    /// Returns the security keys of these settings that the `existing` entries of a `zoo.cfg` lack or set to a
+    /// different value. This includes `clientPort` if the settings close a plaintext port that the file opens.
     pub(super) fn unapplied_security_keys(&self, existing: &[PropertyEntry]) -> impl Iterator<Item = &str> {
         self.values.iter().filter_map(move |(key, value)| {
-            let is_applied = existing.iter().rfind(|it| it.key == *key).is_some_and(|it| it.value == value.trim());
-            (!is_applied && SECURITY_KEYS.iter().any(|start| key.starts_with(start))).then_some(key.as_str())
+            let applied = existing.iter().rfind(|it| it.key == *key).map(|it| it.value.as_str());
+            let closes_port = key == "clientPort" && value == "0" && applied.is_some();
+            let is_security = closes_port || SECURITY_KEYS.iter().any(|start| key.starts_with(start));
+            let is_off_by_default = key == "skipACL" || key.ends_with("portUnification") || key == "admin.forceHttps";
+            let is_default = is_off_by_default && applied.is_none() && matches!(value.trim(), "no" | "false");
+            (is_security && !is_default && applied != Some(value.trim())).then_some(key.as_str())
         })
     }
 

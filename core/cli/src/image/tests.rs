@@ -234,3 +234,24 @@ fn the_book_lists_each_variable_with_its_key() {
         assert!(page.contains(&row), "{row}");
     }
 }
+
+#[test]
+fn existing_file_does_not_override_stricter_security_variables() {
+    let digest = |user| format!("ZOO_CFG_EXTRA=DigestAuthenticationProvider.superDigest={user}:{}=", "A".repeat(27));
+    for (before, after) in [
+        ("ZOO_TLS_CLIENT_ENABLE=yes", "ZOO_TLS_CLIENT_ENABLE=yes|ZOO_PORT_NUMBER=0"),
+        ("ZOO_CFG_skipACL=yes", "ZOO_CFG_skipACL=no"),
+        (digest("old").as_str(), digest("new").as_str()),
+    ] {
+        let (changed, unchanged) = (tempdir().unwrap(), tempdir().unwrap());
+        configured(&changed, before).unwrap();
+        assert!(configured(&changed, after).is_err(), "{after}");
+        for _ in 0..2 {
+            configured(&unchanged, after).unwrap();
+        }
+    }
+    let home = tempdir().unwrap();
+    for variables in ["ZOO_TICK_TIME=2000", "ZOO_CFG_skipACL=no"] {
+        configured(&home, variables).unwrap();
+    }
+}
