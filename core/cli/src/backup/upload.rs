@@ -83,6 +83,8 @@ pub(super) async fn run(
             return Err(error);
         }
     };
+    // From here on, ignore SIGHUP, which a dropped SSH session sends.
+    let _hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup());
     options.commit(zxid).await?;
     for url in &options.server {
         let wait = timeout(Duration::from_secs(options.timeout), options.wait_until_serving(url, zxid));
