@@ -501,3 +501,14 @@ fn member_that_is_named_twice_is_not_reported_as_unlisted() {
     let (code, output) = run_migrate(&file, &["--connect", &format!("{all},{alias}")]);
     assert!(code == Some(1) && output.contains("both identify as server.1"), "{output}");
 }
+
+#[test]
+fn superseded_address_is_not_a_blocker() {
+    let home = tempfile::tempdir().unwrap();
+    let file = stub_ensemble(home.path(), "", |_, text| text);
+    let text = fs::read_to_string(&file).unwrap();
+    let line = text.lines().find(|line| line.starts_with("server.2=")).unwrap();
+    fs::write(&file, text.replace(line, "server.2=127.0.0.1:2:12:participant;127.0.0.1:1")).unwrap();
+    let (code, output) = run_migrate(&file, &[]);
+    assert_eq!(code, Some(0), "{output}");
+}

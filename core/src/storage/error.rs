@@ -107,7 +107,7 @@ pub enum Error {
     #[error("the tree was replaced while its snapshot was being written")]
     TreeReplaced,
     /// The log cannot be truncated to a zxid, because no snapshot is old enough to rebuild the tree from.
-    #[error("cannot go back to {to}: every snapshot in {} is newer", dir.display())]
+    #[error("cannot go back to {to}: every snapshot in {} is newer, corrupt or above the size limit", dir.display())]
     CannotTruncate {
         /// Zxid of the last transaction to keep.
         to: Zxid,

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
 use std::{fs, io};
 
 use menagerie_core::properties::{self, PropertyEntry};
@@ -48,7 +47,16 @@ pub(super) async fn collect_survey(targets: &MigrationSurveyTargets) -> Ensemble
         }
     }
     let ensemble = running_ensemble(&responses, &local).unwrap_or_default();
-    known.extend(addresses(&ensemble, &local, tls).into_iter().filter(|(id, _)| ensemble.members.contains_key(id)));
+    for (id, address) in addresses(&ensemble, &local, tls) {
+        if ensemble.members.contains_key(&id)
+            && let Some(old) = known.insert(id, address.clone())
+            && old != address
+            && targets.addresses.is_empty()
+        {
+            // The running ensemble has another address for this member, so a failure at the old one is irrelevant.
+            responses.retain(|(at, state)| *at != old || !matches!(state, FourLetterQueryResult::Unreachable(_)));
+        }
+    }
     let mut members = BTreeMap::new();
     for (id, member) in &ensemble.members {
         let position = responses.iter().position(|(address, state)| is_member(*id, known.get(id), address, state));
@@ -262,12 +270,10 @@ fn scan_directory(directory: &Path, found: &mut DataDirAccessAndSpace) -> io::Re
     Ok(())
 }
 
-/// Returns the free space in `directory` according to `df`. The standard library has no API for this.
+/// Returns the free space in `directory`, or `None` if its file system reports no size.
 fn free_bytes(directory: &Path) -> Option<u64> {
-    let output = Command::new("df").arg("-Pk").arg(directory).stdin(Stdio::null()).output().ok()?;
-    let text = String::from_utf8(output.stdout).ok()?;
-    let kib: u64 = text.lines().nth(1)?.split_whitespace().nth(3)?.parse().ok()?;
-    Some(kib << 10)
+    let stat = rustix::fs::statvfs(directory).ok().filter(|stat| stat.f_blocks > 0)?;
+    Some(stat.f_bavail.saturating_mul(stat.f_frsize))
 }
 
 #[cfg(test)]

@@ -130,6 +130,15 @@ fn verify_directory(
         if findings.is_empty && !is_last {
             findings.add_problem(0, "the file is empty, but is not the last log file", history.last);
         }
+        if let Some((offset, reason)) = findings.torn.filter(|_| is_whole)
+            && let Some(next) = files.get(index + 1).and_then(|path| source::first_zxid(path)).map(|it| Zxid(it as i64))
+            && history.last.is_some_and(|last| last < next && history.has_gap(last, next))
+            && history.is_needed_before(next)
+        {
+            // Taking `history.last` keeps the next file from being reported for the same gap.
+            findings.add_problem(offset, format!("{reason}, and the next file starts at {next}"), history.last.take());
+            findings.torn = None;
+        }
         if let Some(end) = history.durable.last().filter(|end| is_whole && is_last && **end > history.reached) {
             let description = format!("the log ends here, but the server had logged transactions up to {end}");
             findings.add_problem(findings.used, description, history.last);
@@ -430,5 +439,16 @@ mod tests {
         let (is_intact, output) = verify(disk, DIR);
         let problem = "after 0x300000005: the log ends here, but the server had logged transactions up to 0x300000006";
         assert!(!is_intact && output.contains(problem) && !output.contains("never acknowledged"), "{output}");
+    }
+
+    /// Regression test: the shortened file was reported as `ok` with a harmless torn write, and the next one as
+    /// damaged.
+    #[test]
+    fn shortened_older_log_is_reported_as_the_damaged_file() {
+        let (disk, path) = (data_directory(), log_path(FILES[0]));
+        disk.truncate(&path, disk.len(&path).unwrap() - 5).unwrap();
+        let (is_intact, output) = verify(disk, DIR);
+        assert!(!is_intact && output.starts_with("log.100000001: DAMAGED"), "{output}");
+        assert!(output.matches("DAMAGED").count() == 1 && !output.contains("never acknowledged"), "{output}");
     }
 }
