@@ -149,6 +149,10 @@ fn keep_client_addresses(
     let secure_port = listed_secure_port.or_else(|| value("secureClientPort")?.parse().ok());
     // As at startup, 0 and the secure port do not name a plaintext port.
     let plain = previous.client.filter(|at| at.port != 0 && Some(at.port) != secure_port);
+    // An explicit `clientPort=0` keeps the plaintext port closed, unless the server would have no client port left.
+    let has_secure_port =
+        secure_port.is_some_and(|port| port != 0) || next.is_some_and(|next| next.secure_client.is_some());
+    let plain = plain.filter(|_| !has_secure_port || value("clientPort").is_none());
     for (key, address, is_listed) in [
         ("clientPort", plain, next.is_some_and(|next| next.client.is_some())),
         ("secureClientPort", previous.secure_client, next.is_some_and(|next| next.secure_client.is_some())),
@@ -341,5 +345,13 @@ mod tests {
         let own =
             CFG.replace("clientPort=2181", "secureClientPort=0").replace("server.1=a:1:2", "server.1=a:1:2;;2281");
         assert_stays_tls_only(&own, &[""], "0.0.0.0:2281");
+    }
+
+    #[test]
+    fn client_port_of_zero_stays_closed_if_a_secure_port_remains() {
+        for (ports, next) in [("clientPort=0", ";;2281"), ("clientPort=0\nsecureClientPort=2281", "")] {
+            let own = CFG.replace("clientPort=2181", ports).replace("server.1=a:1:2", "server.1=a:1:2;2181");
+            assert_stays_tls_only(&own, &[next], "0.0.0.0:2281");
+        }
     }
 }
