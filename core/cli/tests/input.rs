@@ -189,3 +189,12 @@ fn interactive_shell_starts_on_a_dumb_terminal() {
     let output = run_with_input(command, b"quit\n");
     assert!(output.status.success(), "{output:?}");
 }
+
+/// Regression test: each connection reads the file, so all but the first found no TLS settings.
+#[test]
+fn bench_refuses_a_client_configuration_from_a_pipe() {
+    let mut command = menagerie();
+    command.args(["bench", "--znodes", "1", "--connect", CLOSED_ADDRESS, "--client-configuration", "/dev/stdin"]);
+    let output = run_with_input(command, b"jute.maxbuffer=4096\n");
+    assert!(stderr(&output).contains("needs a regular file"), "{output:?}");
+}

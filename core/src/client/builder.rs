@@ -312,28 +312,6 @@ impl ClientBuilder {
         self
     }
 
-    /// Applies the Java client properties `file`, if given: its TLS settings if it sets `zookeeper.client.secure=true`,
-    /// and its `jute.maxbuffer`. Performs blocking file I/O.
-    #[cfg(feature = "tls")]
-    #[doc(hidden)]
-    #[allow(clippy::disallowed_methods, reason = "reads a file named by the caller, not server storage")]
-    pub fn properties_from(mut self, file: Option<&std::path::Path>) -> Result<Self, crate::security::tls::TlsError> {
-        use crate::security::tls::TlsError;
-        let Some(file) = file else { return Ok(self) };
-        let invalid = |reason: &str| TlsError::Content { origin: file.display().to_string(), reason: reason.into() };
-        if let Some(tls) = TlsConfig::from_properties(file)? {
-            self = self.tls(tls);
-        }
-        let bytes = std::fs::read(file).map_err(|source| TlsError::Read { file: file.to_owned(), source })?;
-        let properties = crate::properties::parse(&bytes).map_err(|error| invalid(&error.message))?;
-        if let Some(property) = properties.iter().rfind(|property| property.key == "jute.maxbuffer") {
-            let text = property.value.trim().to_ascii_lowercase();
-            let limit = text.strip_prefix("0x").map_or_else(|| text.parse(), |hex| usize::from_str_radix(hex, 16));
-            self.max_request_bytes = limit.map_err(|_| invalid("jute.maxbuffer must be a number of bytes"))?;
-        }
-        Ok(self)
-    }
-
     /// Sets whether sessions run on a dedicated thread, outside the application's runtime. On by default.
     ///
     /// The session then stays alive, and holders of locks are notified of its loss, even while the application's tasks

@@ -1,4 +1,5 @@
-//! Loads SASL credentials from a JAAS file and a Java client's properties file, for the command-line programs.
+//! Loads SASL credentials and connection settings from a JAAS file and a Java client's properties file, for the
+//! command-line programs.
 #![expect(clippy::disallowed_methods, reason = "reads a user's files, not server storage")]
 
 use std::collections::BTreeMap;
@@ -10,6 +11,7 @@ use super::builder::ClientBuilder;
 use crate::properties;
 use crate::security::kerberos::{KerberosEnvVars, KerberosError};
 use crate::security::sasl::{DigestLogin, JaasConfig, KerberosConfig};
+use crate::security::tls::{TlsConfig, TlsError};
 
 /// A JAAS or properties file that is unreadable or invalid.
 #[derive(Debug, thiserror::Error)]
@@ -79,6 +81,24 @@ impl SaslCredentials {
             #[cfg(not(feature = "kerberos"))]
             SaslCredentials::Kerberos(_) => Err(KerberosError::NotBuilt),
         }
+    }
+}
+
+impl ClientBuilder {
+    /// Applies the Java client properties `file`, if given: its TLS settings if it sets `zookeeper.client.secure=true`,
+    /// and its `jute.maxbuffer`. Performs blocking file I/O.
+    #[doc(hidden)]
+    pub fn properties_from(mut self, file: Option<&Path>) -> Result<Self, TlsError> {
+        let Some(file) = file else { return Ok(self) };
+        if let Some(tls) = TlsConfig::from_properties(file)? {
+            self = self.tls(tls);
+        }
+        let invalid = |reason: &str| TlsError::Content { origin: file.display().to_string(), reason: reason.into() };
+        let properties = read_properties(file).map_err(|error| invalid(&error.reason))?;
+        let Some(text) = properties.get("jute.maxbuffer") else { return Ok(self) };
+        let text = text.trim().to_ascii_lowercase();
+        let limit = text.strip_prefix("0x").map_or_else(|| text.parse(), |hex| usize::from_str_radix(hex, 16));
+        Ok(self.max_request_bytes(limit.map_err(|_| invalid("jute.maxbuffer must be a number of bytes"))?))
     }
 }
 
