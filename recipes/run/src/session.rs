@@ -57,7 +57,7 @@ pub(crate) struct ConnectCliOptions {
     #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
     jaas: Option<PathBuf>,
 
-    /// Read the TLS and SASL settings from this Java client properties file
+    /// Read TLS, SASL and jute.maxbuffer settings from this Java client properties file
     #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
     client_configuration: Option<PathBuf>,
 }

@@ -35,7 +35,7 @@ pub struct ShellOptions {
     #[arg(long, value_name = "FILE")]
     pub jaas: Option<PathBuf>,
 
-    /// Read the TLS and SASL settings from this Java client properties file
+    /// Read TLS, SASL and jute.maxbuffer settings from this Java client properties file
     #[arg(long, value_name = "FILE")]
     pub client_configuration: Option<PathBuf>,
 

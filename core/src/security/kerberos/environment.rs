@@ -8,7 +8,7 @@ use std::process::Command;
 use super::error::KerberosError;
 use crate::security::sasl::KerberosConfig;
 
-/// Prefix of the variables that hold the user's own values of the replaced ones. An empty value means "not set".
+/// Prefix of the variables in which `ensure_set` saves the original values. An empty value means "not set".
 const SAVED_PREFIX: &str = "MENAGERIE_SAVED_";
 
 /// The environment variables that a process needs for Kerberos authentication. Empty if it does not use Kerberos.

@@ -102,10 +102,12 @@ impl<'a> ParsedCertificate<'a> {
         let Ok(Some(constraints)) = self.0.name_constraints() else { return !self.has_name_constraints() };
         let (permitted, excluded) = (&constraints.value.permitted_subtrees, &constraints.value.excluded_subtrees);
         let host = host.trim_end_matches('.').to_ascii_lowercase();
+        // A wildcard in `host` is also excluded if it matches an excluded domain.
         let is_excluded = excluded.iter().flatten().any(|subtree| {
             is_in_subtree(&host, &subtree.base) == Some(true)
                 || matches!(subtree.base, GeneralName::DNSName(domain) if name_matches(&host, domain))
         });
+        // `None` if no permitted subtree is for this type of name, which is then unrestricted.
         let is_permitted = permitted.iter().flatten().filter_map(|subtree| is_in_subtree(&host, &subtree.base)).max();
         !is_excluded && is_permitted.unwrap_or(true)
     }

@@ -159,8 +159,8 @@ impl Snapshotter {
         log.snapshot_end.filter(|end| *end > log.last)
     }
 
-    /// Estimates the size range of the next snapshot, in bytes. It starts at 0 with compression, and its end allows for
-    /// sessions. Takes the tree lock.
+    /// Estimates the minimum and maximum size of the next snapshot, in bytes. The minimum is 0 with compression. The
+    /// maximum is twice the tree's size, to leave room for the session table. Takes the tree lock.
     pub(crate) fn expected_bytes(&self) -> std::ops::RangeInclusive<u64> {
         let bytes = uncompressed_bytes(&self.shared.tree());
         let min_bytes = if self.options.compression.is_some() { 0 } else { bytes };

@@ -57,7 +57,7 @@ pub(super) async fn connect_any(
                     None => dns::lookup_host(&host, port).await.map(Iterator::collect),
                 }
             };
-            // A resolver needs 5 s to pass over a silent name server, which is the whole default `cnxTimeout`.
+            // By default, glibc waits 5 s for an unresponsive name server, which would use up `cnxTimeout`.
             let resolved = tokio::time::timeout(lookup_timeout, lookup).await??;
             let stream = tokio::time::timeout(timeout, open(&security, resolved, &host, port)).await??;
             Ok::<_, io::Error>((stream, host))

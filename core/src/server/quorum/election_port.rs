@@ -479,7 +479,7 @@ impl ElectionPeerTable {
 
 /// Waits until a peer with a larger id closes the connection or sends data, which shows that it keeps the connection.
 ///
-/// A voter only replies to an observer, so this sends the latest notification if the peer stays silent.
+/// Sends this server's latest notification if the peer stays silent, because a voter never sends first to an observer.
 async fn read_if_kept(
     stream: &mut PeerStream,
     input: &mut BytesMut,
