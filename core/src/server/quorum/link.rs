@@ -86,9 +86,9 @@ pub(super) async fn run(
 ) -> io::Result<()> {
     let direction = if slot.is_some() { QuorumLinkInitiator::Accepted } else { QuorumLinkInitiator::Dialled };
     let unidentified = slot.map(|slot| (InboundPeerIdentity::of(&stream), slot));
-    let (read, write) = security::split(stream);
+    let (read, mut write) = security::split(stream);
     let max_queued_bytes = u32::try_from(shared.settings.max_packet_bytes).unwrap_or(u32::MAX >> 3).min(u32::MAX >> 3);
-    let reader = QuorumLinkReader {
+    let mut reader = QuorumLinkReader {
         shared,
         link,
         read,
@@ -98,24 +98,30 @@ pub(super) async fn run(
         unidentified,
     };
     tokio::select! {
-        ended = reader.run(direction) => ended,
-        ended = write_all(shared, link, write, direction) => ended,
+        ended = reader.run(direction) => return ended,
+        ended = write_all(shared, link, &mut write, direction) => ended?,
     }
+    // Closing a socket with unread input resets the connection, and the peer may then lose the last packets. So discard
+    // the input until the peer closes too, or until the caller's linger timeout. An error means that the peer is gone.
+    if write.shutdown().await.is_ok() {
+        let _ = tokio::io::copy(&mut reader.read, &mut tokio::io::sink()).await;
+    }
+    Ok(())
 }
 
 async fn write_all(
     shared: &QuorumTransportState,
     link: &QuorumLink,
-    mut write: PeerWriter,
+    write: &mut PeerWriter,
     direction: QuorumLinkInitiator,
 ) -> io::Result<()> {
     while let Some(item) = link.queue.next().await {
         match item {
             LinkSendQueueItem::Packets(packets) => {
-                write_packets(shared, link.id, &packets, &mut write, direction).await?;
+                write_packets(shared, link.id, &packets, write, direction).await?;
                 link.queue.recycle(packets);
             }
-            LinkSendQueueItem::Snapshot(source) => write_snapshot(shared, link.id, source, &mut write).await?,
+            LinkSendQueueItem::Snapshot(source) => write_snapshot(shared, link.id, source, write).await?,
             LinkSendQueueItem::FlushMarker => (shared.inputs)(ZabInput::Flushed { link: link.id }.into()),
         }
     }
@@ -187,7 +193,7 @@ struct QuorumLinkReader<'a> {
 }
 
 impl QuorumLinkReader<'_> {
-    async fn run(mut self, direction: QuorumLinkInitiator) -> io::Result<()> {
+    async fn run(&mut self, direction: QuorumLinkInitiator) -> io::Result<()> {
         // The connecting side identifies itself immediately. The Zab state machine enforces all later timeouts.
         let first = tokio::time::timeout(self.shared.settings.init_timeout, self.packets()).await;
         let mut batch = first.map_err(|_| io::Error::other("no packet received within initLimit"))??;

@@ -25,7 +25,7 @@ use crate::zab::{LinkId, ServerId, ZabInput};
 /// Number of open links at which incoming connections are refused. Bounds the memory that peers can make this member
 /// use.
 const MAX_LINKS: usize = 256;
-/// How long a closing link may take to write its queued data.
+/// How long a closing link may take to write its queued data and to wait for the peer to close.
 const LINGER_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// All quorum links of this member.

@@ -157,6 +157,31 @@ async fn queued_packets_are_delivered_before_disconnect() {
     leader.until_input(ZabInput::LinkClosed { link: leader_link }).await;
 }
 
+/// Regression test: closing a socket with unread input resets the connection, which discards the unsent output.
+#[tokio::test]
+async fn unread_input_does_not_discard_the_last_packets() {
+    let network = network();
+    let mut leader = InspectableQuorumTransport::start(settings(1, &ensemble(&network, 1))).await;
+    let socket = tokio::net::TcpSocket::new_v4().unwrap();
+    socket.set_recv_buffer_size(4096).unwrap();
+    let mut peer = socket.connect(format!("{network}.1:{QUORUM_PORT}").parse().unwrap()).await.unwrap();
+    peer.set_nodelay(true).unwrap();
+    let link = leader.until_accepted().await;
+    // The first packet is read despite the pause. The second stays in the leader's socket.
+    leader.quorum.set_read_enabled(link, false);
+    peer.write_all(&commit(1).to_bytes()).await.unwrap();
+    leader.until_input(ZabInput::Packet { link, packet: commit(1) }).await;
+    peer.write_all(&commit(2).to_bytes()).await.unwrap();
+
+    // This packet fits in the leader's send buffer, but not in the peer's receive buffer.
+    let last = ZabPacket::Proposal { zxid: Zxid::ZERO, payload: vec![0; 24 << 10].into() };
+    leader.quorum.send(link, &last);
+    leader.quorum.disconnect(link);
+    leader.until_input(ZabInput::LinkClosed { link }).await;
+    let received = tokio::io::copy(&mut peer, &mut tokio::io::sink()).await.unwrap();
+    assert_eq!(received, last.to_bytes().len() as u64);
+}
+
 /// Closing a link must not wait forever for a peer that does not read.
 #[tokio::test]
 async fn disconnect_completes_even_if_peer_does_not_read() {
