@@ -177,6 +177,35 @@ fn truncate_removes_transactions_that_are_in_two_logs() {
     assert_eq!(left, [1, 2, 3, 4, 5]);
 }
 
+/// Regression test: if `--to` was the zxid of a snapshot, the log was cut at an earlier, intact record that exceeded
+/// `--max-buffer`.
+#[test]
+fn truncate_keeps_an_oversized_record_that_a_snapshot_covers() {
+    let home = tempfile::tempdir().unwrap();
+    let (dir, mut tree) = (home.path(), DataTree::new());
+    let disk: Arc<dyn Disk> = Arc::new(RealDisk);
+    let options = TxnLogOptions { pre_alloc_bytes: 0, ..TxnLogOptions::default() };
+    let mut log = TxnLog::open(Arc::clone(&disk), dir, options);
+    for (version, length) in [(1_i32, 1), (2, 2000), (3, 1), (4, 1)] {
+        let zxid = Zxid(i64::from(version));
+        let txn = Txn::SetData { path: "/".to_owned(), data: Some(vec![1_u8; length].into()), version };
+        let header = TxnHeader { zxid, kind: txn.kind().code(), ..TxnHeader::default() };
+        if version <= 3 {
+            tree.apply(&header, &txn, &mut Vec::new());
+        }
+        log.append(zxid, &TxnRecord { header, txn, digest: None }.to_bytes()).unwrap();
+    }
+    log.sync().unwrap();
+    drop(log);
+    let (cursor, options) = (SnapshotCursor::new(&tree), SnapshotWriteOptions::default());
+    snapshot::write(&RealDisk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    wait_for_inherited_files(dir);
+    run_ok(menagerie().args(["log", "truncate", "--to", "0x3", "--no-backup", "--max-buffer", "1000"]).arg(dir));
+    let mut log = LogIterator::from_zxid(&disk, dir, Zxid::ZERO, 1 << 20).unwrap();
+    let left: Vec<_> = std::iter::from_fn(|| log.next_entry().unwrap()).map(|entry| entry.zxid.0).collect();
+    assert_eq!(left, [1, 2, 3]);
+}
+
 /// Regression test: if the last log of an epoch was missing, `snapshot verify --replay` printed `ok`, and
 /// `log truncate` accepted a later zxid and deleted the watermarks, which were the only evidence of the loss.
 #[test]

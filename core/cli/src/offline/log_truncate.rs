@@ -238,7 +238,12 @@ fn truncation_offset(
     max_buffer: usize,
 ) -> Result<(u64, bool), Error> {
     let mut reader = LogReader::open(&tool.disk, path, max_buffer)?;
+    let file_bytes = tool.disk.len(path).map_err(io("read", path))? as usize;
     match reader.find_end_offset(to) {
+        // The record may be intact. Only a length that exceeds the size of the file proves damage.
+        Err(error) if error.exceeds_limit() && is_snapshot && max_buffer < file_bytes => {
+            truncation_offset(tool, path, to, is_snapshot, file_bytes)
+        }
         Err(error) if error.is_corruption() && is_snapshot => Ok((reader.offset(), false)),
         end => end,
     }
