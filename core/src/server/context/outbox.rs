@@ -54,6 +54,10 @@ impl<T> ConnectionOutbox<T> {
         self.wake();
     }
 
+    pub(crate) fn is_closed(&self) -> bool {
+        self.lock().is_closed
+    }
+
     /// Removes and returns the oldest message.
     pub(crate) fn pop(&self) -> Option<T> {
         let mut state = self.lock();

@@ -194,6 +194,11 @@ impl ConnectionHandle {
         self.outbox.close();
     }
 
+    /// Returns whether the connection's task has been signalled to close the connection.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.outbox.is_closed()
+    }
+
     /// Waits for the signal to close. Only the connection's task may call this.
     pub(crate) fn closed(&self) -> impl Future<Output = ()> {
         self.outbox.closed()

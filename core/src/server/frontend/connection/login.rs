@@ -97,6 +97,10 @@ impl ClientConnection {
             0 => self.verify_kerberos_token().await,
             delay_ms => tokio::time::sleep(Duration::from_millis(delay_ms.into())).await,
         }
+        // The input may hold hundreds of further logins, whose delays would postpone the close by minutes.
+        if self.host.handle.is_closed() {
+            self.pipeline.close();
+        }
     }
 
     /// Records the outcome of a login, and delays the reply if this address has recently had too many failed logins.

@@ -343,6 +343,26 @@ async fn delayed_login_leaves_the_queue_for_write_permits() {
     assert!(context.write_throttle.waiter().try_acquire(1).is_some());
 }
 
+/// Regression test: a closed connection still served all buffered logins, each with its delay. The server's shutdown
+/// had to wait for them.
+#[tokio::test]
+async fn closed_connection_takes_no_request_after_a_delayed_login() {
+    let (mut context, _events) = context(&ThrottleConfig::default());
+    Arc::get_mut(&mut context).unwrap().auth.super_digest = Some("super:unknown".into());
+    let (mut connection, handle) = connection(context);
+    let login = AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("super:wrong".into()) }.to_bytes();
+    for _ in 0..10 {
+        connection.host.input.extend_from_slice(&request(-4, OpCode::Auth, &login));
+    }
+    connection.iterate(None);
+    let before_close = handle.stats().received;
+    assert!(connection.login.is_waiting() && before_close < 10);
+    handle.close();
+    let (_client, mut stream) = socket_pair().await;
+    assert_eq!(Box::new(connection).run(&mut stream, || {}).await, ConnectionCloseInitiator::Server);
+    assert_eq!(handle.stats().received, before_close);
+}
+
 #[tokio::test]
 async fn client_that_stops_reading_leaves_the_gate() {
     let (context, _events) = context(&ThrottleConfig::default());
