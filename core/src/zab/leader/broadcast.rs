@@ -212,4 +212,56 @@ mod tests {
             .collect();
         assert_eq!(sent, [ZabPacket::Commit { zxid: first }, ZabPacket::Sync, ZabPacket::Commit { zxid: second }]);
     }
+
+    fn commit_writes(core: &mut ZabPeerCore, leader: &mut Leader, count: usize) {
+        for _ in 0..count {
+            let zxid = leader.propose(core, &Bytes::from_static(&[0; 100])).unwrap();
+            leader.record_ack(core, 1, zxid, 0);
+            leader.record_ack(core, 2, zxid, 0);
+        }
+    }
+
+    /// Returns a leader at zxid 1:3 that searches its on-disk log for the learner on link 6, which is at 1:1.
+    fn searching_leader() -> (ZabPeerCore, Leader) {
+        let (mut core, mut leader) = established_leader();
+        core.config.reads_history = true;
+        commit_writes(&mut core, &mut leader, 3);
+        leader.on_accepted(&core, 0, 6);
+        leader.learners.get_mut(&6).unwrap().stage = LearnerHandlerStage::EpochAcked { last: Zxid::new(1, 1) };
+        leader.synchronize(&mut core, 0, 6);
+        assert!(leader.learners[&6].feed.is_reading_log);
+        (core, leader)
+    }
+
+    fn read_from_disk(core: &mut ZabPeerCore, leader: &mut Leader, counter: u32) {
+        leader.on_history(
+            core,
+            0,
+            6,
+            vec![crate::zab::LogEntry { zxid: Zxid::new(1, counter), payload: Bytes::new() }],
+        );
+    }
+
+    /// Regression test: a DIFF from disk had no fixed end, so a slow learner buffered transactions without bound.
+    #[test]
+    fn disk_log_sync_ends_although_the_window_moves_faster() {
+        let (mut core, mut leader) = searching_leader();
+        for counter in 2..50 {
+            read_from_disk(&mut core, &mut leader, counter);
+            commit_writes(&mut core, &mut leader, 3);
+        }
+        assert!(leader.learners[&6].is_in_broadcast());
+    }
+
+    #[test]
+    fn zookeeper_learner_gets_the_commits_made_during_its_sync_before_uptodate() {
+        let (mut core, mut leader) = searching_leader();
+        read_from_disk(&mut core, &mut leader, 2);
+        commit_writes(&mut core, &mut leader, 1);
+        read_from_disk(&mut core, &mut leader, 3);
+        leader.on_new_leader_ack(&mut core, 0, 6, Zxid::new(1, 0)).unwrap();
+        assert_eq!(leader.learners[&6].stage, LearnerHandlerStage::Synced);
+        read_from_disk(&mut core, &mut leader, 4);
+        assert_eq!(leader.learners[&6].stage, LearnerHandlerStage::Active);
+    }
 }

@@ -77,9 +77,9 @@ impl Leader {
     /// Starts sending the transactions after `after`, followed by NEWLEADER. A snapshot (`by_snapshot`) fills the
     /// in-flight limit, so no transaction is sent until the snapshot is flushed.
     pub(super) fn begin_feed(&mut self, core: &mut ZabPeerCore, link: LinkId, after: Zxid, by_snapshot: bool) {
-        let until = Some(core.history_end(self.is_established()));
+        let until = core.history_end(self.is_established());
         let Some(learner) = self.learners.get_mut(&link) else { return };
-        learner.stage = LearnerHandlerStage::CatchingUp { until, by_snapshot, begun: true };
+        learner.stage = LearnerHandlerStage::CatchingUp { until, by_snapshot };
         learner.feed.begin_after(after);
         if by_snapshot {
             learner.add_inflight(core, link, core.config.max_inflight_bytes);
@@ -156,7 +156,7 @@ impl LearnerHandler {
             self.send_commits(core, link, context);
             self.send_new_leader_if_caught_up(core, link, context);
             let until = match self.stage {
-                LearnerHandlerStage::CatchingUp { until, .. } => until.unwrap_or_else(|| core.log.base()),
+                LearnerHandlerStage::CatchingUp { until, .. } => until,
                 _ if self.observer => core.log.delivered(),
                 _ => core.log.last(),
             };
@@ -174,21 +174,17 @@ impl LearnerHandler {
     /// Requests the on-disk transactions between the learner's cursor and the in-memory window.
     pub(super) fn request_log_read(&mut self, core: &mut ZabPeerCore, link: LinkId) {
         self.feed.is_reading_log = true;
-        let begun = !matches!(self.stage, LearnerHandlerStage::CatchingUp { begun: false, .. });
+        let begun = self.stage != LearnerHandlerStage::SearchingLog;
         core.emit(ZabOutput::ReadHistory { link, after: self.feed.sent, through: core.log.base(), begun });
     }
 
-    /// Sends NEWLEADER once the learner has been sent the whole history. The end of the history is fixed as soon as the
-    /// cursor reaches the in-memory window; otherwise a learner slower than the write rate would never finish syncing.
+    /// Sends NEWLEADER once the learner has been sent the whole history.
     fn send_new_leader_if_caught_up(&mut self, core: &mut ZabPeerCore, link: LinkId, context: &LearnerSendContext<'_>) {
-        let LearnerHandlerStage::CatchingUp { until, by_snapshot, begun: true } = &mut self.stage else { return };
-        if until.is_none() && self.feed.sent >= core.log.base() {
-            *until = Some(core.history_end(context.is_established));
-        }
-        if until.is_none_or(|until| self.feed.sent < until) {
+        let LearnerHandlerStage::CatchingUp { until, by_snapshot } = self.stage else { return };
+        if self.feed.sent < until {
             return;
         }
-        self.stage = LearnerHandlerStage::NewLeaderSent { by_snapshot: *by_snapshot };
+        self.stage = LearnerHandlerStage::NewLeaderSent { by_snapshot };
         let config = Some(core.members.config_for_new_leader(context.is_established).to_string().into());
         core.send(link, ZabPacket::NewLeader { zxid: Zxid::new(context.epoch, 0), config });
     }

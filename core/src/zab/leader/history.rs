@@ -29,7 +29,7 @@ impl Leader {
             return self.disconnect_learner(core, link, TOO_MANY_SYNCS);
         }
         if let Some(learner) = self.learners.get_mut(&link) {
-            learner.stage = LearnerHandlerStage::CatchingUp { until: None, by_snapshot: false, begun: false };
+            learner.stage = LearnerHandlerStage::SearchingLog;
             learner.feed.sent = after;
             learner.request_log_read(core, link);
         }
@@ -56,8 +56,8 @@ impl Leader {
             return self.on_no_history(core, now_ms, link);
         }
         learner.feed.is_reading_log = false;
-        if let LearnerHandlerStage::CatchingUp { begun: begun @ false, .. } = &mut learner.stage {
-            *begun = true;
+        if learner.stage == LearnerHandlerStage::SearchingLog {
+            learner.stage = LearnerHandlerStage::CatchingUp { until: zxid, by_snapshot: false };
             tracing::info!(
                 learner = learner.id,
                 link,
@@ -80,7 +80,7 @@ impl Leader {
         let Some(learner) = self.learners.get_mut(&link).filter(|learner| learner.feed.is_reading_log) else { return };
         learner.feed.is_reading_log = false;
         self.needs_snapshot.insert(learner.id);
-        if !matches!(learner.stage, LearnerHandlerStage::CatchingUp { begun: false, .. }) {
+        if learner.stage != LearnerHandlerStage::SearchingLog {
             return self.disconnect_learner(
                 core,
                 link,

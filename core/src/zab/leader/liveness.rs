@@ -123,6 +123,7 @@ impl LearnerHandler {
         let lacks_history = matches!(
             self.stage,
             LearnerHandlerStage::EpochAcked { .. }
+                | LearnerHandlerStage::SearchingLog
                 | LearnerHandlerStage::CatchingUp { .. }
                 | LearnerHandlerStage::NewLeaderSent { .. }
         );

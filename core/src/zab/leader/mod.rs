@@ -48,9 +48,11 @@ enum LearnerHandlerStage {
     EpochProposed,
     /// ACKEPOCH was received. The learner's log ends at `last`.
     EpochAcked { last: Zxid },
-    /// The history is being sent, starting with a snapshot if `by_snapshot`. `until` is its last zxid, once fixed.
-    /// `begun` is set once the first sync packet has been sent.
-    CatchingUp { until: Option<Zxid>, by_snapshot: bool, begun: bool },
+    /// The on-disk log is being searched for the learner's last transaction. No sync packet has been sent.
+    SearchingLog,
+    /// The history is being sent, starting with a snapshot if `by_snapshot`. Its last zxid, `until`, is fixed at the
+    /// start. Otherwise a learner that is slower than the write rate would never finish syncing.
+    CatchingUp { until: Zxid, by_snapshot: bool },
     /// The history and NEWLEADER were sent; waiting for the ACK.
     NewLeaderSent { by_snapshot: bool },
     /// The learner has acknowledged NEWLEADER, so the history is durable on its disk.
@@ -76,8 +78,8 @@ struct LearnerHandler {
     acked: Zxid,
     /// The start of the current wait for an ACK, or `None` if no ACK is outstanding.
     awaiting_ack_since_ms: Option<u64>,
-    /// The last zxid whose effects the learner's fuzzy snapshot may contain. UPTODATE must follow its commit.
-    fuzzy_through: Zxid,
+    /// The zxid whose commit must precede UPTODATE, such as the last one that the learner's fuzzy snapshot may reflect.
+    up_to_date_after: Zxid,
     /// Whether the learner is known to be a Menagerie server.
     runs_menagerie: bool,
     /// Whether the learner exchanges DIGEST packets.
@@ -106,7 +108,7 @@ impl LearnerHandler {
 
     /// Returns whether the leader has started to send transactions to this learner, as part of a sync or after it.
     fn is_fed(&self) -> bool {
-        self.is_in_broadcast() || matches!(self.stage, LearnerHandlerStage::CatchingUp { begun: true, .. })
+        self.is_in_broadcast() || matches!(self.stage, LearnerHandlerStage::CatchingUp { .. })
     }
 
     /// Returns whether a SNAP sync (`by_snapshot`) or a DIFF/TRUNC sync (otherwise) is in progress.
@@ -114,6 +116,7 @@ impl LearnerHandler {
         match self.stage {
             LearnerHandlerStage::NewLeaderSent { by_snapshot: has }
             | LearnerHandlerStage::CatchingUp { by_snapshot: has, .. } => has == by_snapshot,
+            LearnerHandlerStage::SearchingLog => !by_snapshot,
             _ => false,
         }
     }
@@ -310,7 +313,7 @@ impl Leader {
             feed: LearnerSendState::default(),
             acked: Zxid::ZERO,
             awaiting_ack_since_ms: None,
-            fuzzy_through: Zxid::ZERO,
+            up_to_date_after: Zxid::ZERO,
             runs_menagerie: false,
             compares_digests: false,
             protects_sessions: false,
@@ -333,7 +336,7 @@ impl Leader {
 
     fn remove_learner(&mut self, link: LinkId) -> Option<LearnerHandler> {
         let learner = self.learners.remove(&link)?;
-        if matches!(learner.stage, LearnerHandlerStage::CatchingUp { begun: false, .. }) {
+        if learner.stage == LearnerHandlerStage::SearchingLog {
             // The connection ended while the on-disk log was being searched for this learner, and the next search could
             // time out too. Use a snapshot next time.
             self.needs_snapshot.insert(learner.id);

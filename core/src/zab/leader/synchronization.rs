@@ -122,9 +122,10 @@ impl Leader {
         if zxid != Zxid::new(self.epoch, 0) {
             return Err("learner acknowledged NEWLEADER with the wrong epoch");
         }
-        if handler.is_syncing(true) {
-            // The tree kept changing while the snapshot was read, but only by transactions that are committed by now.
-            handler.fuzzy_through = core.log.delivered();
+        if handler.is_syncing(true) || !handler.runs_menagerie {
+            // The tree kept changing while a snapshot was read, but only by transactions that are committed by now.
+            // A ZooKeeper learner needs these commits after a DIFF too, because it serves without checking its lag.
+            handler.up_to_date_after = core.log.delivered();
         }
         handler.stage = LearnerHandlerStage::Synced;
         self.synced_members.insert(handler.id);
@@ -156,11 +157,11 @@ impl Leader {
         self.advance_digest_rounds(core);
     }
 
-    /// Sends UPTODATE to a synced learner, once it has been sent every commit that its snapshot may reflect. Flow
-    /// control can delay these commits, and the learner must not serve a tree that no member ever had.
+    /// Sends UPTODATE to a synced learner, once it has been sent every commit up to `up_to_date_after`. Flow
+    /// control can delay these commits, and the learner must not serve a stale or inconsistent tree.
     pub(super) fn activate_if_ready(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {
         let is_ready = |handler: &LearnerHandler| {
-            handler.stage == LearnerHandlerStage::Synced && handler.feed.last_commit_sent >= handler.fuzzy_through
+            handler.stage == LearnerHandlerStage::Synced && handler.feed.last_commit_sent >= handler.up_to_date_after
         };
         let is_established = self.is_established();
         let Some(handler) = self.learners.get_mut(&link).filter(|handler| is_established && is_ready(handler)) else {
