@@ -53,6 +53,7 @@ scenarios! {
     gap_in_proposals_ends_following
     implausible_epoch_is_rejected
     lagging_learner_syncs_from_disk_log_then_window
+    slow_log_search_falls_back_to_snapshot
     lagging_learner_without_probes_is_disconnected
     leader_commits_in_order_on_quorum_ack
     leader_handles_learner_requests

@@ -86,7 +86,7 @@ impl ZabNetworkDriver {
     /// outputs have been executed, because a delayed `InstallSnapshot` still needs its snapshot.
     pub(crate) fn release_closed_links(&mut self) {
         for link in self.closed_links.drain(..) {
-            self.history.stop(link);
+            self.history.cancel(link);
             self.received.close(link);
         }
     }
@@ -108,7 +108,9 @@ impl ZabNetworkDriver {
                 self.quorum.send(link, &packet);
             }
             zab::ZabOutput::SendSnapshot { link, zxid } => {
-                tracing::info!(link, %zxid, "learner too far behind; sending snapshot");
+                tracing::info!(link, %zxid, "sending a snapshot to a learner");
+                // The snapshot may replace a search of the log that is still running.
+                self.history.cancel(link);
                 self.quorum.send_snapshot(link, zxid, Box::new(LearnerSyncSnapshot::new(shared)));
             }
             zab::ZabOutput::Flush { link } => self.quorum.notify_when_flushed(link),

@@ -74,6 +74,22 @@ impl Leader {
         self.feed(core, link);
     }
 
+    /// Falls back to a snapshot for each learner whose log search has used up half of `initLimit`. The learner receives
+    /// nothing during the search, so it would time out, and so would a new leader whose quorum needs it.
+    pub(super) fn abandon_slow_log_searches(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
+        if core.tree.is_suspect || core.is_tree_disputed() {
+            // The tree may be wrong, and a snapshot would copy the error.
+            return;
+        }
+        let cutoff_ms = now_ms + core.config.init_ms() / 2;
+        for link in
+            self.links_where(|it| it.stage == LearnerHandlerStage::SearchingLog && it.timeout_at_ms <= cutoff_ms)
+        {
+            tracing::info!(link, "search of the on-disk log is too slow; syncing the learner with a snapshot");
+            self.on_no_history(core, now_ms, link);
+        }
+    }
+
     /// Falls back to a snapshot because the on-disk log cannot be used. A learner that was already sent part of a DIFF
     /// must reconnect first.
     pub(in crate::zab) fn on_no_history(&mut self, core: &mut ZabPeerCore, now_ms: u64, link: LinkId) {

@@ -6,6 +6,8 @@ use std::path::PathBuf;
 use std::sync::mpsc::{self, Receiver, Sender};
 use std::time::Duration;
 
+use tokio_util::sync::CancellationToken;
+
 use crate::server::config::directories::disk;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender};
 use crate::storage::{self, LogRangeIterator};
@@ -40,7 +42,7 @@ pub(crate) struct LogRangeRequest {
 pub(crate) struct LearnerLogReaders {
     location: TxnLogReadSettings,
     events: EventLoopInputSender,
-    running: BTreeMap<LinkId, Sender<LogRangeRequest>>,
+    running: BTreeMap<LinkId, (Sender<LogRangeRequest>, CancellationToken)>,
     idle_timeout: Duration,
 }
 
@@ -51,25 +53,34 @@ impl LearnerLogReaders {
 
     /// Requests the next chunk for `link`, starting a reader thread if needed. The result arrives as an event.
     pub(crate) fn read(&mut self, link: LinkId, request: LogRangeRequest) {
-        if self.running.get(&link).is_some_and(|reader| reader.send(request).is_ok()) {
+        if self.running.get(&link).is_some_and(|(reader, _)| reader.send(request).is_ok()) {
             return;
         }
         let (sender, requests) = mpsc::channel();
         let (location, events, idle_timeout) = (self.location.clone(), self.events.clone(), self.idle_timeout);
-        let reader = LearnerLogReader { link, location, events, requests, idle_timeout, open: None, sent_bytes: 0 };
+        let token = CancellationToken::new();
+        let reader =
+            LearnerLogReader { link, location, events, requests, idle_timeout, open: None, cancelled: token.clone() };
         let thread = std::thread::Builder::new().name("menagerie-history".to_owned()).spawn(move || reader.run());
         match thread {
             // The new thread is waiting for requests, so this send should succeed.
             Ok(_) if sender.send(request).is_ok() => {
-                self.running.insert(link, sender);
+                self.running.insert(link, (sender, token));
             }
             _ => drop(self.events.send(EventLoopInput::Peer(ZabInput::NoHistory { link }.into()))),
         }
     }
 
-    /// Stops the reader thread for `link`.
+    /// Stops the reader thread for `link` once it has answered all requests.
     pub(crate) fn stop(&mut self, link: LinkId) {
         self.running.remove(&link);
+    }
+
+    /// Stops the reader thread for `link`, and discards the result of the request in progress.
+    pub(crate) fn cancel(&mut self, link: LinkId) {
+        if let Some((_, token)) = self.running.remove(&link) {
+            token.cancel();
+        }
     }
 }
 
@@ -82,7 +93,7 @@ struct LearnerLogReader {
     idle_timeout: Duration,
     /// The open log range and the zxid at which it ends.
     open: Option<(LogRangeIterator, Zxid)>,
-    sent_bytes: u64,
+    cancelled: CancellationToken,
 }
 
 /// The reason a learner cannot be synced from the log.
@@ -91,6 +102,8 @@ enum LearnerLogSyncError {
     Unavailable(storage::Error),
     /// The range exceeds this many bytes, so a snapshot is cheaper.
     TooLarge(u64),
+    /// The result is no longer needed.
+    Cancelled,
 }
 
 impl From<storage::Error> for LearnerLogSyncError {
@@ -108,6 +121,7 @@ impl LearnerLogReader {
                 self.open = None;
             }
             let input = match read {
+                Err(LearnerLogSyncError::Cancelled) => return,
                 Ok(entries) => ZabInput::History { link, entries },
                 Err(LearnerLogSyncError::Unavailable(error)) => {
                     tracing::info!(link, %error, "transaction log does not cover the range that the learner needs");
@@ -119,7 +133,7 @@ impl LearnerLogReader {
                 }
             };
             // Keep the thread alive even after a failure. Exiting here could lose a request that is already queued.
-            if self.events.send(EventLoopInput::Peer(input.into())).is_err() {
+            if self.cancelled.is_cancelled() || self.events.send(EventLoopInput::Peer(input.into())).is_err() {
                 return;
             }
         }
@@ -161,15 +175,17 @@ impl LearnerLogReader {
             bytes += payload.len();
             entries.push(LogEntry { zxid, payload });
         }
-        self.sent_bytes += bytes as u64;
         Ok(entries)
     }
 
     /// Scans the whole range before anything is sent, to verify that it is complete and within `limit` bytes. A partial
     /// sync followed by a snapshot would waste the learner's time, and an incomplete log cannot be trusted.
     fn check(&self, request: LogRangeRequest, limit: u64) -> Result<(), LearnerLogSyncError> {
-        let (mut range, mut bytes) = (open(&self.location, request)?, self.sent_bytes);
+        let (mut range, mut bytes) = (open(&self.location, request)?, 0);
         while let Some((_, payload)) = range.next_entry()? {
+            if self.cancelled.is_cancelled() {
+                return Err(LearnerLogSyncError::Cancelled);
+            }
             bytes += payload.len() as u64;
             if bytes > limit {
                 return Err(LearnerLogSyncError::TooLarge(limit));

@@ -160,3 +160,18 @@ fn reader_thread_exits_when_stopped() {
     drop(readers);
     assert!(events.recv_timeout(RECV_TIMEOUT).is_err_and(|error| error == mpsc::RecvTimeoutError::Disconnected));
 }
+
+/// Zab would take a late reply for the reply to its next request.
+#[test]
+fn cancelled_reader_does_not_reply() {
+    for late in [request(5, Some(u64::MAX)), request(1005, None)] {
+        let mut fixture = fixture();
+        fixture.readers.read(LINK, request(1, None));
+        assert!(fixture.next_chunk().is_none());
+        let requests = fixture.readers.running[&LINK].0.clone();
+        fixture.readers.cancel(LINK);
+        requests.send(late).unwrap();
+        drop((requests, fixture.readers));
+        assert_eq!(fixture.events.recv_timeout(RECV_TIMEOUT).err(), Some(mpsc::RecvTimeoutError::Disconnected));
+    }
+}
