@@ -41,6 +41,7 @@ scenarios! {
     follower_acks_only_durable_writes
     follower_installs_a_snapshot
     follower_pauses_reads_when_disk_backlog_is_full
+    paused_reads_do_not_count_as_leader_silence
     follower_resigns_immediately
     follower_switches_to_the_designated_leader
     follower_times_out_a_silent_leader

@@ -369,6 +369,10 @@ impl Learner {
             LearnerStage::Active => self.acknowledge(core),
             _ => {}
         }
+        if !self.is_reading {
+            // No packet can arrive while reads are paused, so progress of the disk restarts the leader's timeout.
+            self.record_activity(core, core.now_ms);
+        }
         self.update_backpressure(core);
     }
 
