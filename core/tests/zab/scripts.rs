@@ -51,6 +51,7 @@ scenarios! {
     forced_snapshot_keeps_possibly_acked_entries
     former_standalone_server_refuses_an_empty_leader
     gap_in_a_diff_requests_a_snapshot
+    gap_after_a_requested_snapshot_closes_the_link
     gap_in_proposals_ends_following
     implausible_epoch_is_rejected
     lagging_learner_syncs_from_disk_log_then_window

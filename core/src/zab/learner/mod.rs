@@ -326,7 +326,7 @@ impl Learner {
         now_ms: u64,
         reason: RoleExitReason,
     ) -> Result<(), RoleExitReason> {
-        let Some(link) = self.link.take().filter(|_| !self.wants_snapshot) else { return Err(reason) };
+        let Some(link) = self.link.take_if(|_| !self.wants_snapshot) else { return Err(reason) };
         tracing::warn!(%reason, "cannot sync from the leader's log; requesting a snapshot");
         core.emit(ZabOutput::Disconnect { link });
         self.stage = LearnerStage::Connecting { retry_at_ms: Some(now_ms + MIN_RECONNECT_DELAY_MS) };
