@@ -252,3 +252,45 @@ fn connection_that_waits_for_a_page_gives_way_to_a_probe() {
         console.server.stop().await;
     });
 }
+
+/// Regression test: a missing ancestor counted as readable, so deleting a protected subtree revealed its paths.
+#[tokio::test(flavor = "multi_thread")]
+async fn paths_below_a_deleted_znode_stay_hidden() {
+    let console = ConsoleTestServer::start("4lw.commands.whitelist=*").await;
+    let client = console.client().await;
+    create_with_parents(&client, "/private", "", owned_by_ann(None)).await;
+    create_with_parents(&client, "/private/secret", "x".repeat(1000), owned_by_ann(None)).await;
+    let _watch = client.exists_and_watch("/private/secret-too").await.unwrap();
+    let session = format!("session?id={:#x}", client.session_id());
+    let leaks = || ["usage", &session].map(|page| console.send("GET", page, SAME_ORIGIN, "").contains("/secret"));
+    assert_eq!(leaks(), [false, false]);
+    for path in ["/private/secret", "/private"] {
+        client.delete(path, Version::Any).await.unwrap();
+    }
+    assert_eq!(leaks(), [false, false], "after the deletion");
+    console.server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn owner_of_a_readable_znode_is_shown_below_an_unreadable_parent() {
+    let console = ConsoleTestServer::start("").await;
+    let client = console.client().await;
+    create_with_parents(&client, "/private", "", owned_by_ann(None)).await;
+    create_with_parents(&client, "/private/open", "", CreateMode::Ephemeral).await;
+    let page = console.send("GET", &format!("session?id={:#x}", client.session_id()), SAME_ORIGIN, "");
+    assert_response(&page, "200", "Last seen");
+    assert!(!page.contains("/private/open"), "{page}");
+    console.server.stop().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn session_page_hides_digest_credentials_without_a_user() {
+    let console = ConsoleTestServer::start("").await;
+    let builder = menagerie_core::client::Client::builder().hosts(console.server.address().to_string());
+    let client = builder.wait_for_servers().auth("digest", "only-a-password").connect().await.unwrap();
+    client.exists("/").await.unwrap();
+    let (ops, _) = log_in(&console, "scheme=sasl&user=ops&password=right");
+    let page = console.send("GET", &format!("session?id={:#x}", client.session_id()), &ops, "");
+    assert!(page.contains("digest:") && !page.contains("only-a-password"), "{page}");
+    console.server.stop().await;
+}

@@ -136,7 +136,7 @@ impl ConsoleRequest {
     }
 
     /// Returns true if a list may show `path`. The path must be at or below `top`, and within the length and depth
-    /// limits. The user must be able to read every existing znode from `top` down to `path`.
+    /// limits. The user must be able to read every znode from `top` down to `path`, but `path` itself may be missing.
     pub(super) fn is_reachable(&self, top: &str, path: &str) -> bool {
         let is_below =
             top == "/" || path.strip_prefix(top).is_some_and(|rest| rest.is_empty() || rest.starts_with('/'));
@@ -144,7 +144,11 @@ impl ConsoleRequest {
         is_below
             && path.len() <= MAX_PATH_BYTES
             && path.matches('/').count() <= MAX_LISTED_DEPTH
-            && ancestors.all(|at| !matches!(self.read(at, |_| ()), Err(ConsoleError::Unreadable(_))))
+            && ancestors.all(|at| match self.read(at, |_| ()) {
+                // A missing ancestor may have had a restrictive ACL before it was deleted.
+                Err(ConsoleError::NotFound(_)) => at == path || self.is_super(),
+                read => read.is_ok(),
+            })
     }
 
     /// Returns the URL of the current page with `changes` applied to its parameters.

@@ -16,7 +16,7 @@ use crate::replica::ConnId;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::error::ConsoleError;
 use crate::server::context::registry::ConnectionHandle;
-use crate::state::auth::user_name;
+use crate::state::auth::loggable_name;
 use crate::wire::WatcherKind;
 
 /// Maximum number of ephemeral znodes, and of watches, listed on a session's page.
@@ -87,12 +87,13 @@ pub(super) fn detail(request: &ConsoleRequest) -> Result<Markup, ConsoleError> {
     let id = format!("{session:#x}");
     let missing = || ConsoleError::NotFound(format!("session {id}. It may have been closed, or have expired"));
     let timeout_ms = *session_timeouts(request).get(&session).ok_or_else(missing)?;
-    let (all, paths) = ephemeral_paths(request, session);
-    // Require `cons` in the whitelist only if the page lists none of the session's ephemeral znodes. If the user can
-    // read one, its `Stat` already reveals the session id.
-    if paths.is_empty() {
+    let (all, mut paths) = ephemeral_paths(request, session);
+    // Require `cons` in the whitelist only if the user can read none of the session's ephemeral znodes. Otherwise a
+    // `Stat` already reveals the session id.
+    if paths.iter().all(|path| request.read(path, |_| ()).is_err()) {
         request.check_whitelisted("cons")?;
     }
+    paths.retain(|path| request.is_reachable("/", path));
     let clients = SessionConnectionLookup::of(request);
     let local = clients.local.get(&session);
     Ok(html! {
@@ -143,21 +144,19 @@ fn connection(request: &ConsoleRequest, handle: &ConnectionHandle) -> Markup {
         (fact("Highest latency", format!("{} ms", stats.max_latency_ms)))
         @if request.is_super() {
             @for id in handle.ids().iter().filter(|id| id.scheme != "ip") {
-                (fact("Identity", format!("{}:{}", id.scheme, user_name(id))))
+                (fact("Identity", format!("{}:{}", id.scheme, loggable_name(id))))
             }
         }
     }
 }
 
-/// Returns the number of ephemeral znodes that a session owns, and up to `MAX_LISTED` of their paths, sorted. Paths
-/// that the user may not see are left out.
+/// Returns the number of ephemeral znodes that a session owns, and up to `MAX_LISTED` of their paths, sorted.
 fn ephemeral_paths(request: &ConsoleRequest, session: i64) -> (usize, Vec<String>) {
     let (all, mut paths) = {
         let tree = request.context.shared.tree();
         let paths = tree.ephemerals(session).take(MAX_LISTED).take_while(|path| path.len() <= MAX_PATH_BYTES);
         (tree.ephemeral_count_of(session), paths.collect::<Vec<_>>())
     };
-    paths.retain(|path| request.is_reachable("/", path));
     paths.sort_unstable();
     (all, paths)
 }
