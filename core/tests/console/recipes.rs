@@ -108,3 +108,18 @@ async fn unreadable_entry_is_omitted_with_a_warning() {
     }
     console.server.stop().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn permanent_service_and_large_barrier_are_listed() {
+    let console = ConsoleTestServer::start("").await;
+    let client = console.client().await;
+    let instance = r#"{"name":"db","id":"a","address":"h"}"#;
+    create_with_parents(&client, "/services/db/a", instance, CreateMode::Persistent).await;
+    for member in 0..20 {
+        create_with_parents(&client, &format!("/barrier/{member:032x}"), "", CreateMode::Ephemeral).await;
+    }
+    create_with_parents(&client, "/barrier/ready", "", CreateMode::Persistent).await;
+    let list = console.send("GET", "recipes", "Host: localhost\r\n", "");
+    assert_eq!(["service registry · 1", "double barrier · 1"].map(|filter| list.contains(filter)), [true, true]);
+    console.server.stop().await;
+}

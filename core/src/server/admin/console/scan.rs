@@ -177,10 +177,15 @@ pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> O
     if has_only_leases(node) && tree.node(&format!("{path}{KAZOO_SEMAPHORE_SUFFIX}")).is_some() {
         return Some(RecipeKind::KazooSemaphore);
     }
-    detect_by_names(node.children().take(SAMPLE_CHILDREN)).or_else(|| {
+    // In a large double barrier, `ready` is not among the first children.
+    let has_ready = node.child_count() > SAMPLE_CHILDREN && tree.node(&path::join(path, "ready")).is_some();
+    detect_by_names(node.children().take(SAMPLE_CHILDREN).chain(has_ready.then_some("ready"))).or_else(|| {
         let ephemeral =
             |name| tree.node(&path::join(path, name)).filter(|child| matches!(child.kind(), NodeKind::Ephemeral(_)));
-        let data = ephemeral(first)?.data().filter(|data| data.len() <= MAX_SAMPLE_BYTES).unwrap_or_default();
+        // A permanent service instance is persistent. The prefix avoids parsing all other JSON under the tree's lock.
+        let may_be_instance = |child: &NodeRef<'_>| child.data().is_some_and(|data| data.starts_with(br#"{"name""#));
+        let child = ephemeral(first).or_else(|| tree.node(&path::join(path, first)).filter(may_be_instance))?;
+        let data = child.data().filter(|data| data.len() <= MAX_SAMPLE_BYTES).unwrap_or_default();
         let all_ephemeral = node.children().take(SAMPLE_CHILDREN).all(|name| ephemeral(name).is_some());
         detect_by_contents(&[], &[InspectedChildZnode { name: first, is_ephemeral: all_ephemeral, data }])
     })
