@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use crate::replica::{SharedReplicaState, rate_limits};
+use crate::server::telemetry::metrics::MAX_NAME_CHARS;
 use crate::state::auth;
 use crate::wire::Id;
 use crate::wire::proto::IdentityRateLimit;
@@ -110,7 +111,12 @@ impl ConnectionRateLimiters {
         self.generation = table.generation;
         self.schedules.clear();
         if !table.by_identity.is_empty() && ids.iter().all(|id| id.scheme != "super") {
-            let mut identities: Vec<String> = ids.iter().map(|id| canonical(&id.scheme, auth::user_name(id))).collect();
+            // Operators copy identities from reports, which shorten long names, so match that form too.
+            let spellings = |id: &Id| {
+                let name = auth::user_name(id);
+                [canonical(&id.scheme, name), canonical(&id.scheme, &format!("{name:.MAX_NAME_CHARS$}"))]
+            };
+            let mut identities: Vec<String> = ids.iter().flat_map(spellings).collect();
             identities.sort_unstable();
             identities.dedup();
             self.schedules.extend(identities.iter().filter_map(|identity| table.by_identity.get(identity).cloned()));
@@ -229,6 +235,16 @@ mod tests {
         assert_eq!(parse_identity("digest: app").as_deref(), Some("digest:app"));
         for invalid in ["app", "digest:", "digest:app:password", "ip:10.0.0.0/8", "world:anyone"] {
             assert_eq!(parse_identity(invalid), None, "{invalid}");
+        }
+    }
+
+    /// Regression test: reports shorten long names, and a limit on the reported name had no effect.
+    #[test]
+    fn limit_applies_to_the_shortened_name_in_a_report() {
+        let subject = format!("CN={}", "n".repeat(200));
+        for (length, applies) in [(127, false), (128, true), (subject.len(), true)] {
+            let table = table(&[(&format!("x509:{}", &subject[..length]), 1)]);
+            assert_eq!(!connection(&table, &[("x509", &subject)]).is_empty(), applies, "{length}");
         }
     }
 }

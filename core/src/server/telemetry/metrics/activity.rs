@@ -32,7 +32,7 @@ const MAX_SAMPLES: usize = 12 * BURST_SAMPLES;
 /// the estimate of bytes erratic.
 const LARGE_MESSAGE_BYTES: usize = 1024;
 /// Limit on the length of an identity's name, in characters.
-const MAX_NAME_CHARS: usize = 128;
+pub(crate) const MAX_NAME_CHARS: usize = 128;
 
 /// The server-wide counters and samples from which heavy clients, hot paths and slow requests are found. The default
 /// value has tracking disabled.

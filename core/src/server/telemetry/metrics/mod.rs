@@ -13,8 +13,8 @@ use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, AtomicUsize, Ordering}
 use crate::wire::WatchEventType;
 
 pub(crate) use activity::{
-    ActivitySampleBuffer, ClientTrafficEvent, ConnectionActivityCounts, RequestActivityMetrics, SampledClientIdentity,
-    SampledClientMessage, SlowRequestSample,
+    ActivitySampleBuffer, ClientTrafficEvent, ConnectionActivityCounts, MAX_NAME_CHARS, RequestActivityMetrics,
+    SampledClientIdentity, SampledClientMessage, SlowRequestSample,
 };
 pub(crate) use batch::ReplyBatchMetrics;
 pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabMetricsSample};
