@@ -235,7 +235,7 @@ impl ClientLoadWorker {
             let _ = self.client.close().await;
         };
         tokio::select! {
-            _ = tokio::time::timeout(DRAIN_TIMEOUT, rest) => {}
+            _ = tokio::time::timeout(DRAIN_TIMEOUT, rest) => stats.add_timeouts(in_flight.len()),
             () = window.abandoned() => {}
         }
         for (due, _) in in_flight.into_iter().filter(|_| is_open_loop) {
@@ -274,7 +274,10 @@ async fn run_raw(
         () = work => {}
     }
     tokio::select! {
-        _ = tokio::time::timeout(DRAIN_TIMEOUT, session.close()) => {}
+        closed = tokio::time::timeout(DRAIN_TIMEOUT, session.close()) => if closed.is_err() {
+            // The last request is `closeSession`, which is not part of the workload.
+            stats.add_timeouts(session.unanswered_count().saturating_sub(1));
+        },
         () = window.abandoned() => {}
     }
     BenchConnectionStats { directory: requests.directory, created: requests.created, ..stats }
@@ -289,6 +292,13 @@ impl BenchConnectionStats {
             created: 0,
             late: 0,
         })
+    }
+
+    /// Records `count` requests that were still unanswered after `DRAIN_TIMEOUT`.
+    fn add_timeouts(&mut self, count: usize) {
+        if count > 0 {
+            *self.errors.entry(ErrorCode::OperationTimeout.to_string()).or_default() += count as u64;
+        }
     }
 
     /// Records a request that was due at `due` and still unanswered when the measurement ended.
@@ -348,5 +358,27 @@ mod tests {
     async fn requests_that_fail_together_share_one_backoff() {
         // The run ends at its first backoff. By then, all failed requests but the last have been replaced.
         assert_eq!(run_failing_requests(100).await.created, 199);
+    }
+
+    /// Regression test: if the server hung near the end of a run, the benchmark reported no errors and exited with 0.
+    #[tokio::test(start_paused = true)]
+    async fn unanswered_request_counts_as_an_error() {
+        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "lock"]);
+        let options = BenchOptions::from_arg_matches(&matches).unwrap();
+        let requests = BenchRequestGenerator::new(
+            &options,
+            BenchWorkload::Lock,
+            Vec::new().into(),
+            &Bytes::new(),
+            String::new(),
+            0,
+        );
+        let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
+        let (mut window, _controller) = MeasurementWindow::new(&options, None);
+        let stuck = [(Instant::now(), PendingBenchRequest::Lock(Box::pin(std::future::pending())))];
+        let (worker, mut stats) =
+            (ClientLoadWorker { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
+        worker.drain(stuck.into(), RequestPacing::ClosedLoop, &mut stats, &mut window).await;
+        assert_eq!(stats.errors.get("OPERATIONTIMEOUT"), Some(&1));
     }
 }

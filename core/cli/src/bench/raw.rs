@@ -75,10 +75,14 @@ impl RawBenchSession {
     }
 
     /// Sends `closeSession` and waits until all outstanding requests are answered or the connection fails.
-    pub(super) async fn close(mut self) {
+    pub(super) async fn close(&mut self) {
         let header = RequestHeader { xid: self.next_xid(Instant::now()), op: OpCode::CloseSession.code() };
         frame::put(&mut self.out, |out| header.encode(out));
         while !self.in_flight.is_empty() && self.transfer().await.is_ok() {}
+    }
+
+    pub(super) fn unanswered_count(&self) -> usize {
+        self.in_flight.len()
     }
 
     fn next_xid(&mut self, now: Instant) -> i32 {
