@@ -198,3 +198,17 @@ fn bench_refuses_a_client_configuration_from_a_pipe() {
     let output = run_with_input(command, b"jute.maxbuffer=4096\n");
     assert!(stderr(&output).contains("needs a regular file"), "{output:?}");
 }
+
+/// Regression test: each attempt read the files again. A pipe was then empty, so `health` continued without TLS.
+#[test]
+fn wait_does_not_read_a_pipe_twice() {
+    let jaas = r#"Client { x.DigestLoginModule required username="a" password="b"; };"#;
+    for (name, option, input, expected) in
+        [("health", "--client-configuration", "", "needs a regular file"), ("status", "--jaas", jaas, "is it running?")]
+    {
+        let mut command = menagerie();
+        command.args([name, "--wait", "1", "--server", CLOSED_ADDRESS, option, "/dev/stdin"]);
+        let output = run_with_input(command, input.as_bytes());
+        assert!(stderr(&output).contains(expected), "{output:?}");
+    }
+}

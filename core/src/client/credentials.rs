@@ -22,6 +22,7 @@ pub struct CredentialsError {
 }
 
 /// The credentials with which a client authenticates.
+#[derive(Clone, Debug)]
 pub enum SaslCredentials {
     /// No authentication.
     None,

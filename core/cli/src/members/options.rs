@@ -3,6 +3,7 @@
 use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::OnceLock;
 
 use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, ClientBuilder, DEFAULT_HOSTS};
@@ -44,12 +45,20 @@ pub(crate) struct EnsembleConnectOptions {
     /// Authenticate with SASL, using the `Client` section of this JAAS file
     #[arg(long, value_name = "FILE")]
     jaas: Option<PathBuf>,
+
+    /// The SASL credentials, once read. They are kept because `jaas` may be a pipe.
+    #[arg(skip)]
+    credentials: OnceLock<SaslCredentials>,
 }
 
 impl ServersToQueryOptions {
     /// Returns a client builder with the addresses and TLS settings of the selected servers, and the server's
     /// configuration if a file selected it.
     pub(crate) fn client(&self) -> Result<(ClientBuilder, Option<ServerConfig>), Box<dyn Error>> {
+        // `--wait` reads the file on each attempt. A pipe would then be empty, and TLS would be off.
+        if self.client_configuration.as_ref().is_some_and(|file| file.exists() && !file.is_file()) {
+            return Err("--client-configuration needs a regular file".into());
+        }
         let tls = self.client_configuration.as_ref().map(TlsConfig::from_properties).transpose()?.flatten();
         let (builder, config) = match (&self.server, self.config.clone().or_else(image::existing_config_file)) {
             (Some(hosts), _) => (Client::builder().hosts(hosts), None),
@@ -72,7 +81,9 @@ impl EnsembleConnectOptions {
     /// Returns a poller for the selected servers. May read files and prompt for a password.
     pub(crate) fn poller(&self) -> Result<EnsemblePoller, Box<dyn Error>> {
         let (builder, config) = self.servers.client()?;
-        let credentials = SaslCredentials::read(self.jaas.as_deref(), self.servers.client_configuration.as_deref())?;
+        let read = || SaslCredentials::read(self.jaas.as_deref(), self.servers.client_configuration.as_deref());
+        let credentials = self.credentials.get().cloned().map_or_else(read, Ok)?;
+        self.credentials.get_or_init(|| credentials.clone());
         let mut poller = EnsemblePoller::new(self.login.apply_to(credentials.apply_to(builder)?)?)?;
         if let Some(config) = config.filter(ServerConfig::is_distributed)
             && let (Some(id), Some(ensemble)) = (config.server_id, &config.ensemble)
