@@ -1,9 +1,13 @@
 //! Tests signal handling in `menagerie server` and `menagerie top`.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
-use std::io::Read;
+use std::io::{Read, Write};
 use std::net::TcpListener;
+use std::os::fd::OwnedFd;
+use std::os::unix::net::UnixStream;
 use std::process::Stdio;
+use std::thread::sleep;
+use std::time::Duration;
 
 use menagerie_core::embedded::port;
 use rustix::process::Signal;
@@ -86,4 +90,25 @@ fn interrupted_top_fails_unless_it_runs_until_interrupted() {
         drop(connections);
         assert_eq!(output.status.code(), Some(code), "{args}: {output:?}");
     }
+}
+
+/// Regression test: a blocked write also blocked the task that handles signals.
+#[test]
+fn top_stops_while_its_output_is_blocked() {
+    let (mut out, _unread) = UnixStream::pair().unwrap();
+    out.set_nonblocking(true).unwrap();
+    while out.write_all(b"\n").is_ok() {}
+    out.set_nonblocking(false).unwrap();
+    let args = ["top", "--json", "--follow", "--server", "127.0.0.1:1"];
+    let mut top = menagerie().args(args).stdout(OwnedFd::from(out)).spawn().unwrap();
+    // Allow time for the first write. If the signal arrives earlier, the process exits too.
+    sleep(Duration::from_secs(1));
+    send_signal(&top, Signal::TERM);
+    let has_exited = (0..600).any(|_| {
+        sleep(Duration::from_millis(100));
+        top.try_wait().unwrap().is_some()
+    });
+    top.kill().unwrap();
+    top.wait().unwrap();
+    assert!(has_exited);
 }

@@ -93,7 +93,8 @@ async fn print(poller: &mut EnsemblePoller, options: &TopOptions) -> io::Result<
         let members = poller.poll(Duration::from_millis(options.timeout)).await;
         let snapshot = EnsembleOverview::new(&members, options.window);
         let text = if options.json { serde_json::to_string(&snapshot)? + "\n" } else { tables::plain_text(&snapshot) };
-        io::stdout().write_all(text.as_bytes())?;
+        // A full pipe must not block this task, which also handles the signals.
+        tokio::task::spawn_blocking(move || io::stdout().write_all(text.as_bytes())).await??;
         if !options.follow {
             return Ok(if members.iter().all(|member| member.role == DOWN) { EXIT_NO_CONNECTION } else { 0 });
         }
