@@ -17,3 +17,12 @@ fn backup_replaces_only_a_regular_file() {
         assert!(output.status.code() == Some(code) && stderr(&output).contains(expected), "{output:?}");
     }
 }
+
+/// Regression test: the request, with the super user's password, went to the default port instead.
+#[test]
+fn invalid_port_is_refused() {
+    let home = tempfile::tempdir().unwrap();
+    let args = ["backup", "--timeout", "5", "--server", "http://127.0.0.1:80800"];
+    let output = menagerie().env_remove("MENAGERIE_AUTH").args(args).arg(home.path().join("b")).output().unwrap();
+    assert_eq!(output.status.code(), Some(2), "{output:?}");
+}

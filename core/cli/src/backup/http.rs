@@ -88,6 +88,9 @@ async fn request(
     const INVALID_URL: BackupCommandError =
         BackupCommandError::Usage("--server takes a URL such as http://zk1:8080, without a user or a password");
     let authority = url.authority().filter(|authority| !authority.as_str().contains('@')).ok_or(INVALID_URL)?;
+    if authority.port_u16().is_none() && authority.as_str() != authority.host() {
+        return Err(BackupCommandError::Usage("the port in --server must be a number up to 65535"));
+    }
     let commands = Some(url.path().trim_end_matches('/')).filter(|path| !path.is_empty()).unwrap_or("/commands");
     let method = if body.is_some() { Method::POST } else { Method::GET };
     let request =
