@@ -235,3 +235,14 @@ async fn every_state_of_a_task_is_shown() {
     }
     fixture.shutdown().await;
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn unreadable_directory_does_not_hide_the_rest() {
+    let mut fixture = ShellFixture::new().await;
+    create_all_layouts(&fixture).await;
+    fixture.client.set_acl("/mw/assign/w-1", vec![Acl::world(Perms::WRITE)], Version::Any).await.unwrap();
+    let mut out = Vec::new();
+    let error = fixture.shell.run_line("recipes /mw", &mut out).await.err().unwrap().to_string();
+    assert!(out.starts_with(b"/mw: master-worker") && error.contains("/mw/assign/w-1"), "{error}");
+    fixture.shutdown().await;
+}

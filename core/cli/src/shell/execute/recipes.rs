@@ -124,7 +124,7 @@ impl ShellCommandRunner<'_> {
 /// Reads the znodes of a recipe through a client.
 struct ClientZnodeSource<'a> {
     client: &'a Client,
-    /// The znodes whose data the session may not read. The scanner sees them as missing.
+    /// The znodes that the session may not read. The scanner sees them as missing.
     denied: Mutex<BTreeSet<String>>,
 }
 
@@ -132,29 +132,30 @@ impl RecipeScanZnodeSource for ClientZnodeSource<'_> {
     type Error = Error;
 
     async fn children(&self, path: &str) -> Result<Vec<String>, Error> {
-        Ok(ignore_no_node(self.client.get_children(path).await)?.unwrap_or_default())
+        Ok(self.skip_unreadable(path, self.client.get_children(path).await)?.unwrap_or_default())
     }
 
     async fn read(&self, paths: &[String]) -> Result<Vec<Option<(Bytes, Stat)>>, Error> {
         let calls: Vec<_> = paths.iter().map(|path| self.client.get_data(path)).collect();
         let mut read = Vec::with_capacity(calls.len());
         for (path, call) in paths.iter().zip(calls) {
-            read.push(match call.await {
-                Err(error) if is_denied(&error) => {
-                    self.denied.lock().unwrap_or_else(PoisonError::into_inner).insert(path.clone());
-                    None
-                }
-                result => ignore_no_node(result)?,
-            });
+            read.push(self.skip_unreadable(path, call.await)?);
         }
         Ok(read)
     }
 }
 
-fn ignore_no_node<T>(read: Result<T, Error>) -> Result<Option<T>, Error> {
-    match read {
-        Err(error) if error.is_no_node() => Ok(None),
-        read => read.map(Some),
+impl ClientZnodeSource<'_> {
+    /// Converts the result of a read to `None` if `path` is missing or its ACL denies the read, and records a denial.
+    fn skip_unreadable<T>(&self, path: &str, read: Result<T, Error>) -> Result<Option<T>, Error> {
+        match read {
+            Err(error) if error.is_no_node() => Ok(None),
+            Err(error) if is_denied(&error) => {
+                self.denied.lock().unwrap_or_else(PoisonError::into_inner).insert(path.to_owned());
+                Ok(None)
+            }
+            read => read.map(Some),
+        }
     }
 }
 
