@@ -1,5 +1,6 @@
 //! Kerberos (GSSAPI) authentication. Gets a service ticket for each connection.
 
+use std::collections::BTreeMap;
 use std::io;
 use std::sync::{Mutex, PoisonError};
 
@@ -11,13 +12,13 @@ use crate::wire::Secret;
 #[derive(Debug)]
 pub(crate) struct KerberosMechanism {
     settings: KerberosConfig,
-    /// The error of the latest attempt to get a ticket, kept so that retries do not log the same error repeatedly.
-    last_error: Mutex<Option<KerberosError>>,
+    /// The error of each host whose latest ticket request failed, kept so that retries do not log it repeatedly.
+    last_errors: Mutex<BTreeMap<String, KerberosError>>,
 }
 
 impl KerberosMechanism {
     pub(crate) fn new(settings: KerberosConfig) -> Self {
-        KerberosMechanism { settings, last_error: Mutex::default() }
+        KerberosMechanism { settings, last_errors: Mutex::default() }
     }
 }
 
@@ -25,12 +26,14 @@ impl SaslMechanism for KerberosMechanism {
     fn begin<'a>(&'a self, host: &'a str) -> SaslBeginFuture<'a> {
         Box::pin(async move {
             let begun = GssInitiator::begin(&self.settings, SaslServiceKind::Clients, host).await;
-            let mut last_error = self.last_error.lock().unwrap_or_else(PoisonError::into_inner);
-            let error = begun.as_ref().err();
-            if let Some(error) = error.filter(|_| error != last_error.as_ref()) {
-                tracing::error!(host, %error, "cannot get a Kerberos ticket for the server");
+            let mut last_errors = self.last_errors.lock().unwrap_or_else(PoisonError::into_inner);
+            let previous = last_errors.remove(host);
+            if let Err(error) = &begun {
+                if previous.as_ref() != Some(error) {
+                    tracing::error!(host, %error, "cannot get a Kerberos ticket for the server");
+                }
+                last_errors.insert(host.to_owned(), error.clone());
             }
-            *last_error = error.cloned();
             let (initiator, ticket) = begun.map_err(io::Error::other)?;
             Ok(Box::new(GssapiExchange { initiator, ticket: Some(ticket) }) as Box<dyn SaslExchange>)
         })
