@@ -134,7 +134,8 @@ pub(crate) async fn submit(options: &SubmitCliOptions, client: &Client) -> Subco
     // The stream yields the errors of the rejected tasks first.
     for _ in 0..rejected {
         if let Some((index, Err(error))) = results.next().await {
-            note!("line {} was not submitted: {}", index + 1, explain(&error));
+            // Do not say "not submitted": after a lost reply, the task may exist. The error describes that case.
+            note!("line {}: {}", index + 1, explain(&error));
         }
     }
     Ok(if rejected == 0 { 0 } else { EXIT_TASK_FAILED })

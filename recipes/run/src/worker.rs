@@ -221,7 +221,7 @@ async fn run_job(
             return Some(Ok(status));
         }
         job.stop(doubt.kill_at).await;
-        note!("stopped a command: {}; its task will run again", doubt.reason);
+        note!("stopped a command: {}; its task will run again unless it was cancelled", doubt.reason);
         None
     };
     let (output, status) = tokio::join!(output, feed_until(input, exited));

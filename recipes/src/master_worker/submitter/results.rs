@@ -103,7 +103,8 @@ impl<O> TaskResults<O> {
         }
     }
 
-    /// Returns the name of the task at `index` of the input, or `None` if it was not submitted.
+    /// Returns the name of the task at `index` of the input, or `None` if its submission returned an error. The stream
+    /// yields that error. After [`Error::Indeterminate`], the task may exist nevertheless.
     pub fn name(&self, index: usize) -> Option<&str> {
         self.names.get(index)?.as_deref()
     }
