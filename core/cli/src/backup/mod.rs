@@ -24,7 +24,7 @@ pub use restore::RestoreCommandOptions;
 /// unknown, so this exceeds any practical value.
 const MAX_ENTRY_BYTES: usize = 1 << 30;
 
-/// Runs `menagerie backup` and returns its exit code. A signal, or dropping the future, leaves no partial file behind.
+/// Runs `menagerie backup` and returns its exit code. SIGINT, SIGTERM or dropping the future leaves no partial file.
 pub async fn run_backup(options: BackupOptions) -> u8 {
     // If the handlers cannot be installed, a signal ends the process. That may leave the temporary file behind, but
     // never a partial target file.

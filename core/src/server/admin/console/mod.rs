@@ -106,7 +106,7 @@ impl WebConsole {
         } else {
             None
         };
-        // Percent-encoding takes up to three bytes per data byte.
+        // Allow three bytes per data byte for percent-encoding. Data that expands more, such as newlines, may not fit.
         let max_data_bytes = if permit.is_some() { self.context.config.jute_maxbuffer.saturating_mul(3) } else { 0 };
         console_request.params =
             ConsoleRequestParams::from_form(&mut request, max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES)).await?;
