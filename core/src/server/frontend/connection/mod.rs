@@ -153,6 +153,7 @@ impl ClientConnection {
                 continue;
             }
             let must_yield = std::mem::take(&mut has_more_input) || self.pipeline.must_yield();
+            let input_bytes = self.host.input.len();
             if !self.host.is_disconnected {
                 match self.write_output(stream).await {
                     Ok(()) => {}
@@ -172,7 +173,8 @@ impl ClientConnection {
             if self.pipeline.is_closing() {
                 return Some(ConnectionCloseInitiator::Server);
             }
-            if must_yield {
+            // A blocked write reads ahead. The socket does not signal those requests again.
+            if must_yield || self.host.input.len() > input_bytes {
                 // Other tasks may be waiting for the tree lock or for this thread.
                 tokio::task::yield_now().await;
                 self.host.scheduler.release_permit();

@@ -163,3 +163,54 @@ async fn session_timeout_elapsed(handle: &ConnectionHandle, since: Instant) {
         timeout_ms => Box::pin(tokio::time::sleep_until(since + Duration::from_millis(timeout_ms))).await,
     }
 }
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use tokio::io::{AsyncReadExt, AsyncWriteExt};
+    use tokio::net::{TcpListener, TcpSocket, TcpStream};
+
+    use super::*;
+    use crate::server::context::registry::ConnectionOutboxMessage;
+    use crate::server::frontend::connection::tests::{default_connection, read_request, receive_xid, wait_until};
+
+    /// Returns the client's and the server's end of a connection whose kernel buffers hold little output.
+    async fn socket_pair_with_small_buffers() -> (TcpStream, AcceptedClientSocket) {
+        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpSocket::new_v4().unwrap();
+        client.set_recv_buffer_size(16 << 10).unwrap();
+        let client = client.connect(listener.local_addr().unwrap()).await.unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+        socket2::SockRef::from(&server).set_send_buffer_size(16 << 10).unwrap();
+        server.writable().await.unwrap();
+        (client, AcceptedClientSocket::Plain(server))
+    }
+
+    /// Regression test: a request that was read while the output was blocked stayed in the input buffer until the
+    /// client sent more. If the client had shut down its sending side, the request was dropped.
+    #[tokio::test]
+    async fn request_read_while_output_is_blocked_is_served() {
+        // This blocks the socket, but is below the output size at which the pipeline asks for another iteration.
+        let event_bytes = 240 << 10;
+        for is_eof in [true, false] {
+            let (connection, handle, _events) = default_connection();
+            let (mut client, mut stream) = socket_pair_with_small_buffers().await;
+            handle.queue(ConnectionOutboxMessage::Event(vec![0; event_bytes].into()));
+            client.write_all(&read_request(1)).await.unwrap();
+            if is_eof {
+                client.shutdown().await.unwrap();
+            }
+            stream.readable().await.unwrap();
+            let serving = async move { Box::new(connection).run(&mut stream, || {}).await };
+            let receiving = async {
+                wait_until(|| handle.is_idle()).await;
+                client.read_exact(&mut vec![0; event_bytes]).await.unwrap();
+                let xid = tokio::time::timeout(Duration::from_secs(50), receive_xid(&mut client)).await;
+                handle.close();
+                xid
+            };
+            let (_, xid) = tokio::join!(serving, receiving);
+            assert_eq!(xid, Ok(1), "EOF: {is_eof}");
+        }
+    }
+}

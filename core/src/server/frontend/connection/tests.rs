@@ -96,7 +96,8 @@ fn connection(context: Arc<ServerContext>) -> (ClientConnection, Arc<ConnectionH
 }
 
 /// Returns a connection to a server with the default throttle settings, and the receiver of that server's events.
-fn default_connection() -> (ClientConnection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<EventLoopInput>) {
+pub(super) fn default_connection()
+-> (ClientConnection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<EventLoopInput>) {
     let (context, events) = context(&ThrottleConfig::default());
     let (connection, handle) = connection(context);
     (connection, handle, events)
@@ -123,7 +124,7 @@ fn request(xid: i32, op: OpCode, body: &[u8]) -> Bytes {
     out.freeze()
 }
 
-fn read_request(xid: i32) -> Bytes {
+pub(super) fn read_request(xid: i32) -> Bytes {
     request(xid, OpCode::GetData, &PathWatchRequest { path: "/".into(), watch: false }.to_bytes())
 }
 
@@ -260,7 +261,7 @@ fn expensive_read(xid: i32) -> Bytes {
     request(xid, OpCode::GetData, &PathWatchRequest { path: "/a".repeat(40_000), watch: false }.to_bytes())
 }
 
-async fn receive_xid(client: &mut TcpStream) -> i32 {
+pub(super) async fn receive_xid(client: &mut TcpStream) -> i32 {
     let mut frame = vec![0; client.read_u32().await.unwrap() as usize];
     client.read_exact(&mut frame).await.unwrap();
     ReplyHeader::from_bytes(&frame.into()).unwrap().xid
@@ -616,7 +617,7 @@ async fn spawn_paused_connection(
 }
 
 /// Polls until `condition` holds. There is no timeout, so that slow machines do not fail.
-async fn wait_until(condition: impl Fn() -> bool) {
+pub(super) async fn wait_until(condition: impl Fn() -> bool) {
     while !condition() {
         tokio::time::sleep(std::time::Duration::from_millis(1)).await;
     }
