@@ -240,9 +240,15 @@ impl ClientConnection {
         buffers::acquire(pipeline.output());
         let shared = Arc::clone(&host.context.shared);
         let mut view = LazyTreeGuard::new(&shared);
+        let backlog = (pipeline.pending_count(), host.input.len());
         pipeline.advance(host, &mut view);
         self.submit_requests(&mut view);
         drop(view);
+        // After a full iteration, the next one starts without reading the socket, so pings go unseen. Progress on the
+        // client's requests counts instead. Watch events alone must not keep a session alive.
+        if self.pipeline.must_yield() && backlog != (self.pipeline.pending_count(), self.host.input.len()) {
+            self.record_heartbeat();
+        }
         if self.host.scheduler.is_stalled(self.host.now_ms) {
             self.answer_pings();
         }

@@ -52,7 +52,7 @@ impl ClientConnection {
         !self.is_eof && self.host.input.len() < MAX_READ_AHEAD_BYTES
     }
 
-    fn record_heartbeat(&self) {
+    pub(super) fn record_heartbeat(&self) {
         if !self.host.is_disconnected {
             self.host.context.registry.record_activity(&self.host.handle, self.host.context.clock.monotonic_ms());
         }

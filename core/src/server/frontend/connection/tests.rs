@@ -304,6 +304,18 @@ async fn serving_an_expensive_read_counts_as_a_heartbeat() {
     assert_eq!(context.registry.take_touched_sessions().len(), 1);
 }
 
+/// Regression test: the socket is not read while a backlog of cheap reads fills every iteration. On a busy server, the
+/// session could therefore expire while its client was being served.
+#[test]
+fn serving_a_backlog_of_cheap_reads_counts_as_a_heartbeat() {
+    let (mut connection, handle, _events) = default_connection();
+    handle.session.store(1, Ordering::Relaxed);
+    connection.host.input.extend_from_slice(&read_request(1).repeat(20_000));
+    connection.iterate(None);
+    assert!(connection.pipeline.must_yield());
+    assert_eq!(connection.host.context.registry.take_touched_sessions().len(), 1);
+}
+
 /// Regression test: the backlog of a killed client counted as heartbeats, and so kept its session and its locks alive.
 #[tokio::test]
 async fn backlog_of_a_disconnected_client_is_no_heartbeat() {
