@@ -71,15 +71,16 @@ impl ConnectionLimiter {
     /// Acquires a permit for a connection from `address`.
     pub(crate) fn admit(self: &Arc<Self>, address: IpAddr) -> Result<ConnectionPermit, ConnectionLimitError> {
         let mut counts = self.lock();
-        if self.max_total > 0 && counts.all >= self.max_total {
-            return Err(ConnectionLimitError::Full(self.max_total));
-        }
         let per_address = counts
             .by_address
             .get(&address)
             .map_or(0, |per_address| per_address.connections - per_address.draining.min(self.max_per_address));
         if self.max_per_address > 0 && per_address >= self.max_per_address {
             return Err(ConnectionLimitError::AddressFull(self.max_per_address));
+        }
+        // This check comes last, because `Full` lets the caller replace a connection of another address.
+        if self.max_total > 0 && counts.all >= self.max_total {
+            return Err(ConnectionLimitError::Full(self.max_total));
         }
         Ok(self.count(&mut counts, address))
     }
@@ -210,6 +211,15 @@ mod tests {
         drop((other, second, again));
         let counts = limiter.lock();
         assert_eq!((counts.all, counts.by_address.len()), (0, 0));
+    }
+
+    /// Regression test: at `maxCnxns`, an address could exceed `maxClientCnxns`, because `Full` lets the listener
+    /// replace an unauthenticated connection of any other address.
+    #[test]
+    fn per_address_limit_takes_precedence_on_a_full_server() {
+        let limiter = ConnectionLimiter::new(2, 1, 1000);
+        let _permits = [1, 2].map(|last| limiter.admit(address(last)).unwrap());
+        assert_eq!(limiter.admit(address(1)).unwrap_err(), ConnectionLimitError::AddressFull(1));
     }
 
     #[test]
