@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use crate::support::task_cluster::MasterWorkerFixture;
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, lead_until_lost, soon, start_with_proxy, total_requests,
-    wait_for_children, wait_for_requests,
+    FaultProxy, LONG_SESSION_TIMEOUT, TestResult, TestService, eventually, lead_until_lost, soon, start_with_proxy,
+    total_requests, wait_for_children, wait_for_requests,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
@@ -17,7 +17,7 @@ use menagerie_recipes::election::{CandidateRole, LeaderContext};
 use menagerie_recipes::master_worker::{Master, TaskClient};
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
-    Counter, Election, Error, Group, Lock, Partitioner, PersistentNodeStatus, Queue, SharedValue, Topic,
+    Counter, Election, Error, Group, Lock, LossReason, Partitioner, PersistentNodeStatus, Queue, SharedValue, Topic,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -153,6 +153,29 @@ async fn election_run_fails_if_its_automatic_release_is_refused() -> TestResult 
     revoked?;
     let refused = refused?;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.code() == Some(ErrorCode::NoAuth)), "{refused:?}");
+    Ok(())
+}
+
+/// Regression test: if the grace period ended while a leader was suspended, `regain` succeeded although the automatic
+/// release was already deleting the leader's znode.
+#[tokio::test]
+async fn leadership_is_not_regained_after_the_grace_period() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let path = service.path("leader");
+    service.create_znode(&path).await?;
+    // The ACL keeps the delete pending, as its backoff does after an outage.
+    service.set_permissions(&path, "crwa").await?;
+    let election = Election::at(&path).on(&client);
+    let mut leadership = election.campaign("host-1").revoke_after(Duration::ZERO).await?;
+    proxy.partition().await;
+    soon("the leader is suspended", leadership.lost()).await?;
+    proxy.heal();
+    election.request_revoke("").await?.ok_or("no leader")?;
+    let deletes = || std::future::ready(Ok(proxy.request_count(OpCode::Delete)));
+    eventually("the automatic release starts", deletes, |count| *count > 0).await?;
+    let regained = soon("`regain` returns", leadership.regain()).await?;
+    assert!(matches!(regained, Err(Error::Lost { loss: LossReason::Revoked, .. })), "{regained:?}");
+    assert!(!leadership.is_valid());
     Ok(())
 }
 

@@ -318,7 +318,6 @@ impl HeldResource {
                 // Set the new watch while `_watch` is still registered, so that both share one watch on the server.
                 let node_loss = watch_node(&self.client, &node);
                 let span = hold_span(&node);
-                span.in_scope(|| debug!("regained"));
                 let (hold_options, removed) = (self.hold_options, self.cleanup.outcome());
                 self.monitor = GuardLossMonitor::start(
                     &self.client,
@@ -326,15 +325,28 @@ impl HeldResource {
                     hold_options.loss_policy,
                     hold_options.recipe,
                     removed,
-                    span,
+                    span.clone(),
                 );
                 self.start_auto_revoke();
                 self.start_lease_timer(self.lease.as_ref().map(|(end, _)| *end));
+                // The previous release task may already be deleting the znode, and has notified only the old monitor.
+                // Check after cancelling that task, because the grace period can end at any time before then.
+                if self.has_grace_period_ended() {
+                    self.monitor.notifier().notify(LossReason::Revoked);
+                    return Err(Error::lost(&self.path, LossReason::Revoked));
+                }
+                span.in_scope(|| debug!("regained"));
                 Ok(())
             }
             Err(error) if !error.is_no_node() => Err(error.into()),
             _ => Err(Error::lost(&self.path, LossReason::NodeDeleted)),
         }
+    }
+
+    /// Returns `true` if `revoke_after` has elapsed since a revocation request arrived.
+    fn has_grace_period_ended(&self) -> bool {
+        let grace_period = self.revocation_requested_at.get().zip(self.hold_options.revoke_after);
+        grace_period.is_some_and(|(start, length)| start.elapsed() >= length)
     }
 
     /// Releases the hold, and waits until its znode is deleted. The delete starts when this method is called, and
