@@ -260,8 +260,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
 
     /// Converts the queue into a stream of deliveries, which continues after a session expiry and ends after an error.
     ///
-    /// Dropping the stream removes its watches and releases any items claimed by [`Queue::prefetch`]. Deliveries that
-    /// it has already yielded stay valid.
+    /// Dropping the stream releases any items claimed by [`Queue::prefetch`]. Deliveries that it has already yielded
+    /// stay valid. Its watches are shared, and can remain until all clones of this queue, and the session's other
+    /// consumers of the same queue, have been dropped too.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
