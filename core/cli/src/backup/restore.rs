@@ -9,7 +9,7 @@ use menagerie_core::storage::{self, Backup, Disk, RealDisk};
 
 use super::error::BackupCommandError;
 use super::upload::OnlineRestoreOptions;
-use super::{RestoredStateOptions, describe};
+use super::{RestoreSessionAndEpochOptions, describe};
 use crate::owner::{self, DirectoryOwner};
 
 /// A member that does not accept a connection within this time is considered stopped.
@@ -33,7 +33,7 @@ pub struct RestoreCommandOptions {
     #[command(flatten)]
     pub(super) upload: OnlineRestoreOptions,
     #[command(flatten)]
-    pub(super) history: RestoredStateOptions,
+    pub(super) history: RestoreSessionAndEpochOptions,
     /// Proceed although other members are running; use only if they were restored from the same file
     #[arg(long, conflicts_with = "server")]
     ignore_running_members: bool,
@@ -45,7 +45,7 @@ pub(super) fn run(
     jvm_flags: &str,
 ) -> Result<String, BackupCommandError> {
     let config = ServerConfig::from_args_and_flags(&[config.to_owned()], jvm_flags)?;
-    let RestoredStateOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = options.history;
+    let RestoreSessionAndEpochOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = options.history;
     let (max_length, seed) = (config.max_entry_bytes(), fastrand::u64(..));
     let mut backup = Backup::read(&RealDisk, &options.file, max_length, seed, allow_fuzzy)?;
     let original_summary = describe(&backup);

@@ -21,7 +21,7 @@ use tokio::time::{sleep, timeout};
 
 use super::error::BackupCommandError;
 use super::http::{self, AdminHttpClientOptions, HttpKeepAliveHandle};
-use super::{RestoredStateOptions, describe, read_backup};
+use super::{RestoreSessionAndEpochOptions, describe, read_backup};
 use crate::signals::SignalReceiver;
 use crate::text::positive;
 
@@ -67,7 +67,7 @@ struct RestoreStatusResponse {
 
 pub(super) async fn run(
     file: &Path,
-    history: &RestoredStateOptions,
+    history: &RestoreSessionAndEpochOptions,
     options: &OnlineRestoreOptions,
 ) -> Result<String, BackupCommandError> {
     // The handlers stay installed, so that a signal cannot end the process between two commits.
@@ -102,8 +102,12 @@ pub(super) async fn run(
 impl OnlineRestoreOptions {
     /// Checks the servers and uploads the backup to each. Returns the zxid of the new history, and the text to print
     /// once the restore is complete.
-    async fn stage(&self, file: &Path, history: &RestoredStateOptions) -> Result<(Zxid, String), BackupCommandError> {
-        let RestoredStateOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
+    async fn stage(
+        &self,
+        file: &Path,
+        history: &RestoreSessionAndEpochOptions,
+    ) -> Result<(Zxid, String), BackupCommandError> {
+        let RestoreSessionAndEpochOptions { without_ephemerals, epochs_ahead, allow_fuzzy } = *history;
         let mut statuses = Vec::new();
         for url in &self.server {
             statuses.push(self.status(url).await?);

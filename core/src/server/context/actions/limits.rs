@@ -83,14 +83,14 @@ impl RateLimitTable {
 
 /// The limits that apply to one connection.
 #[derive(Debug, Default)]
-pub(crate) struct ConnectionRateLimiters {
+pub(crate) struct ClientRequestRateLimits {
     generation: u64,
     schedules: Vec<Arc<IdentityRateLimiter>>,
     /// The time of the slot that is reserved for the next request, in nanoseconds.
     reserved_ns: Option<u64>,
 }
 
-impl ConnectionRateLimiters {
+impl ClientRequestRateLimits {
     /// Reloads `table` from the tree if that is due, and selects this connection's limits again if they have changed.
     /// The caller must not hold the tree's lock.
     pub(crate) fn refresh(&mut self, table: &RateLimitTable, shared: &SharedReplicaState, now_ms: u64, ids: &[Id]) {
@@ -150,7 +150,7 @@ impl ConnectionRateLimiters {
     }
 }
 
-impl Drop for ConnectionRateLimiters {
+impl Drop for ClientRequestRateLimits {
     fn drop(&mut self) {
         self.release_slot();
     }
@@ -191,8 +191,8 @@ mod tests {
         table
     }
 
-    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ConnectionRateLimiters {
-        let mut limits = ConnectionRateLimiters::default();
+    fn connection(table: &RateLimitTable, ids: &[(&str, &str)]) -> ClientRequestRateLimits {
+        let mut limits = ClientRequestRateLimits::default();
         limits.select(table, &ids.iter().map(|(scheme, id)| Id::new(*scheme, *id)).collect::<Vec<_>>());
         limits
     }

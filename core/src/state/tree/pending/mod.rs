@@ -55,7 +55,7 @@ struct PendingNodeWithDigest {
 
 /// The pending state of one path.
 #[derive(Debug)]
-struct PendingTreeEntry {
+struct PendingPathState {
     path: Box<str>,
     /// The hash of `path`.
     hash: u64,
@@ -76,7 +76,7 @@ struct UndoRecord {
 /// An overlay on a `DataTree` that holds the changes that are proposed but not yet applied.
 #[derive(Debug)]
 pub struct PendingTree {
-    entries: Slab<PendingTreeEntry>,
+    entries: Slab<PendingPathState>,
     index: HashTable<usize>,
     hasher: FixedState,
     /// Entry keys in zxid order. A key appears once for each proposal that changes it.
@@ -245,7 +245,7 @@ impl PendingTree {
     /// Adds an empty entry for a path that has none, and returns its key.
     fn add(&mut self, path: &str, zxid: Zxid) -> usize {
         let hash = self.hasher.hash_one(path);
-        let key = self.entries.insert(PendingTreeEntry { path: path.into(), hash, zxid, node: None });
+        let key = self.entries.insert(PendingPathState { path: path.into(), hash, zxid, node: None });
         self.index.insert_unique(hash, key, |key| self.entries.get(*key).map_or(0, |entry| entry.hash));
         self.undo.push(UndoRecord { key, entry: None });
         self.by_zxid.push_back((zxid, key));
@@ -368,7 +368,7 @@ impl PendingTreeWriter<'_> {
     /// Updates a parent's child count. The count is not part of the digest.
     fn count_children(&mut self, parent: NodeHandleWithPath<'_, OverlayOrTreeNodeRef>, count: impl FnOnce(u32) -> u32) {
         if let Some(parent) = self.entry_for_update(parent)
-            && let Some(PendingTreeEntry { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
+            && let Some(PendingPathState { node: Some(parent), .. }) = self.pending.entries.get_mut(parent)
         {
             parent.state.children = count(parent.state.children);
         }
