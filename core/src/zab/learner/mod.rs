@@ -370,7 +370,7 @@ impl Learner {
             _ => {}
         }
         if !self.is_reading {
-            // No packet can arrive while reads are paused, so progress of the disk restarts the leader's timeout.
+            // No packet can arrive while reads are paused, so progress of the disk restarts the timeout instead.
             self.record_activity(core, core.now_ms);
         }
         self.update_backpressure(core);

@@ -173,7 +173,7 @@ impl ClientConnection {
             if self.pipeline.is_closing() {
                 return Some(ConnectionCloseInitiator::Server);
             }
-            // A blocked write reads ahead. The socket does not signal those requests again.
+            // While a write is blocked, requests are read ahead. Serve them before waiting for the socket.
             if must_yield || self.host.input.len() > input_bytes {
                 // Other tasks may be waiting for the tree lock or for this thread.
                 tokio::task::yield_now().await;
