@@ -2,7 +2,7 @@
 //!
 //! First every member receives, verifies and stores the backup, while the ensemble keeps serving its old data. A
 //! failure in this phase changes nothing. Then every member commits the backup and halts. The members restart only when
-//! every commit has been attempted, so no restored member meets a leader with the old data.
+//! every commit has been attempted, so that a restored member does not sync with a leader that has yet to commit.
 
 use std::collections::BTreeSet;
 use std::io;

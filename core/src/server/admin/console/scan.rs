@@ -182,7 +182,8 @@ pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> O
     detect_by_names(node.children().take(SAMPLE_CHILDREN).chain(has_ready.then_some("ready"))).or_else(|| {
         let ephemeral =
             |name| tree.node(&path::join(path, name)).filter(|child| matches!(child.kind(), NodeKind::Ephemeral(_)));
-        // A permanent service instance is persistent. The prefix avoids parsing all other JSON under the tree's lock.
+        // A service instance may be a persistent znode. Parse its data only if it starts as Curator's JSON does,
+        // because the tree is locked here.
         let may_be_instance = |child: &NodeRef<'_>| child.data().is_some_and(|data| data.starts_with(br#"{"name""#));
         let child = ephemeral(first).or_else(|| tree.node(&path::join(path, first)).filter(may_be_instance))?;
         let data = child.data().filter(|data| data.len() <= MAX_SAMPLE_BYTES).unwrap_or_default();
