@@ -79,6 +79,10 @@ pub struct PendingTree {
     entries: Slab<PendingPathState>,
     index: HashTable<usize>,
     hasher: FixedState,
+    /// Entry keys in path order. Only quota recounts need this index, so it exists only while one is pending.
+    by_path: Option<BTreeMap<String, usize>>,
+    /// The zxid of the newest write that used `by_path`.
+    last_recount: Zxid,
     /// Entry keys in zxid order. A key appears once for each proposal that changes it.
     by_zxid: VecDeque<(Zxid, usize)>,
     /// The undo log of the write that is being validated.
@@ -104,6 +108,8 @@ impl PendingTree {
             entries: Slab::new(),
             index: HashTable::new(),
             hasher: tree.arena.hasher(),
+            by_path: None,
+            last_recount: Zxid::ZERO,
             by_zxid: VecDeque::new(),
             undo: Vec::new(),
             ephemerals: BTreeSet::new(),
@@ -220,6 +226,9 @@ impl PendingTree {
     /// Drops the changes up to and including `zxid`, which the tree now contains.
     pub fn applied(&mut self, zxid: Zxid) {
         self.quotas.applied(zxid);
+        if zxid >= self.last_recount {
+            self.by_path = None;
+        }
         while let Some((_, bytes)) = self.size_changes.pop_front_if(|(of, _)| *of <= zxid) {
             self.growth -= bytes;
         }
@@ -247,6 +256,9 @@ impl PendingTree {
         let hash = self.hasher.hash_one(path);
         let key = self.entries.insert(PendingPathState { path: path.into(), hash, zxid, node: None });
         self.index.insert_unique(hash, key, |key| self.entries.get(*key).map_or(0, |entry| entry.hash));
+        if let Some(by_path) = &mut self.by_path {
+            by_path.insert(path.to_owned(), key);
+        }
         self.undo.push(UndoRecord { key, entry: None });
         self.by_zxid.push_back((zxid, key));
         key
@@ -282,6 +294,9 @@ impl PendingTree {
     fn remove_entry(&mut self, key: usize) {
         self.put(key, None);
         let Some(entry) = self.entries.try_remove(key) else { return };
+        if let Some(by_path) = &mut self.by_path {
+            by_path.remove(&*entry.path);
+        }
         if let Ok(handle) = self.index.find_entry(entry.hash, |other| *other == key) {
             handle.remove();
         }

@@ -198,14 +198,19 @@ impl PendingTreeWriter<'_> {
         self.pending.quotas.push(self.zxid, subject, state);
     }
 
-    /// Returns the usage that the subtree at `subject` will have. Visits the subtree and the whole overlay.
+    /// Returns the usage that the subtree at `subject` will have. Visits the subtree and its overlay entries.
     fn recount(&mut self, subject: &str) -> QuotaStatsZnodeState {
         let (mut znodes, mut bytes) = self.tree.subtree_usage(subject);
         let applied_znodes = znodes;
-        for (_, entry) in &self.pending.entries {
-            if !entry.path.strip_prefix(subject).is_some_and(|rest| rest.is_empty() || rest.starts_with('/')) {
-                continue;
-            }
+        self.pending.last_recount = self.zxid;
+        let entries = &self.pending.entries;
+        let build_index = || entries.iter().map(|(key, entry)| (String::from(&*entry.path), key)).collect();
+        let by_path = self.pending.by_path.get_or_insert_with(build_index);
+        // `0` is the character after `/`.
+        let descendants = by_path.range(format!("{subject}/")..format!("{subject}0")).map(|(_, key)| key);
+        let mut visited_entries = 0;
+        for entry in descendants.chain(by_path.get(subject)).filter_map(|key| entries.get(*key)) {
+            visited_entries += 1;
             if let Some(applied) = self.tree.arena.find(&entry.path).and_then(|slot| self.tree.arena.get(slot)) {
                 znodes -= 1;
                 bytes -= applied.data_length().unwrap_or(0) as i64;
@@ -215,7 +220,7 @@ impl PendingTreeWriter<'_> {
                 bytes += node.state.data_length as i64;
             }
         }
-        self.pending.quotas.recounted_znodes += znodes.max(applied_znodes) as u64;
+        self.pending.quotas.recounted_znodes += znodes.max(applied_znodes).max(visited_entries) as u64;
         QuotaStatsZnodeState::Used { znodes, bytes }
     }
 }

@@ -178,3 +178,22 @@ fn pending_tree_predicts_quota_limits_and_usage() {
         }
     }
 }
+
+/// Regression test: a recount visited the whole overlay, but reported only the znodes that exist in its subtree.
+#[test]
+fn recount_reports_the_overlay_entries_of_its_subtree() {
+    let tree = DataTree::new();
+    let mut pending = PendingTree::new(&tree);
+    let stage = |pending: &mut PendingTree, txn: Txn| pending.stage(&tree, &header(1, 1, &txn), &txn);
+    let add = |pending: &mut PendingTree, path: &str| {
+        let txn = create(&tree, pending, path, false).unwrap();
+        stage(pending, txn);
+    };
+    // `/a.` and `/a0` sort just before and after the descendants of `/a`.
+    for path in ["/a", "/a.", "/a/b", "/a/c", "/a0", "/zookeeper/quota/a"] {
+        add(&mut pending, path);
+    }
+    stage(&mut pending, Txn::Delete { path: "/a/c".to_owned() });
+    add(&mut pending, "/zookeeper/quota/a/zookeeper_stats");
+    assert_eq!(pending.recounted_znodes(), 3);
+}
