@@ -173,7 +173,7 @@ impl ClientConnection {
             if self.pipeline.is_closing() {
                 return Some(ConnectionCloseInitiator::Server);
             }
-            // While a write is blocked, requests are read ahead. Serve them before waiting for the socket.
+            // `write_output` may have read requests ahead. Serve them before waiting for the socket.
             if must_yield || self.host.input.len() > input_bytes {
                 // Other tasks may be waiting for the tree lock or for this thread.
                 tokio::task::yield_now().await;
@@ -244,8 +244,8 @@ impl ClientConnection {
         pipeline.advance(host, &mut view);
         self.submit_requests(&mut view);
         drop(view);
-        // After a full iteration, the next one starts without reading the socket, so pings go unseen. Progress on the
-        // client's requests counts instead. Watch events alone must not keep a session alive.
+        // After a full iteration, the next one may start without reading the socket, so pings go unseen. Progress on
+        // the client's requests counts instead. Watch events alone must not keep a session alive.
         if self.pipeline.must_yield() && backlog != (self.pipeline.pending_count(), self.host.input.len()) {
             self.record_heartbeat();
         }

@@ -58,7 +58,7 @@ impl ClientConnection {
         }
     }
 
-    /// Writes all output, and produces no more in the meantime.
+    /// Writes all output, and produces no more in the meantime. May also read ahead into the input buffer.
     ///
     /// While the socket is blocked, both incoming bytes and write progress count as heartbeats. A client that shows
     /// neither for its session timeout is disconnected. Session expiry alone would miss a client that has closed its
@@ -132,6 +132,10 @@ impl ClientConnection {
             self.host.handle.writing.store(false, Ordering::Relaxed);
         }
         buffers::release(self.pipeline.output());
+        // Queued messages take priority over the socket, so a steady stream of watch events would hide the pings.
+        if !self.host.handle.is_idle() && self.can_read_ahead() {
+            self.read_input(stream);
+        }
         Ok(())
     }
 
@@ -172,7 +176,9 @@ mod tests {
 
     use super::*;
     use crate::server::context::registry::ConnectionOutboxMessage;
-    use crate::server::frontend::connection::tests::{default_connection, read_request, receive_xid, wait_until};
+    use crate::server::frontend::connection::tests::{
+        default_connection, read_request, receive_xid, socket_pair, wait_until,
+    };
 
     /// Returns the client's and the server's end of a connection whose kernel buffers hold little output.
     async fn socket_pair_with_small_buffers() -> (TcpStream, AcceptedClientSocket) {
@@ -212,5 +218,28 @@ mod tests {
             let (_, xid) = tokio::join!(serving, receiving);
             assert_eq!(xid, Ok(1), "EOF: {is_eof}");
         }
+    }
+
+    /// Regression test: the socket was not read while watch events filled every iteration, so pings went unseen.
+    #[tokio::test]
+    async fn input_is_read_during_a_backlog_of_watch_events() {
+        let (connection, handle, _events) = default_connection();
+        let registry = std::sync::Arc::clone(&connection.host.context.registry);
+        let (mut client, mut stream) = socket_pair().await;
+        handle.session.store(1, Ordering::Relaxed);
+        for _ in 0..2 {
+            handle.queue(ConnectionOutboxMessage::Event(vec![0; 256 << 10].into()));
+        }
+        client.write_all(&read_request(1)).await.unwrap();
+        stream.readable().await.unwrap();
+        stream.writable().await.unwrap();
+        // Run the connection until it first yields.
+        tokio::select! {
+            biased;
+            _ = Box::new(connection).run(&mut stream, || {}) => {}
+            () = std::future::ready(()) => {}
+        }
+        assert!(!handle.is_idle());
+        assert_eq!(registry.take_touched_sessions().len(), 1);
     }
 }
