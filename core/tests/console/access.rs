@@ -116,6 +116,20 @@ async fn write_requires_login_csrf_token_and_same_origin() {
     console.server.stop().await;
 }
 
+/// Regression test: data below `jute.maxbuffer` was refused if the form's encoding more than tripled its size.
+#[tokio::test(flavor = "multi_thread")]
+async fn form_accepts_data_that_grows_when_encoded() {
+    let console = ConsoleTestServer::start("console.writable=true\njute.maxbuffer=32768").await;
+    let client = console.client().await;
+    let (ann, token) = log_in(&console, ANN_LOGIN);
+    for (encoding, data) in [("text", "%0D%0A".repeat(30_000)), ("base64", "%2F".repeat(40_000))] {
+        let form = format!("{token}&name={encoding}&acl=world:anyone:r&encoding={encoding}&data={data}");
+        assert_response(&console.send("POST", "create", &ann, &form), "303", "");
+        assert_eq!(client.get_data(&format!("/{encoding}")).await.unwrap().0.len(), 30_000);
+    }
+    console.server.stop().await;
+}
+
 /// Regression test: a form carried only the version, which starts at 0 again in a recreated znode. The console then
 /// changed or deleted a znode that the user had never seen.
 #[tokio::test(flavor = "multi_thread")]

@@ -106,8 +106,8 @@ impl WebConsole {
         } else {
             None
         };
-        // Allow three bytes per data byte for percent-encoding. Data that expands more, such as newlines, may not fit.
-        let max_data_bytes = if permit.is_some() { self.context.config.jute_maxbuffer.saturating_mul(3) } else { 0 };
+        // A data byte takes at most six bytes in a form: browsers submit a newline as `%0D%0A`.
+        let max_data_bytes = if permit.is_some() { self.context.config.jute_maxbuffer.saturating_mul(6) } else { 0 };
         console_request.params =
             ConsoleRequestParams::from_form(&mut request, max_data_bytes.saturating_add(MAX_SHORT_FORM_BYTES)).await?;
         // A login is not spawned, so that disconnecting during its delay cancels it.
