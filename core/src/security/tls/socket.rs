@@ -5,6 +5,7 @@
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
+use std::task::{Context, Poll};
 
 use bytes::{Buf, BytesMut};
 use rustls::ServerConfig;
@@ -83,6 +84,12 @@ impl TlsSocket {
     /// Returns the peer's certificate, if it presented one.
     pub(crate) fn peer_certificate(&self) -> Option<&CertificateDer<'static>> {
         self.tls.peer_certificates()?.first()
+    }
+
+    /// Polls for read readiness. The socket stays ready after the peer's `close_notify`, even if the TCP stream is
+    /// still open.
+    pub(crate) fn poll_read_ready(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        if self.peer_has_closed { Poll::Ready(Ok(())) } else { self.tcp.poll_read_ready(context) }
     }
 
     /// Reads plaintext into `input`, like [`TcpStream::try_read_buf`]. Returns 0 at the end of the stream.

@@ -25,7 +25,7 @@ pub(crate) enum AcceptedClientSocket {
 }
 
 impl AcceptedClientSocket {
-    /// Returns the underlying TCP stream, whose readiness also applies to this socket.
+    /// Returns the underlying TCP stream, whose write readiness also applies to this socket.
     pub(crate) fn tcp(&self) -> &TcpStream {
         match self {
             AcceptedClientSocket::Plain(stream) => stream,
@@ -37,7 +37,11 @@ impl AcceptedClientSocket {
     /// Waits for read readiness. Unlike [`TcpStream::readable`], it supports only one waiting task and keeps the future
     /// small.
     pub(crate) fn readable(&self) -> impl Future<Output = io::Result<()>> {
-        poll_fn(|context| self.tcp().poll_read_ready(context))
+        poll_fn(move |context| match self {
+            AcceptedClientSocket::Plain(stream) => stream.poll_read_ready(context),
+            #[cfg(feature = "tls")]
+            AcceptedClientSocket::Tls(socket) => socket.poll_read_ready(context),
+        })
     }
 
     /// Waits for write readiness. Supports only one waiting task.
@@ -141,4 +145,39 @@ fn read_plain(stream: &TcpStream, input: &mut BytesMut) -> io::Result<usize> {
         if read > 0 && input.len() < input.capacity() { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(read) }
     });
     if read > 0 { Ok(read) } else { tried }
+}
+
+#[cfg(test)]
+#[cfg(feature = "tls")]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use std::time::Duration;
+
+    use super::*;
+    use crate::security::tls::{ReloadingTlsAcceptor, ReloadingTlsConnector, TlsConfig};
+
+    /// Regression test: a `close_notify` that arrived together with data was reported only after the TCP stream ended.
+    #[tokio::test]
+    async fn close_notify_behind_data_is_reported_as_eof() {
+        let own = rcgen::generate_simple_self_signed(["127.0.0.1".to_owned()]).unwrap();
+        let config =
+            TlsConfig::trusting_pem(own.cert.pem()).identity_pem(own.cert.pem() + &own.signing_key.serialize_pem());
+        let acceptor = ReloadingTlsAcceptor::new(&config).unwrap();
+        let connector = ReloadingTlsConnector::new(&config).unwrap();
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let client = TcpStream::connect(listener.local_addr().unwrap()).await.unwrap();
+        let (server, _) = listener.accept().await.unwrap();
+        let mut input = BytesMut::new();
+        let (client, server) =
+            tokio::join!(connector.connect(client, "127.0.0.1"), acceptor.accept_socket(server, &mut input));
+        let (mut client, mut server) = (client.unwrap(), AcceptedClientSocket::Tls(server.unwrap()));
+        // Send both records in one TCP write.
+        io::Write::write_all(&mut client.get_mut().1.writer(), b"data").unwrap();
+        client.get_mut().1.send_close_notify();
+        client.flush().await.unwrap();
+        assert_eq!(server.read_buf(&mut input).await.unwrap(), 4);
+        tokio::time::pause();
+        let read = tokio::time::timeout(Duration::from_mins(1), server.read_buf(&mut input)).await;
+        assert_eq!(read.unwrap().unwrap(), 0);
+    }
 }
