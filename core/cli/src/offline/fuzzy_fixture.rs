@@ -20,14 +20,18 @@ pub(super) const DIR: &str = "/data/version-2";
 /// Returns a disk with `snapshot.5`. Transaction 5 created `/early`. Transaction 6 created `/late` after the snapshot
 /// began, and is visible in the root's stat.
 pub(super) fn disk() -> MemDisk {
+    disk_with(&SnapshotWriteOptions::default())
+}
+
+/// Like [`disk`], but writes the snapshot with `options`.
+pub(super) fn disk_with(options: &SnapshotWriteOptions) -> MemDisk {
     let (disk, dir) = (MemDisk::new(), Path::new(DIR));
     disk.create_dir_all(dir).unwrap();
     let mut tree = DataTree::new();
     create(&mut tree, 5, "/early");
     let cursor = SnapshotCursor::new(&tree);
     create(&mut tree, 6, "/late");
-    let options = SnapshotWriteOptions::default();
-    snapshot::write(&disk, dir, cursor, &BTreeMap::new(), &options, |visit| visit(&tree)).unwrap();
+    snapshot::write(&disk, dir, cursor, &BTreeMap::new(), options, |visit| visit(&tree)).unwrap();
     disk
 }
 

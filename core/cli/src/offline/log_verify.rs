@@ -398,6 +398,14 @@ mod tests {
         assert!(!is_intact && output.contains("had logged transactions up to 0x6"), "{output}");
     }
 
+    /// Regression test: without watermarks and a digest, a snapshot passed although it showed a lost transaction.
+    #[test]
+    fn replay_must_reach_the_znodes_of_a_snapshot_without_a_digest() {
+        let disk = fuzzy_fixture::disk_with(&SnapshotWriteOptions { digest: false, ..SnapshotWriteOptions::default() });
+        let (is_intact, output) = replay(&disk, fuzzy_fixture::DIR, false);
+        assert!(!is_intact && output.contains("had logged transactions up to 0x6"), "{output}");
+    }
+
     /// Regression test: a corrupt log record made an intact snapshot `DAMAGED`.
     #[test]
     fn replay_does_not_blame_the_snapshot_for_a_corrupt_log() {

@@ -3,9 +3,10 @@
 use std::io::{self, Write};
 use std::path::Path;
 
-use menagerie_core::storage::snapshot::SnapshotDigest;
+use menagerie_core::state::tree::CONFIG_PATH;
+use menagerie_core::storage::snapshot::{SnapshotDigest, SnapshotItem, SnapshotReader};
 use menagerie_core::storage::{
-    self, Disk, Error, RecoveredData, StorageRecoveryOptions, log_files, recover_from_snapshot,
+    self, Disk, Error, RecoveredData, SnapshotFile, StorageRecoveryOptions, log_files, recover_from_snapshot,
 };
 use menagerie_core::wire::Zxid;
 use serde_json::json;
@@ -67,6 +68,12 @@ fn verify(
         }
         Err(error) => return Err(error.into()),
     };
+    // A fuzzy snapshot shows how far the log must reach, even without watermarks.
+    let fuzzy_until = match recorded(&recovered) {
+        _ if !options.replay => None,
+        Some(digest) => Some(digest.zxid),
+        None => Some(last_znode_change(tool.disk.as_ref(), &snapshot.file, options.limits.max_buffer)?),
+    };
     tool.progress.finish_and_clear();
     // Without a zxid in the name, recovery cannot tell that the digest is for this state. A mismatch is not counted,
     // because the file may be a fuzzy snapshot.
@@ -76,9 +83,7 @@ fn verify(
     let report = &recovered.report;
     // A fuzzy snapshot may lack ACLs that only the log has.
     let has_lost_acls = options.replay && report.missing_acls > 0;
-    // The digest of a fuzzy snapshot shows how far the log must reach, even without watermarks.
-    let digest_zxid = recorded(&recovered).filter(|_| options.replay).map(|digest| digest.zxid);
-    let lost_end = required_end.max(digest_zxid).filter(|end| *end > recovered.last_zxid);
+    let lost_end = required_end.max(fuzzy_until).filter(|end| *end > recovered.last_zxid);
     let is_intact = report.digests.mismatched == 0 && report.gaps.is_empty() && !has_lost_acls && lost_end.is_none();
     if options.json {
         print_json(tool.out, snapshot, &recovered, is_intact, lost_end)?;
@@ -104,6 +109,20 @@ fn required_log_end(disk: &dyn Disk, snap_dir: &Path, max_length: usize) -> Resu
         }
     }
     Ok(Some(end))
+}
+
+/// Returns the highest zxid in the stats of a snapshot. Skips the config znode, whose `mzxid` a leader may set without
+/// a transaction.
+fn last_znode_change(disk: &dyn Disk, file: &SnapshotFile, max_length: usize) -> Result<Zxid, Error> {
+    let (mut reader, mut last) = (SnapshotReader::open(disk, file, max_length)?, Zxid::ZERO);
+    while let Some(item) = reader.next_item()? {
+        if let SnapshotItem::Node { path, stat, .. } = item
+            && path != CONFIG_PATH
+        {
+            last = last.max(stat.mzxid).max(stat.pzxid);
+        }
+    }
+    Ok(last)
 }
 
 fn print_damage(out: &mut dyn Write, snapshot: &CliSelectedSnapshotFile, error: &Error, json: bool) -> io::Result<()> {
