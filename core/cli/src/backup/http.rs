@@ -11,6 +11,7 @@ use hyper::client::conn::http1::SendRequest;
 use hyper::header::{AUTHORIZATION, HOST, HeaderValue};
 use hyper::{Method, Request, Response, Uri};
 use hyper_util::rt::TokioIo;
+use menagerie_core::security::tls::{ReloadingTlsConnector, TlsConfig};
 use menagerie_core::server::FourLetterClient;
 use menagerie_core::wire::HostPort;
 use serde_json::Value;
@@ -33,6 +34,9 @@ pub(super) struct AdminHttpClientOptions {
     /// The header from the first request. `auth_file` may be a pipe, which can be read only once.
     #[arg(skip)]
     digest_header: OnceLock<HeaderValue>,
+    /// The connector from the first request. `client_configuration` may be a pipe too.
+    #[arg(skip)]
+    connector: OnceLock<ReloadingTlsConnector>,
 }
 
 /// A handle that keeps a connection open after its response has been read.
@@ -47,7 +51,18 @@ impl AdminHttpClientOptions {
         command: &str,
         body: Option<Bytes>,
     ) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
-        request(url, command, body, self.authorization()?, self.client_configuration.as_deref()).await
+        request(url, command, body, self.authorization()?, self).await
+    }
+
+    fn tls_connector(&self, file: &Path) -> Result<&ReloadingTlsConnector, BackupCommandError> {
+        if let Some(connector) = self.connector.get() {
+            return Ok(connector);
+        }
+        let config = TlsConfig::from_properties(file)?.ok_or(BackupCommandError::Usage(
+            "the --client-configuration file must set zookeeper.client.secure=true",
+        ))?;
+        let connector = ReloadingTlsConnector::new(&config)?;
+        Ok(self.connector.get_or_init(|| connector))
     }
 
     fn authorization(&self) -> Result<Option<HeaderValue>, BackupCommandError> {
@@ -83,7 +98,7 @@ async fn request(
     command: &str,
     body: Option<Bytes>,
     authorization: Option<HeaderValue>,
-    tls: Option<&Path>,
+    options: &AdminHttpClientOptions,
 ) -> Result<(Response<Incoming>, HttpKeepAliveHandle), BackupCommandError> {
     const INVALID_URL: BackupCommandError =
         BackupCommandError::Usage("--server takes a URL such as http://zk1:8080, without a user or a password");
@@ -102,14 +117,10 @@ async fn request(
         let address = HostPort { host: host.to_owned(), port: authority.port_u16().unwrap_or(default_port) };
         async move { FourLetterClient::connect_tcp(&address).await }
     };
-    let response = match (url.scheme_str(), tls) {
+    let response = match (url.scheme_str(), options.client_configuration.as_deref()) {
         (None | Some("http"), None) => async { send(connect(80).await?, request).await }.await,
         (None | Some("https"), Some(file)) => {
-            let config = menagerie_core::security::tls::TlsConfig::from_properties(file)?;
-            let config = config.ok_or(BackupCommandError::Usage(
-                "the --client-configuration file must set zookeeper.client.secure=true",
-            ))?;
-            let connector = menagerie_core::security::tls::ReloadingTlsConnector::new(&config)?;
+            let connector = options.tls_connector(file)?;
             Box::pin(async { send(connector.connect(connect(443).await?, host).await?, request).await }).await
         }
         (Some("http" | "https"), _) => {
@@ -152,6 +163,25 @@ mod tests {
         for contents in ["super:secret\n", ""] {
             fs::write(file.path(), contents).unwrap();
             assert_eq!(options.authorization().unwrap().unwrap(), "digest super:secret");
+        }
+    }
+
+    /// Regression test: if `--client-configuration` was a pipe, the second request of `restore --server` failed.
+    #[tokio::test]
+    async fn client_configuration_is_read_once() {
+        let home = tempfile::tempdir().unwrap();
+        let [file, store] = ["client.properties", "ca.pem"].map(|name| home.path().join(name));
+        let key = rcgen::KeyPair::generate().unwrap();
+        let certificate = rcgen::CertificateParams::new(["zk1".to_owned()]).unwrap().self_signed(&key).unwrap();
+        fs::write(&store, certificate.pem()).unwrap();
+        let command = AdminHttpClientOptions::augment_args(clap::Command::new("restore"));
+        let matches = command.get_matches_from(["restore", "--client-configuration", file.to_str().unwrap()]);
+        let options = AdminHttpClientOptions::from_arg_matches(&matches).unwrap();
+        let settings = format!("zookeeper.client.secure=true\nzookeeper.ssl.trustStore.location={}", store.display());
+        for contents in [settings.as_str(), ""] {
+            fs::write(&file, contents).unwrap();
+            let error = options.request(&Uri::from_static("https://127.0.0.1:1"), "restore", None).await.err();
+            assert!(matches!(error, Some(BackupCommandError::Unreachable { .. })), "{error:?}");
         }
     }
 }
