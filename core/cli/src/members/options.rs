@@ -3,7 +3,6 @@
 use std::error::Error;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::PathBuf;
-use std::sync::OnceLock;
 
 use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, ClientBuilder, DEFAULT_HOSTS};
@@ -45,10 +44,6 @@ pub(crate) struct EnsembleConnectOptions {
     /// Authenticate with SASL, using the `Client` section of this JAAS file
     #[arg(long, value_name = "FILE")]
     jaas: Option<PathBuf>,
-
-    /// The SASL credentials, once read. They are kept because `jaas` may be a pipe.
-    #[arg(skip)]
-    credentials: OnceLock<SaslCredentials>,
 }
 
 impl ServersToQueryOptions {
@@ -81,9 +76,8 @@ impl EnsembleConnectOptions {
     /// Returns a poller for the selected servers. May read files and prompt for a password.
     pub(crate) fn poller(&self) -> Result<EnsemblePoller, Box<dyn Error>> {
         let (builder, config) = self.servers.client()?;
-        let read = || SaslCredentials::read(self.jaas.as_deref(), self.servers.client_configuration.as_deref());
-        let credentials = self.credentials.get().cloned().map_or_else(read, Ok)?;
-        self.credentials.get_or_init(|| credentials.clone());
+        let credentials =
+            self.login.jaas_credentials(self.jaas.as_deref(), self.servers.client_configuration.as_deref())?;
         let mut poller = EnsemblePoller::new(self.login.apply_to(credentials.apply_to(builder)?)?)?;
         if let Some(config) = config.filter(ServerConfig::is_distributed)
             && let (Some(id), Some(ensemble)) = (config.server_id, &config.ensemble)

@@ -4,6 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use menagerie_core::client::ClientBuilder;
+use menagerie_core::client::credentials::{CredentialsError, SaslCredentials};
 
 use super::error::ShellError;
 
@@ -28,6 +29,10 @@ pub struct PasswordLoginOptions {
     /// The password once it has been read. Clones share it, so that a second session does not prompt again.
     #[arg(skip)]
     password: Arc<OnceLock<String>>,
+
+    /// The result of [`Self::jaas_credentials`]. Clones share it too.
+    #[arg(skip)]
+    credentials: Arc<OnceLock<SaslCredentials>>,
 }
 
 impl PasswordLoginOptions {
@@ -47,6 +52,17 @@ impl PasswordLoginOptions {
             // The value is not repeated, because it may contain a password.
             _ => Err(ShellError::usage("--login takes digest:USER or sasl:USER, without the password")),
         }
+    }
+
+    /// Calls [`SaslCredentials::read`] and caches the credentials, because the JAAS file may be a pipe.
+    pub(crate) fn jaas_credentials(
+        &self,
+        jaas: Option<&Path>,
+        properties: Option<&Path>,
+    ) -> Result<SaslCredentials, CredentialsError> {
+        let credentials =
+            self.credentials.get().cloned().map_or_else(|| SaslCredentials::read(jaas, properties), Ok)?;
+        Ok(self.credentials.get_or_init(|| credentials).clone())
     }
 
     fn password(&self, identity: &str) -> Result<String, ShellError> {

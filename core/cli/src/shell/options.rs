@@ -91,7 +91,7 @@ impl ShellOptions {
         // On its own thread, the session could connect before the shell subscribes to its states.
         let builder = builder.dedicated_thread(false);
         let builder = builder.session_timeout(Duration::from_millis(self.timeout));
-        let credentials = SaslCredentials::read(self.jaas.as_deref(), self.client_configuration.as_deref());
+        let credentials = self.login.jaas_credentials(self.jaas.as_deref(), self.client_configuration.as_deref());
         let builder = credentials.map_err(ShellError::usage)?.apply_to(builder).map_err(ShellError::usage)?;
         let builder = builder.properties_from(self.client_configuration.as_deref()).map_err(ShellError::usage)?;
         self.login.apply_to(builder)?.connect_lazily().map_err(ShellError::usage)
@@ -144,6 +144,22 @@ mod tests {
         for (from, to) in table {
             let words = |line: &str| line.split(' ').map(OsString::from).collect::<Vec<_>>();
             assert_eq!(accept_single_dashes(words(from)), words(to));
+        }
+    }
+
+    /// Regression test: if `--jaas` was a pipe, a second session, such as that of `connect`, found it empty.
+    #[tokio::test]
+    #[allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
+    async fn jaas_file_is_read_once() {
+        use clap::{Args, FromArgMatches};
+
+        let file = tempfile::NamedTempFile::new().unwrap();
+        let args = ["cli", "--server", "127.0.0.1:1", "--jaas", file.path().to_str().unwrap()];
+        let matches = ShellOptions::augment_args(clap::Command::new("cli")).get_matches_from(args);
+        let options = ShellOptions::from_arg_matches(&matches).unwrap();
+        for contents in [r#"Client { x.DigestLoginModule required username="a" password="b"; };"#, ""] {
+            std::fs::write(file.path(), contents).unwrap();
+            drop(options.clone().connect_lazily().unwrap());
         }
     }
 }
