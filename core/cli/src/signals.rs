@@ -1,4 +1,4 @@
-//! SIGINT and SIGTERM handling, shared by the server and the tools.
+//! Signal handling, shared by the server and the tools.
 
 use std::time::Duration;
 use std::{future, io};
@@ -48,4 +48,11 @@ impl SignalReceiver {
     pub(crate) fn count(&self) -> u32 {
         self.count
     }
+}
+
+/// Discards SIGHUP, which a dropped SSH connection sends, for the rest of the process's life. Child processes then
+/// start with the signal's default action, even under `nohup`.
+pub(crate) fn ignore_hangups() {
+    // The handler stays installed after its receiver is dropped. If it cannot be installed, nothing changes.
+    drop(signal(SignalKind::hangup()));
 }

@@ -1,4 +1,4 @@
-//! Tests signal handling in `menagerie server` and `menagerie top`.
+//! Tests signal handling in `menagerie server`, `menagerie backup` and `menagerie top`.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
 use std::io::{Read, Write};
@@ -111,4 +111,19 @@ fn top_stops_while_its_output_is_blocked() {
     top.kill().unwrap();
     top.wait().unwrap();
     assert!(has_exited);
+}
+
+/// Regression test: SIGHUP killed `backup`, which left its temporary file behind.
+#[test]
+fn sighup_leaves_no_temporary_backup_file() {
+    let (home, silent) = (tempfile::tempdir().unwrap(), TcpListener::bind("127.0.0.1:0").unwrap());
+    let url = format!("http://{}", silent.local_addr().unwrap());
+    let mut command = menagerie();
+    command.env_remove("MENAGERIE_AUTH").args(["backup", "--server", &url]).arg(home.path().join("b"));
+    let mut backup = command.stderr(Stdio::null()).spawn().unwrap();
+    let connection = silent.accept().unwrap();
+    send_signal(&backup, Signal::HUP);
+    drop(connection);
+    assert_eq!(backup.wait().unwrap().code(), Some(1));
+    assert_eq!(home.path().read_dir().unwrap().count(), 0);
 }

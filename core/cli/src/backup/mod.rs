@@ -14,7 +14,7 @@ use std::path::Path;
 use error::BackupCommandError;
 use menagerie_core::storage::{Backup, RealDisk};
 
-use crate::signals::SignalReceiver;
+use crate::signals::{SignalReceiver, ignore_hangups};
 use crate::text::positive;
 
 pub use download::BackupOptions;
@@ -25,10 +25,12 @@ pub use restore::RestoreCommandOptions;
 const MAX_ENTRY_BYTES: usize = 1 << 30;
 
 /// Runs `menagerie backup` and returns its exit code. SIGINT, SIGTERM or dropping the future leaves no partial file.
+/// SIGHUP is ignored.
 pub async fn run_backup(options: BackupOptions) -> u8 {
     // If the handlers cannot be installed, a signal ends the process. That may leave the temporary file behind, but
     // never a partial target file.
     let mut signals = SignalReceiver::install().unwrap_or_default();
+    ignore_hangups();
     report(tokio::select! {
         outcome = download::run(&options) => outcome,
         _ = signals.recv() => Err(BackupCommandError::Interrupted),

@@ -22,7 +22,7 @@ use tokio::time::{sleep, timeout};
 use super::error::BackupCommandError;
 use super::http::{self, AdminHttpClientOptions, HttpKeepAliveHandle};
 use super::{RestoreSessionAndEpochOptions, describe, read_backup};
-use crate::signals::SignalReceiver;
+use crate::signals::{SignalReceiver, ignore_hangups};
 use crate::text::positive;
 
 /// Timeout for the restore steps that do not upload the backup: `status`, `commit` and `abort`.
@@ -83,8 +83,7 @@ pub(super) async fn run(
             return Err(error);
         }
     };
-    // From here on, ignore SIGHUP, which a dropped SSH session sends.
-    let _hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup());
+    ignore_hangups();
     options.commit(zxid).await?;
     for url in &options.server {
         let wait = timeout(Duration::from_secs(options.timeout), options.wait_until_serving(url, zxid));
