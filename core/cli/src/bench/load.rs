@@ -235,7 +235,9 @@ impl ClientLoadWorker {
             let _ = self.client.close().await;
         };
         tokio::select! {
-            _ = tokio::time::timeout(DRAIN_TIMEOUT, rest) => stats.add_timeouts(in_flight.len()),
+            _ = tokio::time::timeout(DRAIN_TIMEOUT, rest) => {
+                stats.add_errors(ErrorCode::OperationTimeout, in_flight.len());
+            }
             () = window.abandoned() => {}
         }
         for (due, _) in in_flight.into_iter().filter(|_| is_open_loop) {
@@ -258,7 +260,7 @@ async fn run_raw(
             let mut answered = 0;
             for (code, latency) in session.replies() {
                 if code != ErrorCode::Ok {
-                    *stats.errors.entry(code.to_string()).or_default() += 1;
+                    stats.add_errors(code, 1);
                 } else if measured.is_open() {
                     answered += 1;
                     stats.latencies.saturating_record(latency.as_nanos() as u64);
@@ -266,19 +268,26 @@ async fn run_raw(
             }
             ops.fetch_add(answered, Ordering::Relaxed);
         }
-        *stats.errors.entry(ErrorCode::ConnectionLoss.to_string()).or_default() += 1;
     };
-    tokio::select! {
+    let is_lost = tokio::select! {
         biased;
-        () = window.closed() => {}
-        () = work => {}
+        () = window.closed() => false,
+        () = work => true,
+    };
+    if is_lost {
+        stats.add_errors(ErrorCode::ConnectionLoss, session.unanswered_count().max(1));
+    } else {
+        tokio::select! {
+            closed = tokio::time::timeout(DRAIN_TIMEOUT, session.close()) => {
+                let code = if closed.is_ok() { ErrorCode::ConnectionLoss } else { ErrorCode::OperationTimeout };
+                // The last request is `closeSession`, which is not part of the workload.
+                stats.add_errors(code, session.unanswered_count().saturating_sub(1));
+            }
+            () = window.abandoned() => {}
+        }
     }
-    tokio::select! {
-        closed = tokio::time::timeout(DRAIN_TIMEOUT, session.close()) => if closed.is_err() {
-            // The last request is `closeSession`, which is not part of the workload.
-            stats.add_timeouts(session.unanswered_count().saturating_sub(1));
-        },
-        () = window.abandoned() => {}
+    for (code, _) in session.replies().filter(|(code, _)| *code != ErrorCode::Ok) {
+        stats.add_errors(code, 1);
     }
     BenchConnectionStats { directory: requests.directory, created: requests.created, ..stats }
 }
@@ -294,10 +303,10 @@ impl BenchConnectionStats {
         })
     }
 
-    /// Records `count` requests that were still unanswered after `DRAIN_TIMEOUT`.
-    fn add_timeouts(&mut self, count: usize) {
+    /// Records `count` requests that failed with `code`.
+    fn add_errors(&mut self, code: ErrorCode, count: usize) {
         if count > 0 {
-            *self.errors.entry(ErrorCode::OperationTimeout.to_string()).or_default() += count as u64;
+            *self.errors.entry(code.to_string()).or_default() += count as u64;
         }
     }
 
@@ -328,6 +337,7 @@ pub(super) fn count_error(errors: &mut BTreeMap<String, u64>, error: &Error) {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
     use clap::{Args, FromArgMatches};
+    use tokio::io::AsyncWriteExt;
 
     use super::*;
 
@@ -380,5 +390,30 @@ mod tests {
             (ClientLoadWorker { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
         worker.drain(stuck.into(), RequestPacing::ClosedLoop, &mut stats, &mut window).await;
         assert_eq!(stats.errors.get("OPERATIONTIMEOUT"), Some(&1));
+    }
+
+    /// Regression test: after the measurement, `--raw` counted neither error replies nor a lost connection.
+    #[tokio::test]
+    async fn raw_session_counts_failures_of_its_last_requests() {
+        let matches = BenchOptions::augment_args(clap::Command::new("bench")).get_matches_from(["bench", "create"]);
+        let options = BenchOptions::from_arg_matches(&matches).unwrap();
+        let (workload, keys) = (BenchWorkload::Create, Vec::new().into());
+        let mut requests = BenchRequestGenerator::new(&options, workload, keys, &Bytes::new(), String::new(), 0);
+        let listener = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let host = listener.local_addr().unwrap().to_string();
+        let serve = async {
+            let (mut stream, _) = listener.accept().await.unwrap();
+            // An empty connect response, then a 16-byte reply with xid 1, zxid 0 and the error `NONODE`.
+            stream.write_all(&[0, 16, 1, 0, 0, -101].map(i32::to_be_bytes).concat()).await.unwrap();
+            stream.shutdown().await.unwrap();
+            stream
+        };
+        let (session, _stream) = tokio::join!(RawBenchSession::open(&host, 0, 3), serve);
+        let mut session = session.unwrap();
+        session.exchange(&mut requests).await.unwrap();
+        let (window, controller) = MeasurementWindow::new(&options, None);
+        controller.end();
+        let stats = run_raw(session, requests, BenchConnectionStats::new().unwrap(), window, Arc::default()).await;
+        assert_eq!(stats.errors, BTreeMap::from([("CONNECTIONLOSS".to_owned(), 2), ("NONODE".to_owned(), 1)]));
     }
 }

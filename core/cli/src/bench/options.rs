@@ -191,6 +191,7 @@ Latency is measured from the call to its reply and includes queueing; --depth 1 
 With --rate, latency is measured from the scheduled time, so a stall affects every request that was due during it.
 With --server-pid, the report includes the server's CPU time and memory (per item with --znodes and --sessions).
 Failed requests are counted by error, and are excluded from the throughput and the latencies.
+With --rate, the latencies include all requests that are late at the end, even if they fail.
 
 Exit codes: 0 done, 1 some requests failed, 2 bad arguments or a local error, 3 no server,
 130 interrupted before the measurement.";

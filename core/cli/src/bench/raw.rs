@@ -79,6 +79,10 @@ impl RawBenchSession {
         let header = RequestHeader { xid: self.next_xid(Instant::now()), op: OpCode::CloseSession.code() };
         frame::put(&mut self.out, |out| header.encode(out));
         while !self.in_flight.is_empty() && self.transfer().await.is_ok() {}
+        if self.in_flight.is_empty() {
+            // The reply to `closeSession` is not part of the workload.
+            self.replies.pop();
+        }
     }
 
     pub(super) fn unanswered_count(&self) -> usize {

@@ -191,7 +191,7 @@ impl BenchReport {
             let _ = write!(out, "\n  latency     {}", quantiles.join("   "));
         }
         if let Some(pause) = self.longest_pause {
-            let _ = write!(out, "\n  pause       {:.0} ms (longest time without a reply)", in_ms(pause));
+            let _ = write!(out, "\n  pause       {:.0} ms (longest time without a successful reply)", in_ms(pause));
         }
         let errors: Vec<_> = self.errors.iter().map(|(name, count)| format!("{count} {name}")).collect();
         let errors = if errors.is_empty() { "none".to_owned() } else { errors.join(", ") };

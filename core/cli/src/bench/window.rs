@@ -83,6 +83,12 @@ impl MeasurementWindow {
 }
 
 impl MeasurementController {
+    /// Ends the measurement without abandoning the outstanding requests.
+    #[cfg(test)]
+    pub(super) fn end(&self) {
+        self.is_over.send_replace(true);
+    }
+
     /// Opens the window after the warm-up, shows progress until the time is up or an interrupt arrives, and closes the
     /// window. Returns `None` if interrupted during the warm-up.
     pub(super) async fn measure(
