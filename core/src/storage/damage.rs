@@ -12,7 +12,7 @@ use std::path::Path;
 use super::aside::move_aside;
 use super::disk::{self, exists, remove_durably};
 use super::file_names::{log_files, snapshot_files};
-use super::watermarks::WATERMARKS_FILE;
+use super::watermarks::{WATERMARKS_FILE, durable_zxids};
 use super::{Disk, EpochFile, Error, commit_marker};
 use crate::wire::Zxid;
 
@@ -62,6 +62,16 @@ pub fn is_loss_recorded(disk: &dyn Disk, snap_dir: &Path) -> Result<bool, Error>
 /// Returns [`Error::Io`].
 pub fn is_loss_accepted(disk: &dyn Disk, snap_dir: &Path) -> Result<bool, Error> {
     exists(disk, &snap_dir.join(ACCEPT_LOSS_FILE))
+}
+
+/// Returns the zxid that recovery must reach according to the files `watermarks`, `committedZxid` and `damaged`, if
+/// they record one. Unlike [`durable_zxids`], it may not be the zxid of any transaction, so it cannot reveal a gap.
+///
+/// # Errors
+/// Returns [`Error::Io`].
+pub fn min_last_zxid(disk: &dyn Disk, snap_dir: &Path) -> Result<Option<Zxid>, Error> {
+    let required = required_zxid(disk, snap_dir)?;
+    Ok(durable_zxids(disk, snap_dir)?.pop().max((required > Zxid::ZERO).then_some(required)))
 }
 
 /// Durably removes the watermarks, the `committedZxid` file and the damage markers from `snap_dir`. Call this before

@@ -63,7 +63,7 @@ pub use backup_restore::{
     commit_restore, commit_staged_restore, discard_staged_restore, finish_restore, stage_restore,
 };
 pub use base_snapshot::{TruncationBaseSnapshot, base_snapshot, oldest_snapshot};
-pub use damage::{DAMAGED_FILE, accept_loss, forget_history, is_loss_accepted, is_loss_recorded};
+pub use damage::{DAMAGED_FILE, accept_loss, forget_history, is_loss_accepted, is_loss_recorded, min_last_zxid};
 pub use discarded::{DiscardedHistoryRetention, purge_superseded, superseded_directories};
 pub use disk::{DirLock, Disk, MemDisk, RealDisk, lock, lock_all};
 pub use epoch_files::EpochFile;

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use menagerie_core::server::{ServerConfig, ServerError};
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::storage::{
-    Disk, RealDisk, RecoveredData, StorageRecoveryOptions, durable_zxids, recover_from_snapshot, snapshot_files,
+    Disk, RealDisk, RecoveredData, StorageRecoveryOptions, min_last_zxid, recover_from_snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
@@ -20,7 +20,7 @@ pub(super) fn recover(config: &ServerConfig) -> Result<(RecoveredData, Option<St
     let options =
         StorageRecoveryOptions { max_entry_bytes: config.max_entry_bytes(), ..StorageRecoveryOptions::default() };
     // Read the durable zxid before the log, because a running server raises it only after it has written the log.
-    let durable = durable_zxids(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?.pop();
+    let durable = min_last_zxid(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?;
     let mut newest = None;
     for file in snapshot_files(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?.iter().rev() {
         match recover_from_snapshot(&disk, file, Some(&logs), &options) {

@@ -41,6 +41,8 @@ struct TxnLogVerifyState {
     /// The zxids that the server recorded as durable, in ascending order and at most one per epoch. The log must reach
     /// them. Empty if only ZooKeeper has used the directory.
     durable: Vec<Zxid>,
+    /// The zxid that the log must reach for a server to start without reporting a loss.
+    required_end: Option<Zxid>,
     /// Whether the next transaction is the first of the whole directory.
     is_at_start: bool,
 }
@@ -56,12 +58,14 @@ impl TxnLogVerifyState {
         // Read the durable zxids before the log. A running server raises them only after it has written the log, so
         // they cannot be ahead of an intact log that is read later.
         let durable = storage::durable_zxids(disk, &directory)?;
+        let required_end = storage::min_last_zxid(disk, &directory)?;
         let snapshot = newest_snapshot(disk, &directory, options.limits.max_buffer)?;
         Ok(TxnLogVerifyState {
             last: None,
             snapshot,
             reached: snapshot.unwrap_or_default(),
             durable,
+            required_end,
             is_at_start: false,
         })
     }
@@ -139,7 +143,7 @@ fn verify_directory(
             findings.add_problem(offset, format!("{reason}, and the next file starts at {next}"), history.last.take());
             findings.torn = None;
         }
-        if let Some(end) = history.durable.last().filter(|end| is_whole && is_last && **end > history.reached) {
+        if let Some(end) = history.required_end.filter(|end| is_whole && is_last && *end > history.reached) {
             let description = format!("the log ends here, but the server had logged transactions up to {end}");
             findings.add_problem(findings.used, description, history.last);
             // The incomplete record may have been acknowledged, so it is not reported as a harmless torn write.
@@ -154,7 +158,7 @@ fn verify_directory(
             note!("  {MAX_BUFFER_HINT}");
         }
     }
-    if is_whole && history.snapshot.is_none() && history.durable.is_empty() {
+    if is_whole && history.snapshot.is_none() && history.required_end.is_none() {
         // Flush first, so that the note appears after the results.
         tool.out.flush()?;
         note!(
@@ -429,6 +433,28 @@ mod tests {
         assert!(replay(true).1.contains(r#""expectedLastZxid":"0x300000006""#));
         disk.insert_file(&Path::new(DIR).join("snapshot.300000006"), b"");
         assert!(replay(false).1.contains("ends too early"), "an incomplete snapshot cannot make up for the log");
+    }
+
+    /// Regression test: after the deletion of a corrupt log, both tools printed `ok` although the server did not start.
+    #[test]
+    fn log_must_reach_the_zxid_in_the_damage_marker() {
+        let (disk, dir, path) = (data_directory(), Path::new(DIR), log_path(FILES[3]));
+        let shared: Arc<dyn Disk> = Arc::new(disk.clone());
+        let verdicts = || {
+            let (log, snapshot) = (verify(disk.clone(), DIR).0, replay(&disk, DIR, false).0);
+            [log, snapshot, storage::start(&shared, dir, dir, &StorageStartOptions::default()).is_ok()]
+        };
+        for file in [dir.join(storage::WATERMARKS_FILE), log_path(FILES[4]), log_path(FILES[5])] {
+            disk.remove(&file).unwrap();
+        }
+        let intact = disk.contents(&path).unwrap();
+        disk.insert_file(&path, b"not a transaction log");
+        assert_eq!(verdicts(), [false; 3]);
+        disk.remove(&path).unwrap();
+        assert_eq!(verdicts(), [false; 3]);
+        // The marker holds 0x200000003, which no transaction has. That must not count as a gap before epoch 3.
+        disk.insert_file(&path, &intact);
+        assert_eq!(verdicts(), [true; 3]);
     }
 
     #[test]

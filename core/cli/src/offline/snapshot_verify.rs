@@ -102,7 +102,7 @@ fn verify(
 
 /// Returns the last zxid that the server recorded as durable in `snap_dir`, unless a complete snapshot there covers it.
 fn required_log_end(disk: &dyn Disk, snap_dir: &Path, max_length: usize) -> Result<Option<Zxid>, OfflineToolError> {
-    let Some(end) = storage::durable_zxids(disk, snap_dir)?.pop() else { return Ok(None) };
+    let Some(end) = storage::min_last_zxid(disk, snap_dir)? else { return Ok(None) };
     for file in storage::snapshot_files(disk, snap_dir)? {
         if file.zxid >= end && is_complete(disk, &file, max_length)? {
             return Ok(None);
