@@ -67,6 +67,7 @@ fn accept(config: &ServerConfig, may_be_empty: bool) -> Result<String, String> {
     if !storage::is_loss_recorded(&RealDisk, &dir).map_err(|error| error.to_string())? {
         return Err(no_loss());
     }
+    storage::check_no_pending_snapshot(&RealDisk, &dir).map_err(|error| error.to_string())?;
     let SalvagedState { state, is_fuzzy } = salvage(config).map_err(|error| error.to_string())?;
     let left = state.tree.last_zxid();
     // A running member needs the memory when it restarts.

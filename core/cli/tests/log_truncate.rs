@@ -235,6 +235,21 @@ fn missing_end_of_an_epoch_is_a_gap() {
     }
 }
 
+/// Regression test: the tool reported success, but the next start replaced the truncated log with the pending snapshot.
+#[test]
+fn truncate_refuses_while_a_snapshot_is_pending() {
+    for pending in ["install.4b", "restore/snapshot.4b"] {
+        let home = offline_files::prepare();
+        let dir = home.path().join("whole");
+        fs::create_dir(dir.join("restore")).unwrap();
+        fs::copy(dir.join("snapshot.4b"), dir.join(pending)).unwrap();
+        wait_for_inherited_files(home.path());
+        let output = menagerie().args(["log", "truncate", "--to", "0x30"]).arg(&dir).output().unwrap();
+        assert!(output.status.code() == Some(3) && stderr(&output).contains(pending), "{output:?}");
+        assert!(dir.join("log.4d").exists());
+    }
+}
+
 /// Regression test: if `--snapshots` was forgotten, the error said that every snapshot in the log directory is newer.
 #[test]
 fn truncate_without_snapshots_suggests_the_option() {

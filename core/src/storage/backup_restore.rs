@@ -16,7 +16,7 @@ use super::damage::forget_history;
 use super::disk::{Disk, remove_durably, sync_dir};
 use super::epoch_files::EpochFile;
 use super::error::Error;
-use super::file_names::{list_file_names, log_files, snapshot_files, snapshot_name};
+use super::file_names::{install_files, list_file_names, log_files, snapshot_files, snapshot_name};
 use super::{commit_marker, install};
 use crate::wire::Zxid;
 
@@ -114,6 +114,16 @@ pub fn finish_restore(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) -> Resul
     sync_dir(disk, snap_dir)?;
     sync_dir(disk, &dir)?;
     Ok(())
+}
+
+/// Checks that the next start will not replace the logs and snapshots to complete a restore or a snapshot installation.
+///
+/// # Errors
+/// Returns [`Error::PendingSnapshot`] or [`Error::Io`].
+pub fn check_no_pending_snapshot(disk: &dyn Disk, snap_dir: &Path) -> Result<(), Error> {
+    let restored = snapshot_files(disk, &snap_dir.join(RESTORE_DIR))?.pop().map(|file| file.path);
+    let received = install_files(disk, snap_dir)?.pop().map(|(_, path)| path);
+    restored.or(received).map_or(Ok(()), |path| Err(Error::PendingSnapshot { path }))
 }
 
 /// Returns a directory name that no earlier restore has used in `snap_dir` or `log_dir`, so that two histories are

@@ -67,6 +67,15 @@ pub enum Error {
         /// Explanation of why the file should not be there.
         reason: &'static str,
     },
+    /// A snapshot installation or a restore is committed, but has not finished.
+    #[error(
+        "{} is about to replace all logs and snapshots; start the server to complete that, then try again",
+        path.display()
+    )]
+    PendingSnapshot {
+        /// The snapshot that the next start will use.
+        path: PathBuf,
+    },
     /// Another server has locked the directory.
     #[error(
         "{} is in use by another server; stop that one first, or give this one a dataDir and a dataLogDir of its own",

@@ -10,7 +10,7 @@ use menagerie_core::storage::disk::WritableFile;
 use menagerie_core::storage::snapshot::SnapshotReader;
 use menagerie_core::storage::{
     Disk, Error, LogIterator, LogReader, RealDisk, SnapshotFile, WATERMARKS_FILE, base_snapshot, check_file_locations,
-    commit_marker, durable_zxids, forget_history, lock, logs_to_truncate, snapshot_files,
+    check_no_pending_snapshot, commit_marker, durable_zxids, forget_history, lock, logs_to_truncate, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 use menagerie_core::wire::txn::DIGEST_VERSION;
@@ -48,6 +48,7 @@ pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogTruncateOption
     })?;
     // The locks are held until the end, so that no Menagerie server can start meanwhile.
     let _locks = lock_directories(&log_dir, &snap_dir)?;
+    check_no_pending_snapshot(&RealDisk, &snap_dir)?;
     if !RealDisk.is_same_dir(&snap_dir, &log_dir) {
         check_same_history(tool, &log_dir, &snap_dir, options.limits.max_buffer)?;
     }
