@@ -216,7 +216,8 @@ impl Stream for PartitionShareStream {
         loop {
             match ready!(self.offers.poll_recv(context)) {
                 Some(Ok(offer)) => {
-                    if let Some(share) = offer.take() {
+                    // The tasks of a failed member release their locks without withdrawing their offers.
+                    if let Some(share) = offer.take().filter(|share| share.lost().loss().is_none()) {
                         return Poll::Ready(Some(Ok(share)));
                     }
                     // The share was recalled or lost before the stream was polled. Skip it.
@@ -289,6 +290,7 @@ mod tests {
 
     use menagerie_core::client::Client;
     use menagerie_core::embedded::Server;
+    use menagerie_core::wire::CreateMode;
     use tokio::time::{sleep, timeout};
 
     use super::*;
@@ -314,6 +316,31 @@ mod tests {
         let share = timeout(WAIT_TIMEOUT, shares.next()).await?.ok_or("stream ended")??;
         assert_eq!(share.item(), "last");
         Ok(())
+    }
+
+    /// Regression test: the stream yielded the queued shares before the error, although their locks were released.
+    #[tokio::test]
+    async fn failed_member_yields_no_released_shares() -> TestResult {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        let mut shares = timeout(WAIT_TIMEOUT, fail_with_a_queued_share(&client)).await??;
+        let first = shares.next().await;
+        assert!(matches!(first, Some(Err(Error::Client(_)))), "{first:?}");
+        Ok(())
+    }
+
+    /// Returns a member whose task has failed while a share was queued in its stream.
+    async fn fail_with_a_queued_share(client: &Client) -> Result<PartitionShareStream, Error> {
+        let shares = Partitioner::join("/p", "a", ["red"]).on(client).rebalance_delay(Duration::ZERO).await?;
+        while shares.offers.is_empty() {
+            sleep(Duration::from_millis(5)).await;
+        }
+        // The server rejects a lock znode under an ephemeral parent.
+        client.create("/p/items/blue", "", CreateMode::Ephemeral).await?;
+        shares.set_items(["red", "blue"])?;
+        let mut assignment = shares.assignment();
+        while assignment.changed().await.is_ok() {}
+        Ok(shares)
     }
 
     /// Waits until the lock of each item has `count` contenders.
