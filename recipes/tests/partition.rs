@@ -495,7 +495,7 @@ async fn foreign_contender_on_an_item_stops_the_member_with_an_error() -> TestRe
     assert!(matches!(error, Error::ForeignNames { .. }), "{error}");
     kazoo.release().await?;
     service.assert_no_orphans(&path).await?;
-    assert!(matches!(shares.leave().await, Err(Error::Lost { loss: LossReason::SessionClosed, .. })));
+    assert!(matches!(shares.leave().await, Err(Error::ForeignNames { .. })));
     service.assert_no_watches().await
 }
 

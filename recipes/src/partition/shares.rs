@@ -50,6 +50,8 @@ pub struct PartitionShareStream {
     leave: mpsc::UnboundedSender<PartitionLeaveRequest>,
     items: watch::Sender<Arc<BTreeSet<String>>>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
+    /// The error that ended the membership, once the stream has yielded it.
+    error: Option<Error>,
 }
 
 impl PartitionShareStream {
@@ -60,7 +62,7 @@ impl PartitionShareStream {
         items: watch::Sender<Arc<BTreeSet<String>>>,
         assignment: watch::Receiver<MemberPartitionAssignment>,
     ) -> Self {
-        PartitionShareStream { path, offers, leave, items, assignment }
+        PartitionShareStream { path, offers, leave, items, assignment, error: None }
     }
 
     /// Returns the ID that this member joined with.
@@ -200,12 +202,8 @@ impl PartitionShareStream {
 
     /// Waits for the member task to stop and returns the error that stopped it.
     async fn terminal_error(&mut self) -> Error {
-        while let Some(offered) = self.offers.recv().await {
-            if let Err(error) = offered {
-                return error;
-            }
-        }
-        Error::lost(&self.path, LossReason::SessionClosed)
+        while self.next().await.is_some() {}
+        self.error.clone().unwrap_or_else(|| Error::lost(&self.path, LossReason::SessionClosed))
     }
 }
 
@@ -222,7 +220,10 @@ impl Stream for PartitionShareStream {
                     }
                     // The share was recalled or lost before the stream was polled. Skip it.
                 }
-                Some(Err(error)) => return Poll::Ready(Some(Err(error))),
+                Some(Err(error)) => {
+                    self.error = Some(error.clone());
+                    return Poll::Ready(Some(Err(error)));
+                }
                 None => return Poll::Ready(None),
             }
         }
@@ -326,6 +327,18 @@ mod tests {
         let mut shares = timeout(WAIT_TIMEOUT, fail_with_a_queued_share(&client)).await??;
         let first = shares.next().await;
         assert!(matches!(first, Some(Err(Error::Client(_)))), "{first:?}");
+        Ok(())
+    }
+
+    /// Regression test: once the stream had yielded its error, `leave` and `run` reported a closed session instead.
+    #[tokio::test]
+    async fn failed_member_keeps_reporting_its_error() -> TestResult {
+        let server = Server::start().await?;
+        let client = Client::connect(server.connect_string()).await?;
+        let mut shares = timeout(WAIT_TIMEOUT, fail_with_a_queued_share(&client)).await??;
+        while shares.next().await.is_some() {}
+        let left = shares.leave().await;
+        assert!(matches!(left, Err(Error::Client(_))), "{left:?}");
         Ok(())
     }
 
