@@ -413,3 +413,34 @@ async fn put_without_read_permission_succeeds_after_a_lost_reply() -> TestResult
     assert_eq!(drain_synced(&client, &queue).await?, ["first", "second"]);
     Ok(())
 }
+
+/// Regression test: a delayed, dead or requeued item got the default ACL of the client that moved it.
+#[tokio::test]
+async fn moved_item_keeps_its_acl() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).max_deliveries(2);
+    put(&queue, &["secret"]).await?;
+    let delivery = take(&queue).await?;
+    service.set_permissions(delivery.item(), "rw").await?;
+    client.sync(delivery.item()).await?;
+    let (acl, _) = client.get_acl(delivery.item()).await?;
+    delivery.nack_after(Duration::ZERO).await?;
+    let delivery = take(&queue).await?;
+    assert_eq!(client.get_acl(delivery.item()).await?.0, acl, "after nack_after");
+    delivery.reject("no").await?;
+    let letter = queue.dead_letters().await?.remove(0);
+    assert_eq!(client.get_acl(&letter.path).await?.0, acl, "after reject");
+    assert!(queue.put_back(&letter).await?);
+    for _ in 0..2 {
+        let delivery = take(&queue).await?;
+        assert_eq!(client.get_acl(delivery.item()).await?.0, acl, "after put_back");
+        delivery.nack().await?;
+    }
+    let dead_letters = async || {
+        assert!(queue.try_take().await?.is_none());
+        Ok(queue.dead_letters().await?)
+    };
+    let letters = eventually("the item reaches its limit", dead_letters, |letters| letters.len() == 1).await?;
+    assert_eq!(client.get_acl(&letters[0].path).await?.0, acl, "after the delivery limit");
+    Ok(())
+}

@@ -13,6 +13,7 @@ use crate::common::number::SequenceNumber;
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::guard::monitor::{LossPolicy, valid_until};
+use crate::reliable_write::acl::CopiedAcl;
 use crate::reliable_write::parents::{self, ParentPolicy};
 use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient;
@@ -150,6 +151,7 @@ impl QueueConfig {
             directory,
             number: move |name: &str| layout.parse(name).map(|item| item.sequence),
             ttl: None,
+            acl: CopiedAcl::default(),
         }
     }
 

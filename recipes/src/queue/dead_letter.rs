@@ -10,6 +10,7 @@ use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::{Backoff, await_or_retry, children_or_empty, until_answered};
+use crate::reliable_write::acl::CopiedAcl;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 
 /// The reason why an item was moved to the dead letters.
@@ -181,11 +182,12 @@ pub(super) async fn move_to_dead_letters(
     version: i32,
 ) -> Result<(), Error> {
     let (lock, item) = (path::join(&config.locks(), name), path::join(&config.items(), name));
+    let acl = CopiedAcl::read(client, &item).await?;
     let mut pending = PendingDeadLetter::new(config, name, reason, version.unsigned_abs(), data);
     let mut backoff = Backoff::new();
     loop {
         let locked = client.multi().create(&lock, "", CreateMode::Ephemeral);
-        let moved = locked.create(&pending.dead_path, pending.data.clone(), CreateMode::Persistent);
+        let moved = locked.create(&pending.dead_path, pending.data.clone(), acl.options(CreateMode::Persistent));
         let moved = moved.delete(&item, Version::Is(version)).delete(&lock, Version::Any);
         let Err(error) = moved.commit().await else {
             warn!(item, dead_letter = pending.dead_path, %reason, "queue item moved to dead letters");
@@ -249,7 +251,10 @@ pub(super) async fn put_back(
     let directory = config.items();
     let item = path::join(&directory, stem);
     let description = format!("requeueing {dead_path}");
-    let series = config.series(client, &directory);
+    let mut series = config.series(client, &directory);
+    // Another session may have listed the dead letter, so this session's server may not have it yet.
+    until_answered(|| client.sync(dead_path)).await?;
+    series.acl = CopiedAcl::read(client, dead_path).await?;
     let mut once = ExactlyOnceWrite::new(client, &config.receipts());
     let mut tail = None;
     loop {

@@ -15,6 +15,7 @@ use super::dead_letter::{DeadLetterReason, PendingDeadLetter, truncate_reason};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::HeldResource;
+use crate::reliable_write::acl::CopiedAcl;
 use crate::session::outage::ShutdownOutageTimeout;
 
 /// The number of operations that start the multi of `remove`: one deletes the lock, and one deletes the item.
@@ -203,7 +204,8 @@ impl<T> Delivery<T> {
         let due_ms = now_ms.saturating_add(delay.as_millis() as u64);
         let name = self.config.layout.postpone(path::name(&self.item), due_ms)?;
         let item = path::join(&self.config.items(), &name);
-        self.remove(&client, |multi| self.recreate(multi, &item, self.attempt())).await?;
+        let acl = self.read_acl(&client).await?;
+        self.remove(&client, |multi| self.recreate(multi, &item, &acl, self.attempt())).await?;
         debug!(item, "queue item requeued with a delay");
         self.held.mark_released();
         Ok(())
@@ -226,10 +228,11 @@ impl<T> Delivery<T> {
 
     /// Deletes the lock, and recreates the item with its previous delivery count.
     async fn undo_delivery(&self, client: &Client) -> Result<(), client::Error> {
+        let acl = CopiedAcl::read(client, &self.item).await?;
         let (mut lock_version, mut backoff) = (self.lock_version, Backoff::new());
         loop {
             let multi = client.multi().delete(self.held.path(), lock_version).delete(&self.item, self.version);
-            let error = match self.recreate(multi, &self.item, self.attempt().saturating_sub(1)).commit().await {
+            let error = match self.recreate(multi, &self.item, &acl, self.attempt().saturating_sub(1)).commit().await {
                 Err(error) if error.is_retryable() || error.multi_failure() == Some((0, ErrorCode::BadVersion)) => {
                     error
                 }
@@ -244,10 +247,10 @@ impl<T> Delivery<T> {
     }
 
     /// Adds the operations that create a copy of the item at the path `item`, with the delivery count `deliveries`.
-    fn recreate(&self, multi: MultiBuilder, item: &str, deliveries: u32) -> MultiBuilder {
+    fn recreate(&self, multi: MultiBuilder, item: &str, acl: &CopiedAcl, deliveries: u32) -> MultiBuilder {
         // The znode's version is the delivery count, so write the new znode once per past delivery.
         let count = deliveries.min(MAX_PRESERVED_ATTEMPTS);
-        let multi = multi.create(item, self.data_for_write(count == 0), CreateMode::Persistent);
+        let multi = multi.create(item, self.data_for_write(count == 0), acl.options(CreateMode::Persistent));
         (1..=count).fold(multi, |multi, write| multi.set_data(item, self.data_for_write(write == count), Version::Any))
     }
 
@@ -263,11 +266,13 @@ impl<T> Delivery<T> {
     pub async fn reject(self, reason: impl Into<String>) -> Result<(), Error> {
         let client = self.held.client().clone();
         let reason = DeadLetterReason::Rejected(truncate_reason(reason.into()));
+        let acl = self.read_acl(&client).await?;
         let mut pending =
             PendingDeadLetter::new(&self.config, path::name(&self.item), &reason, self.attempt(), &self.data);
         loop {
-            let moved =
-                |multi: MultiBuilder| multi.create(&pending.dead_path, pending.data.clone(), CreateMode::Persistent);
+            let moved = |multi: MultiBuilder| {
+                multi.create(&pending.dead_path, pending.data.clone(), acl.options(CreateMode::Persistent))
+            };
             match self.remove(&client, moved).await {
                 Err(Error::Client(error)) if error.multi_failure().is_some_and(|(index, _)| index >= DELETE_OPS) => {
                     pending.prepare_retry(&client, error).await?;
@@ -281,6 +286,11 @@ impl<T> Delivery<T> {
         warn!(item = self.item, dead_letter = pending.dead_path, %reason, "queue item moved to dead letters");
         self.held.mark_released();
         Ok(())
+    }
+
+    async fn read_acl(&self, client: &Client) -> Result<CopiedAcl, Error> {
+        let read = async { CopiedAcl::read(client, &self.item).await.map_err(Error::from) };
+        ShutdownOutageTimeout::new(client).apply(&self.item, read).await
     }
 
     /// Returns the item's data for the last write of a multi, and empty data for earlier writes, to keep the request

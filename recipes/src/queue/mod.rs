@@ -30,6 +30,11 @@
 //!   of such a lock within four seconds.
 //! - An item that is very close to the request size limit cannot be claimed. Consumers log a warning and skip it.
 //!
+//! # Access control
+//!
+//! An item keeps its ACL when it is delayed, handed back, moved to the dead letters or put back. Copying an ACL with
+//! `digest` entries needs admin permission on the item. Without it, the item gets the moving client's default ACL.
+//!
 //! # Fencing
 //!
 //! Like a lock guard, each delivery has a fencing token: [`HeldResource::token`](crate::HeldResource::token).

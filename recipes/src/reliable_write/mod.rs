@@ -1,5 +1,6 @@
 //! Writes that are safe against lost replies, and background cleanup of abandoned znodes.
 
+pub(crate) mod acl;
 pub(crate) mod cleanup;
 pub(crate) mod combined;
 pub(crate) mod exactly_once;

@@ -10,6 +10,7 @@ use menagerie_core::client::{self, Client, CreateOptions, MultiBuilder, MultiOpO
 use menagerie_core::wire::{CreateMode, ErrorCode, Zxid, path};
 use tracing::debug;
 
+use super::acl::CopiedAcl;
 use crate::common::error::Error;
 use crate::common::number::{SequenceNumber, is_overflowed, strip_overflowed_suffix, synthetic_number};
 use crate::common::retry::{children_or_empty, pause_after, until_answered};
@@ -22,6 +23,8 @@ pub(crate) struct SequentialZnodeSeries<'a, F> {
     pub(crate) number: F,
     /// The TTL of the znodes, if any.
     pub(crate) ttl: Option<Duration>,
+    /// The ACL of appended znodes.
+    pub(crate) acl: CopiedAcl,
 }
 
 /// The end of a series whose sequence counter has overflowed.
@@ -48,12 +51,12 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
     ) -> MultiBuilder {
         let creates = data.into_iter().enumerate();
         let Some(tail) = tail else {
-            let options = self.options(CreateMode::PersistentSequential);
+            let options = self.options(CreateMode::PersistentSequential, &self.acl);
             return creates.fold(multi, |multi, (_, data)| multi.create(stem, data.clone(), options.clone()));
         };
         creates.fold(self.claim_tail(multi, tail), |multi, (index, data)| {
             let path = format!("{stem}{}", synthetic_number(tail.last_zxid, index));
-            multi.create(&path, data.clone(), self.options(CreateMode::Persistent))
+            multi.create(&path, data.clone(), self.options(CreateMode::Persistent, &self.acl))
         })
     }
 
@@ -100,8 +103,8 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         Ok(())
     }
 
-    fn options(&self, mode: CreateMode) -> CreateOptions {
-        let options = CreateOptions::new(mode);
+    fn options(&self, mode: CreateMode, acl: &CopiedAcl) -> CreateOptions {
+        let options = acl.options(mode);
         match self.ttl {
             Some(ttl) => options.ttl(ttl),
             None => options,
@@ -127,10 +130,11 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
             if *czxid.get_or_insert(stat.czxid) != stat.czxid {
                 return Ok(None);
             }
+            let acl = CopiedAcl::read(self.client, &old).await?;
             let name = format!("{stem}{}", synthetic_number(tail.last_zxid, 0));
             let multi = self.claim_tail(self.client.multi().delete(&old, Version::Is(0)), &tail);
             match multi
-                .create(&path::join(self.directory, &name), data.clone(), self.options(CreateMode::Persistent))
+                .create(&path::join(self.directory, &name), data.clone(), self.options(CreateMode::Persistent, &acl))
                 .commit()
                 .await
             {

@@ -1,0 +1,32 @@
+//! Preserves the ACL of a znode that is moved by deleting it and creating a copy.
+
+use menagerie_core::client::{Client, CreateOptions, Error};
+use menagerie_core::wire::{Acl, CreateMode};
+
+use crate::common::retry::until_answered;
+
+/// The ACL for the copy of a znode. The default value selects the client's default ACL.
+#[derive(Debug, Default)]
+pub(crate) struct CopiedAcl(Option<Vec<Acl>>);
+
+impl CopiedAcl {
+    /// Reads the ACL of `path`. Returns the default value if the znode is missing, or if the ACL has masked digests.
+    ///
+    /// Servers mask digests for a client without admin permission. A copy of such an ACL would lock its users out.
+    pub(crate) async fn read(client: &Client, path: &str) -> Result<Self, Error> {
+        let is_masked = |entry: &Acl| entry.id.scheme == "digest" && entry.id.id.ends_with(":x");
+        match until_answered(|| client.get_acl(path)).await {
+            Ok((acl, _)) if !acl.iter().any(is_masked) => Ok(CopiedAcl(Some(acl))),
+            Err(error) if !error.is_no_node() => Err(error),
+            _ => Ok(CopiedAcl::default()),
+        }
+    }
+
+    /// Returns the options that create a znode with this ACL.
+    pub(crate) fn options(&self, mode: CreateMode) -> CreateOptions {
+        match &self.0 {
+            Some(acl) => CreateOptions::new(mode).acl(acl.clone()),
+            None => CreateOptions::new(mode),
+        }
+    }
+}
