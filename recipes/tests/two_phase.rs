@@ -646,3 +646,22 @@ async fn concurrent_acknowledgements_need_few_retries() -> TestResult {
     assert!(multis < 5 * names.len(), "{multis} multis");
     acknowledge(&service, tx, &[]).await
 }
+
+/// Regression test: `done` rewrote the payload and the abort reason, which could exceed the request size limit.
+#[tokio::test]
+async fn largest_transaction_can_be_acknowledged_after_an_abort() -> TestResult {
+    let service = TestService::start().await?;
+    let builder = Client::builder().hosts(service.hosts()).session_timeout(crate::support::LONG_SESSION_TIMEOUT);
+    let client = builder.max_request_bytes(2000).connect().await?;
+    let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
+    let tx = transactions.coordinate(["a", "b"]).payload("p".repeat(1000)).begin().await?;
+    let participants = join(&transactions, &tx, &["a", "b"]).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
+    // Abort with the longest reason that fits.
+    for length in (0..1000).rev() {
+        if tx.abort(&"r".repeat(length)).await.is_ok() {
+            break;
+        }
+    }
+    acknowledge(&service, tx, &participants).await
+}

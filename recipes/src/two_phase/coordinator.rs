@@ -285,7 +285,7 @@ impl TwoPhaseCoordinator {
     /// # Cancel safety
     /// Dropping the future removes its watch.
     pub async fn finished(self) -> Result<(), Error> {
-        // Each acknowledgement updates or deletes the transaction's znode, which fires the watch.
+        // The last acknowledgement deletes the transaction's znode, which fires the watch.
         while let Some(state) = self.node.acknowledge(TwoPhaseAckOnBehalfOf::NoParticipant).await? {
             state.watch.changed().await;
         }

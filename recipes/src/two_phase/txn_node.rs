@@ -223,8 +223,7 @@ impl TwoPhaseTxnZnode {
                 // Another voter's znode proves that this acknowledgement is not the last. The choice is random, so
                 // that one voter's acknowledgement does not make all concurrent ones fail.
                 let (voter, _) = remaining[random::below(remaining.len() as u64) as usize];
-                let multi = multi.check(&self.participant_path(voter), Version::Any);
-                multi.set_data(&self.path, state.record.encode(), Version::Any)
+                multi.check(&self.participant_path(voter), Version::Any)
             };
             match multi.commit().await {
                 Ok(_) => return Ok((!is_last).then_some(state)),
