@@ -433,3 +433,13 @@ async fn scenario_02_enter_is_cancel_safe_even_with_lost_replies() -> TestResult
     }
     Ok(())
 }
+
+/// Regression test: members waited at a barrier whose opening multi would exceed the request size limit.
+#[tokio::test]
+async fn double_barrier_that_cannot_open_is_rejected() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let barrier = DoubleBarrier::at(service.path(&"x".repeat(160))).on(&client);
+    let entered = soon("the entry fails", barrier.enter(5_000).into_future()).await?;
+    assert!(matches!(entered, Err(Error::Invalid(_))));
+    Ok(barrier.enter(1).await?.leave().await?)
+}

@@ -25,6 +25,9 @@ use crate::session::timeout::RecipeWaitTimeout;
 /// default `jute.maxbuffer`.
 const MAX_MEMBERS: usize = 5_000;
 
+/// The encoded size of a `check` operation in a multi, without its path.
+const CHECK_OVERHEAD_BYTES: usize = 17;
+
 /// A barrier that makes a group of processes start and finish a step together. See [the module](crate::double_barrier)
 /// for its guarantees.
 ///
@@ -155,6 +158,7 @@ impl DoubleBarrierBuilder {
         delete_abandoned(&client, &directory).await?;
         let name = random::guid().to_string();
         let member_path = path::join(&directory, &name);
+        check_opening_size(&client, &directory, &member_path, size)?;
         // `ready` is persistent, so the last member to leave must delete it too.
         let target = ZnodeCleanupTarget::WithLastSibling { path: member_path.clone(), sibling: ready_path(&directory) };
         let cleanup = ZnodeCleanupGuard::arm_for(&client, CreateMode::Persistent, target);
@@ -173,6 +177,24 @@ impl DoubleBarrierBuilder {
             opened,
         ))
     }
+}
+
+/// Fails if the multi that opens the barrier would exceed the client's request size limit. Otherwise only the last
+/// member to arrive would get an error, and the others would wait forever.
+fn check_opening_size(client: &Client, directory: &str, member_path: &str, size: usize) -> Result<(), Error> {
+    // Measure the create of `ready`, padded by the size of the other operations. Two extra checks cover the writes to
+    // the barrier znode and the framing.
+    let padding = (size + 2) * (CHECK_OVERHEAD_BYTES + client.complete_path(member_path).len());
+    let ready = ready_path(directory);
+    let fits =
+        |bytes: usize| client.validate_create(&ready, vec![0_u8; bytes].into(), CreateMode::Persistent.into()).is_ok();
+    // If even the empty create is refused, the path is invalid, which `join` reports.
+    if fits(0) && !fits(padding) {
+        return Err(Error::Invalid(format!(
+            "{directory}: {size} members exceed the request size limit; use a shorter path or fewer members"
+        )));
+    }
+    Ok(())
 }
 
 /// Creates the member's ephemeral znode. The name is unique, so an existing znode must come from an earlier attempt
@@ -314,7 +336,8 @@ impl IntoFuture for DoubleBarrierBuilder {
     /// - [`Error::SessionExpired`] or [`Error::Lost`] as soon as this member's znode is known to be gone. The wait
     ///   does not continue in a new session, because the barrier may have opened with this member in it.
     /// - [`Error::Client`] if the server rejects a request.
-    /// - [`Error::Invalid`] if `n` is 0 or greater than 5,000.
+    /// - [`Error::Invalid`] if `n` is 0 or greater than 5,000, or if the paths of `n` members do not fit in one
+    ///   request. By default, 5,000 members allow a barrier path of about 150 bytes, including the chroot.
     ///
     /// # Cancel safety
     /// Dropping the future deletes this member's znode, so that it no longer counts towards `n`.
