@@ -773,3 +773,20 @@ async fn task_replaced_while_the_master_is_disconnected_runs() -> TestResult {
     assert_eq!(completed(&new).await?.output, "new");
     Ok(())
 }
+
+/// Regression test: a worker started tasks of equal priority in the order of their names, which contain their keys.
+#[tokio::test]
+async fn prefetched_tasks_start_in_submission_order() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (tasks, mut names) = (cluster.tasks().await?, Vec::new());
+    for key in ["f", "e", "d", "c", "b", "a"] {
+        names.push(tasks.submit_raw("square", "1").key(key).await?.name().to_owned());
+    }
+    cluster.allow_completions(names.len());
+    let _master = cluster.master("m1").await?;
+    let mut worker = cluster.worker_with(|worker| worker.name("w1").prefetch(5)).await?;
+    for name in names {
+        assert_eq!(worker.started().await?.task(), name);
+    }
+    Ok(())
+}

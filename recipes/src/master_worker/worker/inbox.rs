@@ -268,20 +268,23 @@ impl<'a> AssignmentInbox<'a> {
                 Err(error) => self.defer(task, &error),
             }
         }
-        new.sort_by_key(|(assignment, _)| Reverse(assignment.record.options.priority));
-        for (assignment, czxid) in new {
+        // The assignments of one multi share a czxid. The master made them in the order of submission.
+        new.sort_by_key(|(assignment, czxid, submitted)| {
+            (Reverse(assignment.record.options.priority), *czxid, *submitted)
+        });
+        for (assignment, czxid, _) in new {
             self.start(assignment, czxid);
         }
         Ok(())
     }
 
-    /// Updates a task's entry. Returns the assignment and its czxid if the task must be started.
+    /// Updates a task's entry. Returns the assignment, its czxid and the task's czxid if the task must be started.
     fn on_read(
         &mut self,
         task: &str,
         assignment: ZnodeReadResult,
         record: ZnodeReadResult,
-    ) -> Result<Option<(TaskAssignment, Zxid)>, client::Error> {
+    ) -> Result<Option<(TaskAssignment, Zxid, Zxid)>, client::Error> {
         // An assignment that is older than the registration belonged to a dead worker. The master counts the death.
         let czxid = assignment?.map(|(_, stat)| stat.czxid).filter(|czxid| *czxid > self.registration.czxid);
         let Some(czxid) = czxid else {
@@ -306,7 +309,7 @@ impl<'a> AssignmentInbox<'a> {
             self.entries.insert(task, AssignmentInboxEntry { czxid, phase });
             return Ok(None);
         };
-        Ok(Some((TaskAssignment { worker, task, version: stat.version, record }, czxid)))
+        Ok(Some((TaskAssignment { worker, task, version: stat.version, record }, czxid, stat.czxid)))
     }
 
     fn drop_entry(&mut self, task: &str) {
