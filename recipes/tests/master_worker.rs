@@ -761,3 +761,16 @@ async fn stopped_master_and_worker_leave_no_znode_or_watch() -> TestResult {
     assert_eq!(cluster.wait_for_children("", 5).await?, ["assign", "dead", "receipts", "tasks", "workers"]);
     Ok(())
 }
+
+/// Regression test: each sweep downloaded every dead letter, only to get its creation time.
+#[tokio::test]
+async fn sweep_does_not_read_the_data_of_dead_letters() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let mut master = cluster.master_with(|master| master.dead_letter_ttl(Duration::ZERO)).await?;
+    master.elected().await?;
+    let client = cluster.service.client().await?;
+    client.create(&cluster.path("dead/large"), "x".repeat(900_000), CreateMode::Persistent).await?;
+    cluster.wait_for_children("dead", 0).await?;
+    assert!(master.proxy.reply_bytes() < 900_000);
+    Ok(())
+}

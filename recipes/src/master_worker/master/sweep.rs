@@ -4,13 +4,13 @@ use std::convert::Infallible;
 use std::time::Duration;
 
 use menagerie_core::client::{Error, Version};
-use menagerie_core::wire::Stat;
+use menagerie_core::wire::{ErrorCode, Stat};
 use tracing::{info, warn};
 
 use super::term::MasterTerm;
-use crate::common::retry::{children_or_empty, until_answered};
+use crate::common::retry::{await_or_retry, children_or_empty, until_answered};
 use crate::master_worker::batch::{
-    MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader,
+    MAX_READ_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter,
 };
 use crate::master_worker::transition::dead_letter_znodes;
 
@@ -38,17 +38,18 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
     }
     let paths: Vec<_> = names.iter().map(|name| format!("{directory}/{name}")).collect();
     let now_ms = term.server_ms().await?;
-    let (mut reader, mut next, mut expired, mut newest) = (ZnodeBatchReader::new(), 0, Vec::new(), 0);
-    while next < paths.len() {
-        for read in reader.read_some(&term.client, &paths[next..]).await? {
-            if let Ok(Some((_, stat))) = read
+    let (mut expired, mut newest) = (Vec::new(), 0);
+    for chunk in paths.chunks(MAX_READ_ITEMS) {
+        // A multi cannot read a `Stat` without the data, so pipeline single requests.
+        let reads: Vec<_> = chunk.iter().map(|path| (path, term.client.exists(path))).collect();
+        for (path, read) in reads {
+            if let Some(stat) = skip_denied(await_or_retry(read, || term.client.exists(path)).await)?
                 && Duration::from_millis(now_ms.saturating_sub(stat.ctime.unsigned_abs())) >= ttl
-                && let Some(deletes) = plan_deletes(term, &paths[next], &stat).await?
+                && let Some(deletes) = skip_denied(plan_deletes(term, path, &stat).await)?
             {
                 expired.push(deletes);
                 newest = newest.max(stat.czxid.0);
             }
-            next += 1;
         }
     }
     if expired.is_empty() {
@@ -89,6 +90,14 @@ async fn sweep(term: &MasterTerm, directory: &str, ttl: Duration) -> Result<(), 
         }
     }
     denied.map_or(Ok(()), Err)
+}
+
+/// Converts `NOAUTH` into `None`, so that one unreadable znode does not stop the sweep.
+fn skip_denied<T>(read: Result<Option<T>, Error>) -> Result<Option<T>, Error> {
+    match read {
+        Err(error) if error.code() == Some(ErrorCode::NoAuth) => Ok(None),
+        read => read,
+    }
 }
 
 /// Returns the operations that delete the znode that `stat` describes.
