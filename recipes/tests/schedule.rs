@@ -565,3 +565,29 @@ async fn every_tick_of_a_year_with_crashes_runs_once_or_is_reported_as_missed() 
     assert_eq!(day, 365);
     Ok(())
 }
+
+/// Regression test: a handler that panicked before it returned its future ended the runner.
+#[tokio::test]
+async fn panic_before_the_handler_returns_its_future_fails_only_that_run() -> TestResult {
+    let (service, client) = start_with_client().await?;
+    let (clock, time) = watch::channel(at(0));
+    let schedule = Schedule::at(service.path("hourly"), "@hourly")?.on(&client).manual_clock(time);
+    let handler = |tick: ScheduleTick| {
+        assert_ne!(tick.scheduled(), at(HOUR), "planned panic");
+        ready(Ok(()))
+    };
+    let check = async {
+        wait_for_status(&schedule, |_| true).await?;
+        for (seconds, outcome) in [(HOUR, ScheduleTickOutcome::Failed), (2 * HOUR, ScheduleTickOutcome::Succeeded)] {
+            clock.send_replace(at(seconds));
+            wait_for_status(&schedule, |status| status.history.last().is_some_and(|run| run.outcome == outcome))
+                .await?;
+        }
+        TestResult::Ok(())
+    };
+    tokio::select! {
+        biased;
+        checked = check => checked,
+        stopped = schedule.run(handler) => match stopped? {},
+    }
+}

@@ -2,6 +2,7 @@
 
 use std::convert::Infallible;
 use std::future::pending;
+use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -19,7 +20,7 @@ use super::tick::ScheduleTick;
 use crate::common::error::{Error, LossReason};
 use crate::common::retry::{self, ResettingBackoff};
 use crate::common::shutdown::ShutdownSignal;
-use crate::execution::attempt::run_attempt;
+use crate::execution::attempt::{panic_error, run_attempt};
 use crate::execution::error::HandlerError;
 use crate::guard::fence::FencingToken;
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
@@ -50,7 +51,7 @@ const DEADLINE_PASSED: &str = "the starting deadline passed";
 impl Schedule {
     /// Joins the runners, and calls `handler` for each tick while this process is the leader.
     ///
-    /// An error or a panic of the handler's future is recorded, and the schedule continues. It also continues after a
+    /// An error or a panic of the handler is recorded, and the schedule continues. It also continues after a
     /// session expiry. Handlers run in the calling task, so they must not block.
     ///
     /// # Errors
@@ -411,7 +412,7 @@ impl ScheduleLeaderTerm<'_> {
         if !self.held.is_valid() {
             return Err(Error::lost(self.held.path(), self.held.lost().loss().unwrap_or(LossReason::DeadlinePassed)));
         }
-        let work = handler(ScheduleTick {
+        let tick = ScheduleTick {
             client: self.held.client().clone(),
             path: self.schedule.path.clone(),
             runner_path: self.held.path().to_owned(),
@@ -420,7 +421,10 @@ impl ScheduleLeaderTerm<'_> {
             lost: self.held.lost(),
             stop: runs.stop_signal(),
             shutdown: self.shutdown.clone(),
-        });
+        };
+        // `run_attempt` catches only the panics of the future, not of the call that creates it.
+        let called = catch_unwind(AssertUnwindSafe(|| handler(tick))).map_err(|panic| panic_error(&*panic));
+        let work = async move { called?.await };
         let span = debug_span!("schedule.run", path = self.schedule.path, tick = %scheduled, token = token.number());
         runs.start(scheduled, Box::pin(run_attempt(self.schedule.timeout, work).instrument(span)));
         Ok(())
