@@ -58,9 +58,10 @@ impl Replica {
         self.shared.local_identities().clear();
         *self.shared.local_passwords() = SessionPasswordTable::default();
         let learning = std::mem::replace(&mut self.learning, ReplicaLearnerState::new(self.now, &self.config));
+        let close_queue = std::mem::take(&mut self.leading.close_queue);
         self.leading = ReplicaLeaderState::new(self.now, &self.config, PendingTree::new(&self.shared.tree()));
         let waiting = learning.revalidating.into_values().map(|waiting| waiting.conn);
-        let waiting = waiting.chain(learning.catching_up.into_keys());
+        let waiting = waiting.chain(learning.catching_up.into_keys()).chain(close_queue.deferred_connections());
         let connections = clients.connections.sorted().map(|(conn, _)| conn).chain(waiting);
         self.outputs.extend(connections.map(|conn| ReplicaOutput::Close { conn }));
     }

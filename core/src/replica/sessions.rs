@@ -256,6 +256,14 @@ impl SessionCloseQueue {
         self.waiting.get_mut(&session).map(|closing| &mut closing.deferred)
     }
 
+    /// Returns the connections whose connect requests are deferred. They are not attached to a session.
+    pub(super) fn deferred_connections(&self) -> impl Iterator<Item = ConnId> {
+        self.waiting.values().flat_map(|closing| &closing.deferred).filter_map(|request| match request {
+            RequestAwaitingSessionClose::Connect(conn, _) => Some(*conn),
+            _ => None,
+        })
+    }
+
     fn push(&mut self, session: i64, closing: PendingSessionClose) {
         self.waiting.insert(session, closing);
         if self.in_order.insert(session) {

@@ -192,6 +192,20 @@ fn new_leader_finishes_a_partial_session_close() {
     assert_eq!(ensemble.connect(ensemble.leader(), 9, session).unwrap().timeout_ms, 0);
 }
 
+/// Regression test: the connection got no response and stayed open.
+#[test]
+fn resume_that_waits_for_a_session_close_is_closed_when_leadership_ends() {
+    let (mut member, ids) = replica_with_sessions(2);
+    member.replica.config.work_per_iteration = 2;
+    member.send(100, ids[0], OpCode::CloseSession, &Vec::<i32>::new());
+    let password = Some(Bytes::copy_from_slice(&crate::state::session::password(ids[0])));
+    let request = ConnectRequest { session_id: ids[0], password, ..ConnectRequest::default() };
+    member.replica.handle(member.now, ReplicaInput::Connect { conn: 7, request });
+    assert_eq!(member.replica.leading.close_queue.deferred(ids[0]).unwrap().len(), 1);
+    member.replica.on_role_changed(ZabRole::Looking);
+    assert!(member.replica.outputs.contains(&ReplicaOutput::Close { conn: 7 }));
+}
+
 /// Regression test: the reaper scanned all containers in a single iteration.
 #[test]
 fn container_scan_is_spread_over_iterations() {
