@@ -63,7 +63,7 @@ impl EnsembleConfig {
                 self.members.insert(id, value.parse()?);
             }
             "group" => {
-                let ids = value.split(':').map(|id| id.trim().parse()).collect::<Result<Vec<_>, _>>();
+                let ids = split_fields(value, ':').map(|id| id.trim().parse()).collect::<Result<Vec<_>, _>>();
                 let ids = ids.map_err(|_| "ids of servers between colons, such as 1:2:3")?;
                 self.hierarchy.get_or_insert_default().groups.insert(id, ids);
             }
@@ -87,6 +87,7 @@ impl FromStr for EnsembleConfig {
         let mut ensemble = EnsembleConfig::default();
         for line in text.lines().map(str::trim).filter(|line| !line.is_empty()) {
             let (key, value) = line.split_once('=').ok_or_else(|| format!("key=value instead of `{line}`"))?;
+            let (key, value) = (key.trim(), value.trim());
             if key == "version" {
                 let version = i64::from_str_radix(value, 16);
                 ensemble.version = version.map_err(|_| format!("a hexadecimal version instead of `{value}`"))?;
@@ -216,7 +217,7 @@ impl fmt::Display for ConfiguredMember {
 }
 
 fn peer_addresses(list: &str) -> Result<(Vec<PeerAddress>, MemberVotingRole), String> {
-    let parsed = list.split('|').map(|one| peer_address(one.trim())).collect::<Result<Vec<_>, _>>()?;
+    let parsed = split_fields(list, '|').map(|one| peer_address(one.trim())).collect::<Result<Vec<_>, _>>()?;
     let mut roles = parsed.iter().filter_map(|(_, role)| *role);
     let role = roles.next();
     if roles.any(|other| Some(other) != role) {
@@ -228,7 +229,7 @@ fn peer_addresses(list: &str) -> Result<(Vec<PeerAddress>, MemberVotingRole), St
 
 fn peer_address(text: &str) -> Result<(PeerAddress, Option<MemberVotingRole>), String> {
     let (host, rest) = split_host(text).ok_or(SERVER_SYNTAX)?;
-    let mut fields = rest.split(':');
+    let mut fields = split_fields(rest, ':');
     let quorum_port = port(fields.next().ok_or(SERVER_SYNTAX)?)?;
     let election_port = port(fields.next().ok_or(SERVER_SYNTAX)?)?;
     let role = match fields.next() {
@@ -256,6 +257,11 @@ fn optional_client(text: &str) -> Result<Option<HostPort>, String> {
         return Ok(Some(HostPort { host: "0.0.0.0".to_owned(), port: port(text)? }));
     };
     Ok(Some(HostPort { host: host.to_owned(), port: port(rest)? }))
+}
+
+/// Splits `text` into at least one field. Ignores trailing separators, as ZooKeeper does through `String.split`.
+fn split_fields(text: &str, separator: char) -> impl Iterator<Item = &str> {
+    text.trim_end_matches(separator).split(separator)
 }
 
 /// Splits `host:rest` or `[v6]:rest`.
@@ -327,7 +333,7 @@ mod tests {
     #[test]
     fn rejects_invalid_server_lines() {
         let bad = ["", "a", "a:1", "a:1:1", ":1:2", "a:1:x", "a:1:70000", "a:1:2:leader", "a:1:2:observer:x"];
-        let more_bad = ["a:1:2;1;2;3", "[::1:1:2", "a:1:2:observer|b:1:2:participant", "a:1:2;x", "a:1:2|"];
+        let more_bad = ["a:1:2;1;2;3", "[::1:1:2", "a:1:2:observer|b:1:2:participant", "a:1:2;x", "|a:1:2"];
         for text in bad.into_iter().chain(more_bad) {
             assert!(text.parse::<ConfiguredMember>().is_err(), "{text}");
         }
@@ -343,6 +349,20 @@ mod tests {
         assert_eq!("".parse(), Ok(EnsembleConfig::default()));
         for bad in ["server.1", "server.x=a:1:2", "server.1=a", "weight.1=-1", "version=x", "other.1=2"] {
             assert!(bad.parse::<EnsembleConfig>().is_err(), "{bad}");
+        }
+    }
+
+    /// Templates produce such lines, for example from an empty role, and ZooKeeper accepts them.
+    #[test]
+    fn ignores_trailing_separators_and_spaces_around_the_equals_sign() {
+        for (text, plain) in [
+            ("server.1=a:1:2:", "server.1=a:1:2"),
+            ("server.1=a:1:2:;2181", "server.1=a:1:2;2181"),
+            ("server.1=a:1:2|b:1:2|;2181", "server.1=a:1:2|b:1:2;2181"),
+            ("group.1=1:2:", "group.1=1:2"),
+            ("server.1 = a:1:2\nweight.1 = 2", "server.1=a:1:2\nweight.1=2"),
+        ] {
+            assert_eq!(text.parse::<EnsembleConfig>(), Ok(plain.parse().unwrap()), "{text}");
         }
     }
 
