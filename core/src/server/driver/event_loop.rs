@@ -108,7 +108,7 @@ impl EventLoop {
             && let Some(event) = queues.pop_priority()
         {
             taken += 1;
-            self.handle(event)?;
+            self.handle(event, u64::MAX)?;
         }
         if self.clock.monotonic_ms() >= self.replica.poll_timeout() {
             let touched = ReplicaInput::Touched(self.registry.take_touched_sessions());
@@ -126,7 +126,7 @@ impl EventLoop {
             && !self.replica.is_overloaded()
             && let Some(event) = queues.pop_client()
         {
-            if let Some(rest) = self.handle_client_event(event, until)? {
+            if let Some(rest) = self.handle(event, until)? {
                 queues.requeue_client(rest);
             }
         }
@@ -138,32 +138,16 @@ impl EventLoop {
         Ok(())
     }
 
-    /// Processes a client event. Returns the unprocessed remainder if the work budget `until` runs out.
-    fn handle_client_event(
-        &mut self,
-        event: EventLoopInput,
-        until: u64,
-    ) -> Result<Option<EventLoopInput>, EventLoopStoppedError> {
+    /// Processes an event. Returns the unprocessed requests of a batch if the work budget `until` runs out.
+    fn handle(&mut self, event: EventLoopInput, until: u64) -> Result<Option<EventLoopInput>, EventLoopStoppedError> {
         let now = self.clock.now();
-        let rest = match event {
+        let mut rest = None;
+        match event {
             EventLoopInput::Connect { conn, request } => {
                 self.replica.enqueue(now, [ReplicaInput::Connect { conn, request }]);
-                None
             }
-            EventLoopInput::Disconnected(conn) => {
-                self.replica.enqueue(now, [ReplicaInput::Disconnected { conn }]);
-                None
-            }
-            EventLoopInput::Requests { requests, sent_ms } => self.handle_requests(requests, sent_ms, until),
-            other => return self.handle(other).map(|()| None),
-        };
-        self.dispatch_outputs()?;
-        Ok(rest)
-    }
-
-    fn handle(&mut self, event: EventLoopInput) -> Result<(), EventLoopStoppedError> {
-        let now = self.clock.now();
-        match event {
+            EventLoopInput::Disconnected(conn) => self.replica.enqueue(now, [ReplicaInput::Disconnected { conn }]),
+            EventLoopInput::Requests { requests, sent_ms } => rest = self.handle_requests(requests, sent_ms, until),
             EventLoopInput::Peer(batch) => {
                 self.metrics.ensemble.record_proposal_latency(&batch.inputs, self.replica.role(), now.wall_ms);
                 if let Some(peers) = &mut self.peers {
@@ -201,13 +185,9 @@ impl EventLoop {
             }
             EventLoopInput::Pause(release_rx) => drop(release_rx.recv()),
             EventLoopInput::Stop => return Err(EventLoopStoppedError),
-            client @ (EventLoopInput::Connect { .. }
-            | EventLoopInput::Requests { .. }
-            | EventLoopInput::Disconnected(_)) => {
-                return self.handle_client_event(client, u64::MAX).map(drop);
-            }
         }
-        self.dispatch_outputs()
+        self.dispatch_outputs()?;
+        Ok(rest)
     }
 
     fn handle_requests(
