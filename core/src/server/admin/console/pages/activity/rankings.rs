@@ -137,17 +137,17 @@ fn paths(request: &ConsoleRequest, hitters: &[(&MemberDisplayStatus, &TrafficRan
             html! { @if row.client != ReportedClientIdentity::default() { (client(&row.client)) } }
         }),
     ];
-    ranking(request, ("paths", "Paths"), first, last, merge(rows, name))
+    ranking(request, ("paths", "Paths"), first, last, merge_by_path(rows))
 }
 
-/// Adds up the rates of the rows with the same `key`, which come from different members. The other fields come from the
+/// Adds up the rates of the rows with the same path, which come from different members. The other fields come from the
 /// row with the most messages, except that a client with a known address is preferred.
-fn merge(rows: impl Iterator<Item = TrafficRow>, key: impl Fn(&TrafficRow) -> String) -> Vec<TrafficRow> {
+fn merge_by_path(rows: impl Iterator<Item = TrafficRow>) -> Vec<TrafficRow> {
     let mut rows: Vec<_> = rows.collect();
     rows.sort_by(|left, right| right.rates.messages_per_s().total_cmp(&left.rates.messages_per_s()));
-    let mut merged: BTreeMap<String, TrafficRow> = BTreeMap::new();
+    let mut merged: BTreeMap<Option<String>, TrafficRow> = BTreeMap::new();
     for row in rows {
-        if let Some(sum) = merged.get_mut(&key(&row)) {
+        if let Some(sum) = merged.get_mut(&row.path) {
             sum.rates += row.rates;
             sum.is_subtree |= row.is_subtree;
             // Only the member that a path's writer is connected to knows the writer's address.
@@ -155,7 +155,7 @@ fn merge(rows: impl Iterator<Item = TrafficRow>, key: impl Fn(&TrafficRow) -> St
                 sum.client = row.client;
             }
         } else {
-            merged.insert(key(&row), row);
+            merged.insert(row.path.clone(), row);
         }
     }
     merged.into_values().collect()
