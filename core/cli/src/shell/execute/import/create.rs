@@ -105,7 +105,8 @@ impl ImportJob<'_> {
                 (Ok((existing, stat)), _) => self.compare(index, &path, data, &acl, &existing, &stat).await?,
                 // A dry run completes its requests in file order, so the parent's outcome is already known.
                 (Err(error), None) if error.is_no_node() && self.uncreatable.contains(parent(&path)) => {
-                    self.record_missing_parent(index, path);
+                    self.fail(index, &format!("the parent of {path} would not be created"));
+                    self.uncreatable.insert(path);
                 }
                 (Err(error), None) if error.is_no_node() => self.count_created(index, length),
                 (Err(error), Some(create_error)) if error.is_no_node() => {
@@ -141,7 +142,8 @@ impl ImportJob<'_> {
         stat: &Stat,
     ) -> Result<(), ShellExecutionError> {
         if stat.ephemeral_owner != 0 {
-            self.record_existing_ephemeral(index, path);
+            // This is not a conflict, because `-o` cannot make the znode persistent.
+            self.fail(index, &format!("{path} already exists and is ephemeral; delete it, and import again"));
             return Ok(());
         }
         if *existing == data {

@@ -87,7 +87,8 @@ impl ImportJob<'_> {
             return Ok(());
         }
         if would_be_denied {
-            self.record_missing_admin_permission(index, &path);
+            self.was_denied = true;
+            self.fail(index, &format!("the ACL of {path} cannot be overwritten without admin permission"));
             return Ok(());
         }
         if !self.options.dry_run

@@ -235,11 +235,8 @@ impl ImportJob<'_> {
         if error.is_retryable() || error.is_session_expired() || error.is_closed() || error.is_auth_failed() {
             return Err(error.into());
         }
-        self.count(index, ZnodeImportOutcome::Failed);
         self.was_denied |= is_denied(&error);
-        if self.totals.failed <= MAX_REPORTED {
-            note!("failed: {}", describe(&error, path));
-        }
+        self.fail(index, &describe(&error, path));
         Ok(())
     }
 
@@ -250,38 +247,15 @@ impl ImportJob<'_> {
             Some(Some(ZnodeImportOutcome::Updated)) => " (its data was overwritten)",
             _ => "",
         };
-        self.count(index, ZnodeImportOutcome::Failed);
-        if self.totals.failed <= MAX_REPORTED {
-            note!(
-                "failed: the exported ACL of {path} has a masked digest{data}; edit the ACL, or export with admin \
-                 credentials"
-            );
-        }
+        let advice = "edit the ACL, or export with admin credentials";
+        self.fail(index, &format!("the exported ACL of {path} has a masked digest{data}; {advice}"));
     }
 
-    /// Counts and reports a znode that a real run would fail to create, because its parent would be missing.
-    fn record_missing_parent(&mut self, index: usize, path: String) {
+    /// Counts a znode as failed. Prints `reason` for the first [`MAX_REPORTED`] failures.
+    fn fail(&mut self, index: usize, reason: &str) {
         self.count(index, ZnodeImportOutcome::Failed);
         if self.totals.failed <= MAX_REPORTED {
-            note!("failed: the parent of {path} would not be created");
-        }
-        self.uncreatable.insert(path);
-    }
-
-    /// Counts and reports a znode whose ACL a real run would fail to set.
-    fn record_missing_admin_permission(&mut self, index: usize, path: &str) {
-        self.count(index, ZnodeImportOutcome::Failed);
-        self.was_denied = true;
-        if self.totals.failed <= MAX_REPORTED {
-            note!("failed: the ACL of {path} cannot be overwritten without admin permission");
-        }
-    }
-
-    /// Counts and reports an existing ephemeral znode. This is not a conflict, because `-o` cannot make it persistent.
-    fn record_existing_ephemeral(&mut self, index: usize, path: &str) {
-        self.count(index, ZnodeImportOutcome::Failed);
-        if self.totals.failed <= MAX_REPORTED {
-            note!("failed: {path} already exists and is ephemeral; delete it, and import again");
+            note!("failed: {reason}");
         }
     }
 
