@@ -26,7 +26,8 @@ use traced_disk::TracedDisk;
 const LOG: &str = "/logs/version-2";
 const LAST: i64 = 12;
 
-type RecoveredStateDump = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
+/// The last zxid, the znodes by path, and the session timeouts by session id.
+type ZxidZnodesAndSessions = (Zxid, BTreeMap<String, DumpedNode>, BTreeMap<i64, i32>);
 
 /// A store with the transactions up to [`LAST`] in two log files, and snapshots at zxids 0 and 8. One more transaction
 /// is appended but not synced.
@@ -36,7 +37,7 @@ struct StoreFixture {
     log_dir: &'static str,
     store: LogAndSnapshotStore,
     /// The expected state after each transaction, indexed by zxid.
-    states: Vec<RecoveredStateDump>,
+    states: Vec<ZxidZnodesAndSessions>,
 }
 
 impl StoreFixture {
@@ -102,11 +103,11 @@ fn step(at: i64) -> GeneratedClientOp {
     }
 }
 
-fn state_of(history: &TxnGenerator) -> RecoveredStateDump {
+fn state_of(history: &TxnGenerator) -> ZxidZnodesAndSessions {
     (history.zxid, dump(&history.tree), history.sessions.clone())
 }
 
-fn state(recovered: &RecoveredData) -> RecoveredStateDump {
+fn state(recovered: &RecoveredData) -> ZxidZnodesAndSessions {
     assert_eq!(recovered.report.digests.mismatched, 0, "{}", recovered.report);
     assert!(recovered.report.gaps.is_empty());
     (recovered.last_zxid, dump(&recovered.tree), recovered.sessions.clone())
@@ -116,7 +117,7 @@ fn state(recovered: &RecoveredData) -> RecoveredStateDump {
 struct SnapSyncFixture {
     zxid: Zxid,
     bytes: Vec<u8>,
-    state: RecoveredStateDump,
+    state: ZxidZnodesAndSessions,
 }
 
 impl SnapSyncFixture {
@@ -146,7 +147,7 @@ const CRASH_POLICIES: [fn(u64) -> u64; 4] = [|_| 0, |all| all, |all| all / 2, |a
 fn at_every_operation(
     log_dir: &'static str,
     act: impl Fn(&mut StoreFixture) -> Result<(), Error>,
-    check: impl Fn(&StoreFixture, bool, RecoveredStateDump),
+    check: impl Fn(&StoreFixture, bool, ZxidZnodesAndSessions),
 ) -> u64 {
     for failing in 0.. {
         let mut is_done = false;
@@ -231,7 +232,7 @@ fn logged(fixture: &StoreFixture, suffixes: &[&str]) -> BTreeSet<i64> {
 #[test]
 fn sync_with_a_leader_loses_no_transaction_at_any_crash_point() {
     let check = |suffixes: &'static [&'static str]| {
-        move |fixture: &StoreFixture, _: bool, _: RecoveredStateDump| {
+        move |fixture: &StoreFixture, _: bool, _: ZxidZnodesAndSessions| {
             assert!(logged(fixture, suffixes).is_superset(&(1..=LAST).collect()));
         }
     };
