@@ -1,7 +1,6 @@
 //! The DIGEST-MD5 response value, with which each side proves that it knows the password (RFC 2831, section 2.1.2.1).
 
 use std::borrow::Cow;
-use std::fmt::Write;
 
 use md5::{Digest, Md5};
 
@@ -40,10 +39,10 @@ impl DigestMd5Input<'_> {
         if let Some(authzid) = self.authzid {
             first.update(format!(":{authzid}"));
         }
-        let first = hex(&first.finalize());
-        let second = hex(&Md5::digest(format!("{method}:{}", self.uri)));
+        let first = hex::encode(first.finalize());
+        let second = hex::encode(Md5::digest(format!("{method}:{}", self.uri)));
         let all = format!("{first}:{}:{NONCE_COUNT}:{}:auth:{second}", self.nonce, self.cnonce);
-        hex(&Md5::digest(all))
+        hex::encode(Md5::digest(all))
     }
 }
 
@@ -55,15 +54,6 @@ fn latin_1(text: &str) -> Cow<'_, [u8]> {
     }
     let bytes: Option<Vec<u8>> = text.chars().map(|c| u8::try_from(u32::from(c)).ok()).collect();
     bytes.map_or(Cow::Borrowed(text.as_bytes()), Cow::Owned)
-}
-
-fn hex(bytes: &[u8]) -> String {
-    let mut text = String::with_capacity(2 * bytes.len());
-    for byte in bytes {
-        // Writing into a `String` cannot fail.
-        let _ = write!(text, "{byte:02x}");
-    }
-    text
 }
 
 #[cfg(test)]

@@ -1,7 +1,5 @@
 //! Formats a certificate's subject as Java does (RFC 2253, last RDN first). ACLs identify clients by this string.
 
-use std::fmt::Write;
-
 use x509_parser::x509::{AttributeTypeAndValue, X509Name};
 
 /// The attribute OIDs for which Java's RFC 2253 format has a keyword. Other attributes are written as dotted OIDs.
@@ -67,12 +65,7 @@ fn hexadecimal(tag: u32, bytes: &[u8]) -> String {
             [&[0x80 | digits.len() as u8], &digits[..]].concat()
         }
     };
-    let der = [&[tag as u8], &length[..], bytes].concat();
-    der.iter().fold(String::new(), |mut text, byte| {
-        // Writing to a `String` cannot fail.
-        let _ = write!(text, "{byte:02x}");
-        text
-    })
+    hex::encode([&[tag as u8], &length[..], bytes].concat())
 }
 
 #[cfg(test)]

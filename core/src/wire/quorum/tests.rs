@@ -27,14 +27,6 @@ fn assert_round_trip(bytes: &Bytes, expected: &ZabPacket) {
     assert_eq!(expected.to_bytes(), bytes, "encoding of the decoded packet");
 }
 
-fn config_hex() -> String {
-    use std::fmt::Write as _;
-    CONFIG.bytes().fold(String::new(), |mut text, byte| {
-        write!(text, "{byte:02x}").unwrap();
-        text
-    })
-}
-
 fn at(epoch: u32, counter: u32) -> Zxid {
     Zxid::new(epoch, counter)
 }
@@ -59,7 +51,7 @@ fn follower_handshake_matches_recording() {
         &ZabPacket::Diff { zxid: Zxid::ZERO, fingerprint: None },
     );
     assert_round_trip(
-        &hex(&format!("0000000a 0000000100000000 0000005f {} ffffffff", config_hex())),
+        &hex(&format!("0000000a 0000000100000000 0000005f {} ffffffff", hex::encode(CONFIG))),
         &ZabPacket::NewLeader { zxid: at(1, 0), config: Some(Bytes::from_static(CONFIG.as_bytes())) },
     );
     assert_round_trip(&hex("00000003 0000000100000000 ffffffff ffffffff"), &ZabPacket::Ack { zxid: at(1, 0) });
@@ -201,7 +193,7 @@ fn notifications_match_recording() {
         ),
     ];
     for (head, expected) in recorded {
-        let bytes = hex(&format!("0000008b {head} 00000002 0000005f {}", config_hex()));
+        let bytes = hex(&format!("0000008b {head} 00000002 0000005f {}", hex::encode(CONFIG)));
         let body = frame::take(&mut BytesMut::from(&bytes[..]), MAX_NOTIFICATION_BYTES).unwrap().unwrap();
         assert_eq!(VoteNotification::from_bytes(&body).unwrap(), expected);
         assert_eq!(frame::encode(&expected), bytes);
