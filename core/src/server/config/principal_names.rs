@@ -96,7 +96,7 @@ impl AuthToLocalRule {
         }
         *rest = rest.strip_prefix("RULE:[")?;
         let (parts, format) = (take_until(rest, ':')?.parse().ok()?, take_until(rest, ']')?.to_owned());
-        let pattern = |text: &str| Regex::new(text).ok().map(ComparableRegex);
+        let pattern = |text: &str| Regex::new(&escape_quoted(text)).ok().map(ComparableRegex);
         let filter =
             if consume(rest, "(") { Some(pattern(&format!("^(?:{})$", take_until(rest, ')')?))?) } else { None };
         let substitution = if consume(rest, "s/") {
@@ -123,6 +123,22 @@ impl AuthToLocalRule {
         // For `replacen`, a limit of 0 replaces all matches.
         Some(from.0.replacen(&name, usize::from(!is_global), to).into_owned())
     }
+}
+
+/// Replaces each `\Q…\E` of a Java pattern, which `regex_lite` does not support, with the escaped text.
+fn escape_quoted(mut pattern: &str) -> String {
+    let mut escaped = String::new();
+    while let Some(before) = take_until(&mut pattern, '\\') {
+        escaped.push_str(before);
+        if consume(&mut pattern, "Q") {
+            let (literal, rest) = pattern.split_once(r"\E").unwrap_or((pattern, ""));
+            escaped.push_str(&regex_lite::escape(literal));
+            pattern = rest;
+        } else {
+            escaped.push_str(if consume(&mut pattern, r"\") { r"\\" } else { r"\" });
+        }
+    }
+    escaped + pattern
 }
 
 /// Substitutes the placeholders `$0` to `$9` in `format`.
@@ -180,6 +196,16 @@ mod tests {
         for bad in ["RULE", "RULE:[x:$1]", "RULE:[1:$1]([)", "RULE:[1:$1]s/a/b", "DEFAULTS"] {
             assert_eq!(bad.parse::<AuthToLocal>(), Err(ParseAuthToLocalError), "{bad}");
         }
+        Ok(())
+    }
+
+    /// Regression test: a rule with Java's `\Q…\E` stopped the server.
+    #[test]
+    fn patterns_can_quote_literal_text() -> Result<(), ParseAuthToLocalError> {
+        let rules = r"RULE:[1:$1@$0](.*@\QA.ORG\E$)s/@\QA.ORG// RULE:[1:$1](\\Q.)";
+        let names = PrincipalMapping { rules: rules.parse()?, remove_host: true, remove_realm: true };
+        assert_eq!(names.id("ann@A.ORG", None), "ann");
+        assert_eq!(names.id("ann@AXORG", None), "ann@AXORG");
         Ok(())
     }
 }
