@@ -42,8 +42,11 @@ pub(super) fn read_dynamic(file: &Path, bytes: &[u8]) -> Result<EnsembleConfig, 
 pub(super) fn build(file: &str, properties: &[PropertyEntry], version: i64) -> Result<EnsembleConfig, ConfigError> {
     let mut ensemble = EnsembleConfig { version, ..EnsembleConfig::default() };
     let mut seen: Vec<(String, i64, usize)> = Vec::new();
-    for property in properties {
-        // Reject duplicates, including `server.1` with `server.01`. ZooKeeper silently keeps the last one.
+    for (index, property) in properties.iter().enumerate() {
+        if properties[..index].iter().any(|earlier| earlier.key == property.key && earlier.value == property.value) {
+            continue;
+        }
+        // Reject other duplicates, including `server.1` with `server.01`. ZooKeeper silently keeps the last one.
         if let Some((prefix, id)) = property.key.split_once('.')
             && let Ok(id) = id.parse::<i64>()
         {

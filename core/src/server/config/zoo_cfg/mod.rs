@@ -203,7 +203,7 @@ impl ServerConfigDraft {
 
     /// Keeps the last occurrence of each key outside the server list, and warns about the earlier ones.
     fn without_duplicates(&mut self, properties: Vec<PropertyEntry>) -> Vec<PropertyEntry> {
-        // Duplicate server keys are kept, so that building the ensemble rejects them.
+        // Duplicate server keys are kept, so that building the ensemble rejects conflicting values.
         let single = properties.iter().filter(|p| !members::is_member_key(&p.key));
         let last: HashMap<String, usize> = single.map(|p| (p.key.clone(), p.line)).collect();
         let mut kept = Vec::with_capacity(last.len());

@@ -616,6 +616,14 @@ fn positional_arguments_match_zookeeper() {
     assert!(args("1 2 3 4 5").unwrap_err().to_string().contains("got 5 arguments"));
 }
 
+/// Regression test: a `server.N` line that a script had appended twice stopped the server.
+#[test]
+fn identical_server_lines_may_be_repeated() {
+    let list = "server.1=a:1:2\nserver.2=b:1:2\ngroup.1=1:2\n";
+    let ensemble = |times| read_as(1, &format!("dataDir=/d\n{LIMITS}{}", list.repeat(times))).unwrap().ensemble;
+    assert_eq!(ensemble(2), ensemble(1));
+}
+
 proptest! {
     #[test]
     fn never_panics(bytes in prop::collection::vec(any::<u8>(), 0..200)) {
