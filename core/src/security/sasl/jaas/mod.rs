@@ -230,7 +230,7 @@ fn section(tokens: &mut JaasTokenizer<'_>, line: usize) -> Result<JaasSection, J
             let Some(JaasToken::Word(value)) = tokens.next()? else {
                 return Err(tokens.expected("the value of an option, in double quotes"));
             };
-            if value.contains("${") {
+            if value.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
                 return Err(tokens.expected("a value without `${…}`: Java system properties are not expanded"));
             }
             section.options.insert(key, value.into());

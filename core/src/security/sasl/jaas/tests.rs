@@ -69,6 +69,13 @@ fn syntax_errors_give_the_line_and_hide_values() {
     }
 }
 
+/// Regression test: a password with `${` was refused, although Java expands nothing without a closing brace.
+#[test]
+fn unclosed_property_reference_is_literal() {
+    let jaas = JaasConfig::parse(r#"C { DigestLoginModule required username="u" password="a}b${c"; };"#).unwrap();
+    assert!(is_login(&jaas, "C", "u", "a}b${c"));
+}
+
 proptest! {
     #[test]
     fn parse_never_panics(text in "([A-Za-z]{1,3}|[{};=\"/* \n\\\\]){0,60}") {
