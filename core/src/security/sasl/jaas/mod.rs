@@ -154,7 +154,9 @@ impl JaasConfig {
         let section = self.0.get(name)?;
         let text = |option: &str| section.options.get(option).map(|value| String::from_utf8_lossy(value).into_owned());
         let is_on = |switch| text(switch).is_some_and(|value| value.eq_ignore_ascii_case("true"));
-        let file = |option, switch| text(option).filter(|_| is_on(switch)).map(Into::into);
+        // Java accepts the prefix `file:` in any case, but the Kerberos library only in upper case.
+        let path = |name: String| PathBuf::from(strip_file_scheme(&name).unwrap_or(&name));
+        let file = |option, switch| text(option).filter(|_| is_on(switch)).map(path);
         section.modules.iter().any(|module| module.ends_with("Krb5LoginModule")).then(|| KerberosConfig {
             principal: text("principal").filter(|principal| principal != "*"),
             keytab: file("keyTab", "useKeyTab"),
@@ -199,11 +201,16 @@ impl JaasSection {
 
 /// Returns the percent-decoded path of `url`, or `None` if it is not a valid `file:` URL of this host.
 fn file_url_path(url: &str) -> Option<String> {
-    let (_, mut path) = url.split_once(':').filter(|(scheme, _)| scheme.eq_ignore_ascii_case("file"))?;
+    let mut path = strip_file_scheme(url)?;
     if let Some(rest) = path.strip_prefix("//") {
         path = Some(rest.strip_prefix("localhost").unwrap_or(rest)).filter(|rest| rest.starts_with('/'))?;
     }
     Some(percent_encoding::percent_decode_str(path).decode_utf8().ok()?.into_owned())
+}
+
+fn strip_file_scheme(location: &str) -> Option<&str> {
+    let (scheme, rest) = location.split_once(':')?;
+    scheme.eq_ignore_ascii_case("file").then_some(rest)
 }
 
 /// Parses the body of a section: `{ module flag key=value …; … };`

@@ -76,6 +76,16 @@ fn unclosed_property_reference_is_literal() {
     assert!(is_login(&jaas, "C", "u", "a}b${c"));
 }
 
+/// Regression test: a `file:` prefix, which Java removes, reached the Kerberos library as an unknown type.
+#[test]
+fn file_prefix_of_a_keytab_is_removed() {
+    let text = r#"K { Krb5LoginModule required useKeyTab=true keyTab="file:///k"
+        useTicketCache=true ticketCache="file:/c"; };"#;
+    let kerberos = JaasConfig::parse(text).unwrap().kerberos("K").unwrap();
+    assert_eq!(kerberos.keytab, Some(PathBuf::from("/k")));
+    assert_eq!(kerberos.ticket_cache, Some(PathBuf::from("/c")));
+}
+
 proptest! {
     #[test]
     fn parse_never_panics(text in "([A-Za-z]{1,3}|[{};=\"/* \n\\\\]){0,60}") {
