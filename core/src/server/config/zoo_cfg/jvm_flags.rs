@@ -53,6 +53,10 @@ pub(super) fn settings(flags: &str) -> Vec<PropertyEntry> {
             Some(key @ "jute.maxbuffer.extrasize") => key,
             Some(key) if !has_prefix(&UNPREFIXED_KEYS, key) && !has_prefix(FILE_ONLY_KEYS, key) => key,
             None if has_prefix(&UNPREFIXED_KEYS, name) => name,
+            // ZooKeeper falls back to this older name.
+            None if name == "fsync.warningthresholdms" && !flags.contains("-Dzookeeper.fsync.warningthresholdms=") => {
+                name
+            }
             _ => continue,
         };
         if keys::is_supported(key) {
@@ -101,5 +105,13 @@ mod tests {
             -Dzookeeper.localSessionsUpgradingEnabled=true -Dzookeeper.client.portUnification=true";
         let keys: Vec<String> = settings(flags).into_iter().map(|setting| setting.key).collect();
         assert_eq!(keys, ["client.portUnification"]);
+    }
+
+    /// Regression test: `-Dfsync.warningthresholdms` was ignored. ZooKeeper reads it unless the prefixed name is set.
+    #[test]
+    fn fsync_threshold_is_read_without_the_prefix() {
+        let values = |flags| settings(flags).into_iter().map(|setting| setting.value).collect::<Vec<_>>();
+        assert_eq!(values("-Dfsync.warningthresholdms=5"), ["5"]);
+        assert_eq!(values("-Dzookeeper.fsync.warningthresholdms=7 -Dfsync.warningthresholdms=5"), ["7"]);
     }
 }
