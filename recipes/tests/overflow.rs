@@ -318,3 +318,23 @@ async fn task_names_are_unique_after_sequence_overflow() -> TestResult {
     assert_eq!(names.len(), 4, "{names:?}");
     Ok(())
 }
+
+/// Regression test: a producer that was disconnected while renumbering its item replaced a newer item of the same name
+/// with a copy of its own.
+#[tokio::test]
+async fn interrupted_renumbering_does_not_replace_a_newer_item() -> TestResult {
+    let preloaded = PreloadedZnode::start([PreloadedZnode::directory("/jobs", i32::MAX)]).await?;
+    let ((client, proxy), other) = (preloaded.service.client_with_proxy().await?, preloaded.service.client().await?);
+    let (jobs, item) = (Queue::<u32>::at("/jobs").on(&client), "/jobs/queue-2147483647");
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::GetAcl));
+    let replace = async {
+        wait_for_fault(&proxy).await?;
+        other.multi().delete(item, Version::Any).create(item, "newer", CreateMode::Persistent).commit().await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (put, ()) = tokio::try_join!(soon("`put` returns", jobs.put(&1).into_future()), replace)?;
+    put?;
+    assert_eq!(other.get_data(item).await?.0, "newer");
+    Ok(())
+}

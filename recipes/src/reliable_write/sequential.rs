@@ -118,7 +118,8 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
         let Some(stem) = (self.number)(name).and_then(|number| strip_overflowed_suffix(name, number)) else {
             return Ok(None);
         };
-        let mut czxid = None;
+        let Some(original) = until_answered(|| self.client.exists(&old)).await? else { return Ok(None) };
+        let acl = CopiedAcl::read(self.client, &old).await?;
         loop {
             // Read the tail first. If another client renumbers this znode and a new one reuses the name, the parent's
             // version check then fails.
@@ -127,10 +128,10 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
                 Err(error) if error.is_no_node() => return Ok(None),
                 read => read?,
             };
-            if *czxid.get_or_insert(stat.czxid) != stat.czxid {
+            // A multi cannot check a czxid, so this must be the last read before it.
+            if stat.czxid != original.czxid {
                 return Ok(None);
             }
-            let acl = CopiedAcl::read(self.client, &old).await?;
             let name = format!("{stem}{}", synthetic_number(tail.last_zxid, 0));
             let multi = self.claim_tail(self.client.multi().delete(&old, Version::Is(0)), &tail);
             match multi
