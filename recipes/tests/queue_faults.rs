@@ -444,3 +444,24 @@ async fn moved_item_keeps_its_acl() -> TestResult {
     assert_eq!(client.get_acl(&letters[0].path).await?.0, acl, "after the delivery limit");
     Ok(())
 }
+
+/// Regression test: `put_back` deleted a newer dead letter that took the name while the client was disconnected.
+#[tokio::test]
+async fn interrupted_put_back_does_not_remove_a_newer_dead_letter() -> TestResult {
+    let (service, client, proxy) = start_with_proxy().await?;
+    let (jobs, other) = (queue(&client, &service.path("queue"), QueueLayout::Curator), service.client().await?);
+    put(&jobs, &["old"]).await?;
+    take(&jobs).await?.reject("no").await?;
+    let old = jobs.dead_letters().await?.remove(0);
+    proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::Sync));
+    let replace = async {
+        wait_for_fault(&proxy).await?;
+        let multi = other.multi().delete(&old.path, Version::Any);
+        multi.create(&old.path, "newer", CreateMode::Persistent).commit().await?;
+        proxy.heal();
+        TestResult::Ok(())
+    };
+    let (is_moved, ()) = tokio::try_join!(soon("`put_back` returns", jobs.put_back(&old)), replace)?;
+    assert!(!is_moved?);
+    Ok(())
+}

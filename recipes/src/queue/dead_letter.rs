@@ -245,9 +245,6 @@ pub(super) async fn put_back(
 ) -> Result<bool, Error> {
     let stem = config.layout.stem(path::name(dead_path)).filter(|_| path::parent(dead_path) == config.dead_letters());
     let stem = stem.ok_or_else(|| foreign_letter_error(config, dead_path))?;
-    if is_replaced(client, dead_path, czxid).await? {
-        return Ok(false);
-    }
     let directory = config.items();
     let item = path::join(&directory, stem);
     let description = format!("requeueing {dead_path}");
@@ -255,6 +252,9 @@ pub(super) async fn put_back(
     // Another session may have listed the dead letter, so this session's server may not have it yet.
     until_answered(|| client.sync(dead_path)).await?;
     series.acl = CopiedAcl::read(client, dead_path).await?;
+    if is_replaced(client, dead_path, czxid).await? {
+        return Ok(false);
+    }
     let mut once = ExactlyOnceWrite::new(client, &config.receipts());
     let mut tail = None;
     loop {
