@@ -639,6 +639,20 @@ async fn dead_letter_is_kept_when_task_names_restart() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the renamed dead letter got the default ACL of the worker that needed its name.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn renamed_dead_letter_keeps_its_acl() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    let (operator, tasks) = (cluster.service.client().await?, cluster.tasks().await?);
+    let task = tasks.submit_raw("long", "-1").await?;
+    let (path, acl) = (cluster.path(&format!("dead/{}", task.name())), vec![Acl::world(Perms::READ)]);
+    let old = operator.create(&path, "", CreateOptions::from(CreateMode::Persistent).acl(acl.clone())).await?;
+    let (_master, _worker) = (cluster.master("m1").await?, cluster.worker("w1").await?);
+    failure(&task).await?;
+    assert_eq!(operator.get_acl(&format!("{path}-{:x}", old.stat.czxid.0)).await?.0, acl);
+    Ok(())
+}
+
 /// Regression test: a single unreadable znode stopped every master.
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn master_skips_unreadable_znodes() -> TestResult {

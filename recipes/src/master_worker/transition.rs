@@ -15,6 +15,7 @@ use super::record::{TaskOutcomeRecord, TaskRecord, is_keyed};
 use crate::common::metrics;
 use crate::common::retry::until_answered;
 use crate::execution::error::HandlerError;
+use crate::reliable_write::acl::CopiedAcl;
 
 /// A task is isolated after it was assigned to this many workers that died.
 const MAX_SHARED_DEATHS: u32 = 2;
@@ -310,7 +311,8 @@ async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), Error> {
     let Some((data, stat)) = optional(until_answered(|| client.get_data(path)).await)? else { return Ok(()) };
     let delete = znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any));
     let renamed = format!("{path}-{:x}", stat.czxid.0);
-    optional(delete.create(&renamed, data, CreateMode::Persistent).commit().await).map(drop)
+    let options = CopiedAcl::read(client, path).await?.options(CreateMode::Persistent);
+    optional(delete.create(&renamed, data, options).commit().await).map(drop)
 }
 
 /// Deletes the dead letter at `path`, if there is one. Keeps one with an ID child that was created after `max_czxid`.
