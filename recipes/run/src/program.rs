@@ -61,7 +61,8 @@ const SUBMIT_HELP: &str = "\
 A task waits until `menagerie-run master` and a `menagerie-run worker` for its KIND run with the same --root.";
 
 const REQUEUE_HELP: &str = "\
-A dead letter is the saved input of a failed task; `menagerie-run tasks --dead` lists them. A cancelled task has none.";
+A dead letter is the saved input of a failed task; `menagerie-run tasks --dead` lists them. A cancelled task has none.
+The new task has an open ACL, even if the dead letter was protected.";
 
 const WATCH_HELP: &str = "\
 The command reads the znode's data from standard input. MENAGERIE_VERSION is the znode's version, or empty if it does \

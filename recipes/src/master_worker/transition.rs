@@ -164,6 +164,8 @@ impl TaskAssignment {
             unassign,
         ];
         if matches!(ending, TaskAssignmentEndReason::DeadLetter) {
+            // The task's ACL is not copied. It need not grant delete permission to a worker, which could then never
+            // replace this dead letter when a task with the same key fails.
             let letter = TaskRecord { id: None, ..record.clone() };
             ops.push(MasterWorkerMultiOp::Create(paths.dead_letter(task), letter.encode()));
             ops.extend(record.id.map(|id| MasterWorkerMultiOp::Create(paths.dead_letter_id(task, id), Bytes::new())));

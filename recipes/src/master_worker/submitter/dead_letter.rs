@@ -20,6 +20,8 @@ use crate::master_worker::record::TaskRecord;
 /// It is independent of the failed task's outcome: collecting or expiring the outcome does not remove it. It stays
 /// until it is requeued, deleted or [expires](crate::master_worker::Master::dead_letter_ttl).
 ///
+/// Its znode gets the default ACL of the worker or master that writes it, not the task's ACL.
+///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |_| {
 /// use menagerie_recipes::master_worker::TaskClient;

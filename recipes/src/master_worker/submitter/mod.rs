@@ -177,6 +177,8 @@ impl TaskClient {
     /// The new task has a new name, the same input and options except for the delay, no used attempts, and no
     /// idempotency key. The failed task's outcome does not change. On a read-only server, this waits for a quorum.
     ///
+    /// Like a submitted task, the new task gets this client's default ACL, which is open unless you set it.
+    ///
     /// # Errors
     /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.
     /// Otherwise the same as for [`SubmitTaskBuilder`].
