@@ -81,6 +81,20 @@ fn wrong_passwords_on_the_http_port_are_slowed_and_logged() -> TestResult {
     Ok(())
 }
 
+/// Regression test: a wrong password for an HTTP command was not audited as a login.
+#[test]
+fn failed_http_command_login_is_audited() -> TestResult {
+    let (server, http) = http::server(&[AUDIT])?;
+    http.wait("/livez", |response| response.status == 200)?;
+    for credentials in ["super:hush", "hush", http::SUPER_USER] {
+        http.send("GET", "/commands/ruok", Some(credentials), &[])?;
+    }
+    let log = final_log(server)?;
+    assert_eq!(log.matches("operation=login").count(), 2, "{log}");
+    assert!(log.contains("identity=digest:super\tresult=failure\terror=AUTHFAILED") && !log.contains("hush"), "{log}");
+    Ok(())
+}
+
 /// Regression test: SASL passwords could be guessed at full speed.
 #[test]
 fn wrong_sasl_passwords_are_slowed_without_locking_the_user_out() -> TestResult {

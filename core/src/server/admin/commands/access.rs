@@ -36,21 +36,26 @@ impl AdminCaller {
     }
 }
 
-/// Slows down password guessing through an `Authorization: digest` header. Any password but the super user's is logged
-/// and counted as a failed login. Waits if the client's address has had several recent failures.
+/// Slows down password guessing through an `Authorization: digest` header. Any password but the super user's is
+/// logged, audited and counted as a failed login. Waits if the client's address has had several recent failures.
 pub(super) async fn throttle_login(context: &ServerContext, request: &HttpRequest) {
     let Some(credentials) = request.header("authorization").and_then(|header| header.strip_prefix("digest ")) else {
         return;
     };
     let ids = auth::authenticate(&context.auth, "digest", Some(credentials.as_bytes()), "").unwrap_or_default();
     let has_failed = ids.iter().all(|id| id.scheme != "super");
+    let ip = request.peer.address.ip();
     if has_failed {
+        // Without a colon, the text might be a password.
+        let user = credentials.split_once(':').map_or("", |(user, _)| user);
+        let result = audit::AuditOutcome::Failure(ErrorCode::AuthFailed);
+        context.audit.log(|| AuditRecord::for_client(0, &[], ip, "login", result).identity("digest", user));
         tracing::warn!(
             remote = %request.peer.address,
             "admin command login failed: not the super user's password; allowing only commands that need no login"
         );
     }
-    context.registry.failed_logins.record_and_wait(request.peer.address.ip(), has_failed).await;
+    context.registry.failed_logins.record_and_wait(ip, has_failed).await;
 }
 
 /// Returns the identities that the `Authorization` header yields, or `None` if there is no such header. The list is
