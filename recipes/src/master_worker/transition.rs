@@ -309,11 +309,12 @@ pub(super) async fn make_room_for_dead_letter(client: &Client, paths: &MasterWor
 
 /// Moves the dead letter at `path`, if there is one, to a name that ends with its czxid.
 async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), Error> {
+    // Read the data last: the dead letter may be replaced while a read waits for a reconnect.
+    let options = CopiedAcl::read(client, path).await?.options(CreateMode::Persistent);
     let Some((znodes, _)) = dead_letter_znodes(client, path).await? else { return Ok(()) };
     let Some((data, stat)) = optional(until_answered(|| client.get_data(path)).await)? else { return Ok(()) };
     let delete = znodes.iter().fold(client.multi(), |multi, znode| multi.delete(znode, Version::Any));
     let renamed = format!("{path}-{:x}", stat.czxid.0);
-    let options = CopiedAcl::read(client, path).await?.options(CreateMode::Persistent);
     optional(delete.create(&renamed, data, options).commit().await).map(drop)
 }
 
