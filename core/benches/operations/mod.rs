@@ -1,5 +1,5 @@
-//! The benchmarked operations. Each one exercises I/O-free code, on a tree of 10,000 znodes where a tree is needed.
-//! They use no clock, socket or real disk, so every run does the same work.
+//! The benchmarked operations. Trees have 10,000 znodes, except in `SCALING`, which varies the size.
+//! The operations use no clock, socket or real disk, so every run does the same work.
 #![allow(clippy::unwrap_used, reason = "a benchmark must panic if its operation fails")]
 
 mod codec;

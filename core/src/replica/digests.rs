@@ -58,8 +58,9 @@ impl TreeDigestCheckState {
 }
 
 impl Replica {
-    /// Compares the digest in `record` with `actual`, the tree's digest after applying it. A mismatch while serving is
-    /// counted and logged, and makes the leader compare the members' trees if it can.
+    /// Compares the digest in `record` with `actual`, the tree's digest after applying it. While serving, counts each
+    /// mismatch. Once per run of mismatches, logs it and asks the leader to compare the members' trees. If the leader
+    /// cannot compare them, short runs are neither counted nor logged (see `MIN_UNCONFIRMED_TXNS`).
     pub(super) fn check_digest(&mut self, record: &TxnRecord, actual: u64) {
         let Some(expected) = digest_in(record).filter(|_| self.config.digest_enabled) else { return };
         if expected == actual {

@@ -1,5 +1,4 @@
-//! State shared by all roles of a member: epochs, log window, pending disk writes and the output queue. Contains no
-//! protocol decisions.
+//! State shared by all roles of a member: epochs, log window, pending disk writes and the output queue.
 
 use std::collections::{BTreeMap, VecDeque};
 

@@ -69,8 +69,9 @@ mod tests {
     use super::*;
     use crate::zab::QuorumVerifier;
 
-    /// Tallies one character per member, starting with id 1: a letter is a digest, in upper case for a copy, and `-` is
-    /// no report. The first `voters` members vote.
+    /// Returns the digest that wins the comparison. `reports` has one character per member, starting with id 1: a
+    /// letter is a digest, and `-` is no report. Upper case marks a tree that is an unconfirmed copy of a leader's.
+    /// The first `voters` members vote.
     fn winner(voters: i64, reports: &str) -> Option<char> {
         let vote = |report: u8| MemberTreeDigest {
             digest: Some(report.to_ascii_lowercase().into()),

@@ -373,7 +373,7 @@ impl SimWorld<ConsensusSimState> {
             && reconfig::pending_config(member).is_some_and(|(_, next)| votes(&next))
     }
 
-    /// Queues a disk write. Its effect on the applied state is immediate.
+    /// Queues a disk write. A truncation or a snapshot installation changes the applied state at once.
     fn persist(&mut self, at: SimMemberIndex, seq: DiskWriteSeq, write: ZabDiskWrite) -> Result<(), SimViolation> {
         let bug = self.options.planted_bug;
         let Some(process) = &mut self.members[at].running else { return Ok(()) };

@@ -15,7 +15,7 @@ pub(crate) struct SystemSuspendClock(Arc<dyn Fn() -> Duration + Send + Sync>);
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct SleepAwareInstant {
     pub(crate) instant: Instant,
-    /// Total sleep time when `instant` was recorded.
+    /// The total time that the machine had been suspended when `instant` was recorded.
     pub(crate) slept: Duration,
 }
 
