@@ -28,7 +28,7 @@ use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, ConnectResponse, Create2Response,
     CreateRequest, CreateTtlRequest, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
     GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse,
-    OperatorAction, OperatorActionResponse, PathRecord, PathVersionRequest, PathWatchRequest, ReconfigRequest,
+    OperatorAction, OperatorActionResponse, PathOnlyMessage, PathVersionRequest, PathWatchRequest, ReconfigRequest,
     ReplyHeader, RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2, StatResponse,
     WatcherEvent, WhoAmIResponse,
 };
@@ -106,7 +106,7 @@ fn request_record(frame: &Bytes) {
         OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2 => {
             round_trip::<PathWatchRequest>(&body);
         }
-        OpCode::GetAcl | OpCode::Sync | OpCode::GetAllChildrenNumber => round_trip::<PathRecord>(&body),
+        OpCode::GetAcl | OpCode::Sync | OpCode::GetAllChildrenNumber => round_trip::<PathOnlyMessage>(&body),
         OpCode::GetEphemerals => round_trip::<GetEphemeralsRequest>(&body),
         OpCode::Multi | OpCode::MultiRead => round_trip::<MultiRequest>(&body),
         OpCode::Reconfig => round_trip::<ReconfigRequest>(&body),

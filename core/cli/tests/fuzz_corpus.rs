@@ -20,7 +20,7 @@ use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, ConnectResponse, CreateRequest,
     CreateTtlRequest, GetDataResponse, IdentityRateLimit, MultiOp, MultiRequest, MultiResponse, MultiResult,
-    OperatorAction, OperatorActionResponse, PathRecord, PathVersionRequest, PathWatchRequest, ReconfigRequest,
+    OperatorAction, OperatorActionResponse, PathOnlyMessage, PathVersionRequest, PathWatchRequest, ReconfigRequest,
     ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatcherEvent,
 };
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Stat, frame};
@@ -272,7 +272,7 @@ fn requests(with_connect: bool) -> Vec<u8> {
         add_request(op, &|out| PathWatchRequest { path: path.clone(), watch: true }.encode(out));
     }
     for op in [OpCode::GetAcl, OpCode::Sync, OpCode::GetAllChildrenNumber, OpCode::GetEphemerals] {
-        add_request(op, &|out| PathRecord { path: path.clone() }.encode(out));
+        add_request(op, &|out| PathOnlyMessage { path: path.clone() }.encode(out));
     }
     add_request(OpCode::Multi, &|out| multi_request().encode(out));
     add_request(OpCode::MultiRead, &|out| {

@@ -21,7 +21,7 @@ use super::{
 use crate::state::tree::{DataTree, NodeKind, ReaperCursor};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::jute::{DecodeError, Encode, JuteReader};
-use crate::wire::proto::{PathRecord, ReconfigRequest};
+use crate::wire::proto::{PathOnlyMessage, ReconfigRequest};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch};
 use crate::wire::txn::{DIGEST_VERSION, SessionPassword, Txn, TxnDigest, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode, StatPersisted, Zxid};
@@ -465,7 +465,7 @@ impl Replica {
                 ids: [].into(),
                 xid: 0,
                 op: OpCode::DeleteContainer,
-                body: PathRecord { path }.to_bytes(),
+                body: PathOnlyMessage { path }.to_bytes(),
             };
             let txn = self.prepare(now, &request);
             self.propose(now, 0, 0, txn, TxnOrigin::Internal);

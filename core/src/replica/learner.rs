@@ -12,7 +12,7 @@ use super::{
     ConnId, MonotonicAndWallTime, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaOutput, SessionOwner, TxnOrigin,
 };
 use crate::wire::jute::Encode;
-use crate::wire::proto::{MultiOp, MultiRequest, PathRecord};
+use crate::wire::proto::{MultiOp, MultiRequest, PathOnlyMessage};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch};
 use crate::wire::txn::{SessionPassword, Txn, TxnHeader, TxnRecord};
 use crate::wire::{ErrorCode, OpCode};
@@ -149,7 +149,7 @@ impl Replica {
         let sync = PendingRequestOnLearner::Sync(DeferredReply::Ready { conn, xid, answer });
         self.learning.syncs.push_back(session);
         self.learning.forwarded.entry(session).or_default().push_back(sync);
-        let path = PathRecord::default().to_bytes();
+        let path = PathOnlyMessage::default().to_bytes();
         self.send_to_leader(session, xid, OpCode::Sync, path, Some(request.ids.to_vec()));
     }
 

@@ -11,7 +11,7 @@ use bytes::{Bytes, BytesMut};
 use super::{ConnId, ReplicaConfig};
 use crate::wire::jute::Decode;
 use crate::wire::proto::{
-    CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, PathRecord, PathVersionRequest, ReconfigRequest,
+    CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, PathOnlyMessage, PathVersionRequest, ReconfigRequest,
     SetAclRequest, SetDataRequest,
 };
 use crate::wire::{CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode};
@@ -133,7 +133,7 @@ pub(super) enum DecodedWriteRequest {
     Multi(MultiRequest),
     Reconfig(ReconfigRequest),
     /// The server's own deletion of an expired container or TTL znode.
-    Reap(PathRecord),
+    Reap(PathOnlyMessage),
 }
 
 impl DecodedWriteRequest {

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, SessionCredentials, SessionState, Version, WatchedEventKind};
-use menagerie_core::wire::proto::{PathRecord, StatResponse};
+use menagerie_core::wire::proto::{PathOnlyMessage, StatResponse};
 use menagerie_core::wire::{AddWatchMode, OpCode, Zxid};
 
 use crate::scripted::{ScriptedServer, TIMEOUT_MS, data};
@@ -111,7 +111,7 @@ async fn status_counts_queued_and_outstanding_requests() {
     status = client.status();
     assert_eq!((status.queued, status.outstanding, status.watched_paths), (0, 1, 1));
     assert_eq!(status.last_zxid, Zxid(9));
-    connection.answer(&request, 9, &PathRecord { path: "/".into() }).await;
+    connection.answer(&request, 9, &PathOnlyMessage { path: "/".into() }).await;
     second.await.unwrap();
     assert_eq!(client.status().outstanding, 0);
     drop(connection);

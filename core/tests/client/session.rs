@@ -11,7 +11,7 @@ use menagerie_core::client::{Client, SessionState, Version, WatchedEventKind};
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{
     CheckOrRemoveWatchesRequest, Create2Response, CreateRequest, GetChildrenResponse, GetEphemeralsRequest,
-    GetEphemeralsResponse, PathRecord, PathWatchRequest, SetWatches, StatResponse,
+    GetEphemeralsResponse, PathOnlyMessage, PathWatchRequest, SetWatches, StatResponse,
 };
 use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode, Stat, Zxid};
 
@@ -203,7 +203,7 @@ async fn slow_watch_consumer_gets_resynced_on_overflow() {
     // The `sync` reply arrives after all the events.
     let sync = client.sync("/");
     let request = connection.expect(OpCode::Sync).await;
-    connection.answer(&request, 5, &PathRecord { path: "/".into() }).await;
+    connection.answer(&request, 5, &PathOnlyMessage { path: "/".into() }).await;
     sync.await.unwrap();
     let event = watch.next().await.unwrap();
     assert_eq!((event.kind, event.path.as_str()), (WatchedEventKind::Resynced, "/a"));

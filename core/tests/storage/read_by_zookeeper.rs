@@ -20,7 +20,7 @@ use menagerie_core::storage::{
 };
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AuthPacket, ConnectRequest, GetAclResponse, GetDataResponse, PathRecord, PathWatchRequest, ReplyHeader,
+    AuthPacket, ConnectRequest, GetAclResponse, GetDataResponse, PathOnlyMessage, PathWatchRequest, ReplyHeader,
     RequestHeader,
 };
 use menagerie_core::wire::{Acl, OpCode, Stat};
@@ -147,7 +147,7 @@ impl RawSession {
         let (error, data) = self.call(OpCode::GetData, 1, &get.to_bytes());
         assert_eq!(error, 0, "getData {path}");
         let data = GetDataResponse::from_bytes(&data).unwrap();
-        let (error, acl) = self.call(OpCode::GetAcl, 2, &PathRecord { path: path.to_owned() }.to_bytes());
+        let (error, acl) = self.call(OpCode::GetAcl, 2, &PathOnlyMessage { path: path.to_owned() }.to_bytes());
         assert_eq!(error, 0, "getACL {path}");
         (data.data, data.stat, GetAclResponse::from_bytes(&acl).unwrap().acl)
     }
@@ -257,6 +257,6 @@ fn assert_serves(session: &mut RawSession, tree: &DataTree) {
         let expected = (node.data().map(Bytes::copy_from_slice), node.stat(), node.acl().to_vec());
         assert_eq!(session.read_node(&path), expected, "{path}");
     }
-    let count = session.call(OpCode::GetAllChildrenNumber, 3, &PathRecord { path: "/".into() }.to_bytes()).1;
+    let count = session.call(OpCode::GetAllChildrenNumber, 3, &PathOnlyMessage { path: "/".into() }.to_bytes()).1;
     assert_eq!(i32::from_bytes(&count).unwrap(), tree.descendants_count("/").unwrap() as i32);
 }

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use clap::Parser;
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::storm::client::{self, StormClientProcessConfig};
+use menagerie_integration::faults::storm::client::{self, RecipeWorkloadProcessConfig};
 use menagerie_integration::faults::storm::run::{self, RecipeStormOptions};
 use menagerie_integration::harness::binary::MenagerieBinary;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -35,12 +35,12 @@ struct RecipeStormArgs {
     #[arg(long, conflicts_with = "zookeeper")]
     binary: Option<PathBuf>,
     #[command(flatten)]
-    client_process: StormClientProcessArgs,
+    client_process: RecipeWorkloadProcessArgs,
 }
 
 /// Hidden arguments with which the storm starts its own client processes.
 #[derive(Debug, clap::Args)]
-struct StormClientProcessArgs {
+struct RecipeWorkloadProcessArgs {
     #[arg(long, hide = true, requires_all = ["process", "folder", "from", "to"])]
     hosts: Option<String>,
     #[arg(long, hide = true, default_value_t = 0)]
@@ -56,9 +56,9 @@ struct StormClientProcessArgs {
 fn main() -> TestResult<ExitCode> {
     let arguments = RecipeStormArgs::parse();
     let seed = arguments.seed.unwrap_or_else(|| fastrand::u64(..1 << 32));
-    if let StormClientProcessArgs { hosts: Some(hosts), process, folder, from, to } = arguments.client_process {
+    if let RecipeWorkloadProcessArgs { hosts: Some(hosts), process, folder, from, to } = arguments.client_process {
         let config =
-            StormClientProcessConfig { hosts, folder, process, numbers: from..to, actors: arguments.clients, seed };
+            RecipeWorkloadProcessConfig { hosts, folder, process, numbers: from..to, actors: arguments.clients, seed };
         client::run(&config, recipes::named(arguments.recipes.as_deref())?)?;
         return Ok(ExitCode::SUCCESS);
     }

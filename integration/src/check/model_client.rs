@@ -8,7 +8,7 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, Create2Response, CreateRequest, GetChildrenResponse, GetDataResponse, MultiOp,
-    MultiRequest, MultiResponse, MultiResult, PathRecord, PathVersionRequest, PathWatchRequest, ReplyHeader,
+    MultiRequest, MultiResponse, MultiResult, PathOnlyMessage, PathVersionRequest, PathWatchRequest, ReplyHeader,
     RequestHeader, SetDataRequest, SetWatches, StatResponse, WatcherEvent, xid,
 };
 use menagerie_core::wire::{Acl, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
@@ -321,7 +321,7 @@ fn encode_body(request: &ModelRequest) -> (OpCode, Bytes) {
             let (data, exist, child) = (data.clone(), exist.clone(), child.clone());
             (OpCode::SetWatches, SetWatches { relative_zxid: *since, data, exist, child }.to_bytes())
         }
-        ModelRequest::Sync { path } => (OpCode::Sync, PathRecord { path: path.clone() }.to_bytes()),
+        ModelRequest::Sync { path } => (OpCode::Sync, PathOnlyMessage { path: path.clone() }.to_bytes()),
         ModelRequest::Close => (OpCode::CloseSession, Bytes::new()),
     }
 }

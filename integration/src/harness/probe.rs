@@ -11,7 +11,7 @@ use menagerie_core::security::sasl::{DigestLogin, SaslServiceKind};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode};
 use menagerie_core::wire::proto::{
     AuthPacket, Create2Response, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
-    GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiResponse, MultiResult, PathRecord,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiResponse, MultiResult, PathOnlyMessage,
     PathVersionRequest, PathWatchRequest, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatcherEvent,
     WhoAmIResponse, xid,
 };
@@ -118,7 +118,7 @@ impl ReplyComparisonSession {
 
     fn format_body(&self, op: OpCode, body: &Bytes) -> Result<String, DecodeError> {
         Ok(match op {
-            OpCode::Create | OpCode::Sync => PathRecord::from_bytes(body)?.path,
+            OpCode::Create | OpCode::Sync => PathOnlyMessage::from_bytes(body)?.path,
             OpCode::Create2 | OpCode::CreateContainer | OpCode::CreateTtl => {
                 let Create2Response { path, stat } = Create2Response::from_bytes(body)?;
                 format!("{path} {}", self.format_stat(&stat))
@@ -261,7 +261,7 @@ impl ReplyComparisonScript {
 
     /// Sends `getACL`.
     pub fn get_acl(&mut self, path: &str) -> TestResult {
-        self.send(&format!("getACL {path}"), OpCode::GetAcl, &PathRecord { path: path.into() })
+        self.send(&format!("getACL {path}"), OpCode::GetAcl, &PathOnlyMessage { path: path.into() })
     }
 
     /// Sends `whoAmI`.

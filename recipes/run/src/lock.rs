@@ -54,7 +54,7 @@ pub(crate) struct LockCliOptions {
 
 /// The options of `leader`.
 #[derive(Debug, clap::Args)]
-pub(crate) struct LeaderCliOptions {
+pub(crate) struct RunAsLeaderCliOptions {
     /// The znode of the election
     #[arg(value_parser = values::znode_path)]
     path: String,
@@ -123,7 +123,7 @@ pub(crate) async fn lock(
 }
 
 pub(crate) async fn leader(
-    options: &LeaderCliOptions,
+    options: &RunAsLeaderCliOptions,
     session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {

@@ -102,7 +102,7 @@ enum LongRunningSubcommand {
     Lock(lock::LockCliOptions),
     /// Run a command whenever this process is the leader, until the command exits
     #[command(after_help = HOLDER_HELP)]
-    Leader(lock::LeaderCliOptions),
+    Leader(lock::RunAsLeaderCliOptions),
     /// Run a command on a schedule, on one of the processes that share it
     #[command(after_help = CRON_HELP)]
     Cron(cron::CronCliOptions),

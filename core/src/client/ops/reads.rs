@@ -13,7 +13,7 @@ use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::jute::Encode;
 use crate::wire::proto::{
     ClientInfo, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
-    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathRecord, PathWatchRequest, StatResponse,
+    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnlyMessage, PathWatchRequest, StatResponse,
     WhoAmIResponse,
 };
 use crate::wire::{Acl, OpCode, Stat};
@@ -117,7 +117,7 @@ impl Client {
     /// Requests execute in call order, so a read can be issued before the sync is awaited. Check the sync's result
     /// before using the read's: after a connection loss, the read may succeed on another server that lags.
     pub fn sync(&self, path: &str) -> Call<()> {
-        self.path_only(OpCode::Sync, path, |meta, result| meta.decode::<PathRecord>(result).map(|_| ()))
+        self.path_only(OpCode::Sync, path, |meta, result| meta.decode::<PathOnlyMessage>(result).map(|_| ()))
     }
 }
 
@@ -160,7 +160,7 @@ impl Client {
 
     fn path_only<T>(&self, op: OpCode, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
         match self.server_path(op, path) {
-            Ok(server_path) => self.read(op, path, PathRecord { path: server_path }, decode_reply),
+            Ok(server_path) => self.read(op, path, PathOnlyMessage { path: server_path }, decode_reply),
             Err(failed) => failed,
         }
     }

@@ -241,7 +241,7 @@ fn a_write_through_a_follower_is_applied_everywhere_and_answered_once_in_order()
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/a".into() });
+    member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/a".into() });
     member.send(CONN, session, OpCode::Create, &create("/b", 1));
     ensemble.run_until_idle();
     assert_eq!(ensemble.reply_codes(follower), [0, ErrorCode::NodeExists.code(), 0, 0]);
@@ -355,7 +355,7 @@ fn session_that_ended_during_its_revalidation_is_not_resumed() {
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let opened = ensemble.connect(leader, 1, 0).unwrap();
     let session = opened.session_id;
-    ensemble.call(leader, 1, session, OpCode::CloseSession, &PathRecord::default());
+    ensemble.call(leader, 1, session, OpCode::CloseSession, &PathOnlyMessage::default());
     let request = ConnectRequest {
         timeout_ms: 4_000,
         session_id: session,
@@ -547,7 +547,7 @@ fn forwarded_delete_container_is_rejected() {
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::CreateContainer, &create("/c", 4));
-    let (op, body) = (OpCode::DeleteContainer.code(), PathRecord { path: "/c".into() }.to_bytes());
+    let (op, body) = (OpCode::DeleteContainer.code(), PathOnlyMessage { path: "/c".into() }.to_bytes());
     let request = ForwardedRequest { session, cxid: 9, op, body, ids: Some(Vec::new()) };
     ensemble.zab_input(follower, zab::ZabInput::Forward(request));
     ensemble.run_until_idle();
@@ -593,7 +593,7 @@ fn requests_after_a_dropped_write_are_not_answered() {
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
     member.replica.handle(member.now, ReplicaInput::Zab(zab::ZabInput::Resign));
     member.send(CONN, session, OpCode::Create, &create("/b", 0));
-    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/b".into() });
+    member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/b".into() });
     ensemble.run_until_idle();
     assert_eq!(ensemble.reply_codes(leader), [0]);
     assert!(ensemble.was_closed(leader, CONN));
@@ -673,7 +673,7 @@ fn a_sync_behind_a_write_of_a_session_that_has_moved_is_not_answered() {
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
     let member = ensemble.member(follower);
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/a".into() });
+    member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/a".into() });
     ensemble.run_until_idle();
     assert!(ensemble.was_closed(follower, CONN), "the session has moved");
     assert!(ensemble.reply_codes(follower).is_empty());

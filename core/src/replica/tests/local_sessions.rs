@@ -44,7 +44,7 @@ fn close_of_a_local_session_follows_earlier_writes_and_drops_later_ones() {
         let member = ensemble.member(id);
         member.send(CONN, session, OpCode::Create, &create("/before", 0));
         member.send(CONN, session, OpCode::Create, &create("/ephemeral", 1));
-        member.send(CONN, session, OpCode::CloseSession, &PathRecord::default());
+        member.send(CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
         member.send(CONN, session, OpCode::Create, &create("/after", 0));
         assert!(member.replies().is_empty());
         ensemble.run_until_idle();
@@ -85,7 +85,7 @@ fn write_of_a_closed_global_session_does_not_pass_for_a_local_one() {
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     ensemble.call(follower, CONN, session, OpCode::Create, &create("/lock", 1));
-    ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathRecord::default());
+    ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     assert_eq!(ensemble.reply_codes(follower), [0, 0]);
     for (session, path, is_accepted) in [(session, "/late", false), (session + 1, "/local", true)] {
         let body = create(path, 0).to_bytes();

@@ -22,7 +22,7 @@ fn requests_of_a_zookeeper_learner_are_proposed_in_order() {
         }
         ensemble.member(leader).replica.config.work_per_iteration = 4;
         if is_closed_by_client {
-            ensemble.member(follower).send(1, closing, OpCode::CloseSession, &PathRecord::default());
+            ensemble.member(follower).send(1, closing, OpCode::CloseSession, &PathOnlyMessage::default());
         } else {
             ensemble.member(leader).replica.close_session(closing, 0, TxnOrigin::Internal);
             ensemble.member(follower).send(1, closing, OpCode::Create, &create("/first", 0));
@@ -43,7 +43,7 @@ fn close_from_a_zookeeper_learner_ends_a_session_that_has_moved() {
     let (leader, follower) = (ensemble.leader(), ensemble.follower());
     let session = ensemble.connect(follower, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(leader, 8, session).unwrap().session_id, session);
-    ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathRecord::default());
+    ensemble.call(follower, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     assert!(ensemble.members.values().all(|member| !member.shared.has_session(session)));
     assert!(ensemble.was_closed(leader, 8));
 }
@@ -57,7 +57,7 @@ fn close_from_the_previous_connection_does_not_answer_a_write_with_the_same_cxid
     let session = ensemble.connect(old, CONN, 0).unwrap().session_id;
     assert_eq!(ensemble.connect(new, 8, session).unwrap().session_id, session);
     ensemble.lagging = Some((new, Vec::new()));
-    ensemble.call(old, CONN, session, OpCode::CloseSession, &PathRecord::default());
+    ensemble.call(old, CONN, session, OpCode::CloseSession, &PathOnlyMessage::default());
     ensemble.call(new, 8, session, OpCode::Create, &create("/a", 0));
     assert_eq!(ensemble.members[&old].xid, ensemble.members[&new].xid);
     for input in ensemble.lagging.take().unwrap().1 {

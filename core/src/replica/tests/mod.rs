@@ -29,7 +29,7 @@ use crate::state::watch::OneShotWatchKind;
 use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{
     ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, MultiResponse,
-    MultiResult, PathRecord, PathVersionRequest, PathWatchRequest, ReconfigRequest, ReplyHeader, SetDataRequest,
+    MultiResult, PathOnlyMessage, PathVersionRequest, PathWatchRequest, ReconfigRequest, ReplyHeader, SetDataRequest,
     StatResponse, WatcherEvent,
 };
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
@@ -250,7 +250,7 @@ fn a_proposed_write_is_seen_by_the_next_one() {
     member.send(CONN, session, OpCode::Delete, &PathVersionRequest { path: "/a".into(), version: -1 });
     member.run_until_idle();
     let replies: Vec<_> = member.replies().iter().map(|reply| split(&reply.frame)).collect();
-    assert_eq!(PathRecord::from_bytes(&replies[2].1).unwrap().path, "/a/s0000000001");
+    assert_eq!(PathOnlyMessage::from_bytes(&replies[2].1).unwrap().path, "/a/s0000000001");
     assert_eq!(err(&replies[3]), ErrorCode::NotEmpty);
     assert_eq!(member.shared.tree().node("/a").unwrap().stat().cversion, 2);
 }
@@ -404,9 +404,9 @@ fn an_event_does_not_overtake_the_reply_to_an_earlier_write() {
 fn sync_reply_stays_in_request_order() {
     let (mut member, session) = TestReplica::connected();
     member.send(CONN, session, OpCode::Create, &create("/a", 0));
-    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/x".into() });
+    member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/x".into() });
     member.send(CONN, session, OpCode::Create, &create("/b", 0));
-    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/x".into() });
+    member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/x".into() });
     assert_eq!(replies_of_one_group_commit(&mut member), [1, 2, 3, 4]);
 }
 
@@ -507,7 +507,7 @@ fn empty_containers_and_stale_ttl_znodes_are_reaped() {
     member.call(session, OpCode::Delete, &PathVersionRequest { path: "/c/child".into(), version: -1 });
     let ttl = CreateTtlRequest { path: "/t".into(), data: None, acl: Acl::open(), flags: 5, ttl_ms: 100 };
     let (_, body) = member.call(session, OpCode::CreateTtl, &ttl);
-    assert!(PathRecord::from_bytes(&body).is_ok());
+    assert!(PathOnlyMessage::from_bytes(&body).is_ok());
     member.replica.handle(member.now, ReplicaInput::Touched(vec![(session, 60_000)]));
     // The default rate of 10,000 per minute allows one deletion every 6 ms.
     for monotonic_ms in [60_000, 60_006] {
@@ -601,7 +601,7 @@ fn create_container_creates_a_container_for_all_flags() {
     let (mut member, session) = TestReplica::connected();
     for (flags, name) in [(0, "/c"), (1, "/c"), (2, "/c0000000002"), (3, "/c0000000003"), (4, "/c")] {
         let (header, body) = member.call(session, OpCode::CreateContainer, &create("/c", flags));
-        assert_eq!((header.err, PathRecord::from_bytes(&body).unwrap().path.as_str()), (0, name), "{flags}");
+        assert_eq!((header.err, PathOnlyMessage::from_bytes(&body).unwrap().path.as_str()), (0, name), "{flags}");
         assert_eq!(member.shared.tree().node(name).unwrap().kind(), crate::state::tree::NodeKind::Container);
         member.call(session, OpCode::Delete, &PathVersionRequest { path: name.into(), version: -1 });
     }
@@ -622,7 +622,7 @@ fn sequence_number_stops_at_i32_max() {
     for _ in 0..2 {
         let (header, body) = member.call(session, OpCode::Create, &create("/s-", 2));
         let last = "/s-2147483647";
-        assert_eq!((header.err, PathRecord::from_bytes(&body).unwrap().path.as_str()), (0, last));
+        assert_eq!((header.err, PathOnlyMessage::from_bytes(&body).unwrap().path.as_str()), (0, last));
         assert_eq!(err(&member.call(session, OpCode::Create, &create("/s-", 2))), ErrorCode::NodeExists);
         member.call(session, OpCode::Delete, &PathVersionRequest { path: last.into(), version: -1 });
     }

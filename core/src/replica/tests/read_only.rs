@@ -39,7 +39,7 @@ fn read_only_clients_are_served_after_a_delay_without_a_leader() {
     let found = member.read(reader.session_id, OpCode::GetData, &PathWatchRequest { path: "/a".into(), watch: false });
     assert_eq!(err(&found), ErrorCode::Ok);
     member.send(CONN, reader.session_id, OpCode::Create, &create("/b", 0));
-    member.send(CONN, reader.session_id, OpCode::Sync, &PathRecord { path: "/a".into() });
+    member.send(CONN, reader.session_id, OpCode::Sync, &PathOnlyMessage { path: "/a".into() });
     ensemble.run_until_idle();
     assert_eq!(ensemble.reply_codes(last), [ErrorCode::NotReadOnly.code(); 2]);
     assert!(

@@ -63,7 +63,7 @@ fn learner_answers_reads_in_order_with_forwarded_requests() {
     assert_in_order(&ensemble.members[&follower], 20);
     // Reads also wait behind a sync, and behind a request that is rejected without a transaction.
     let member = ensemble.member(follower);
-    member.send(CONN, session, OpCode::Sync, &PathRecord { path: "/a".into() });
+    member.send(CONN, session, OpCode::Sync, &PathOnlyMessage { path: "/a".into() });
     member.send(CONN, session, OpCode::GetData, &get(false));
     member.send(CONN, session, OpCode::Sync, &-7);
     member.send(CONN, session, OpCode::Ping, &Vec::<i32>::new());
@@ -176,7 +176,7 @@ fn every_read_whose_cost_grows_with_the_data_is_abandoned_at_its_limit() {
     for number in 0..300 {
         member.call(session, OpCode::Create, &create(&format!("/a/{number}"), 1));
     }
-    let path = PathRecord { path: "/a".into() }.to_bytes();
+    let path = PathOnlyMessage { path: "/a".into() }.to_bytes();
     let page = ChildrenPageRequest { path: "/a".into(), cursor: 0, limit: 1_000 };
     let reads = [
         (OpCode::GetData, get(true).to_bytes()),

@@ -330,7 +330,7 @@ mod tests {
         ClientTrafficEvent, ConnectionActivityCounts, RequestActivityMetrics, SampledClientIdentity,
     };
     use crate::wire::jute::Encode;
-    use crate::wire::proto::PathRecord;
+    use crate::wire::proto::PathOnlyMessage;
     use crate::wire::{Id, Zxid};
 
     struct HeavyHittersFixture {
@@ -349,7 +349,7 @@ mod tests {
         }
 
         fn send(&mut self, session: i64, op: OpCodeMetricGroup, path: String, bytes: usize) {
-            let record = PathRecord { path }.to_bytes();
+            let record = PathOnlyMessage { path }.to_bytes();
             let message =
                 ClientTrafficEvent { op, record: &record, bytes, zxid: Zxid::ZERO, received_ms: 0, replied_ms: 0 };
             self.batch.record(&self.tracker, &message, || SampledClientIdentity {

@@ -21,6 +21,6 @@ pub use multi::{MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult};
 pub use watch::{AddWatchRequest, CheckOrRemoveWatchesRequest, ErrorResponse, SetWatches, SetWatches2, WatcherEvent};
 pub use znode::{
     Create2Response, CreateRequest, CreateTtlRequest, GetAllChildrenNumberResponse, GetChildren2Response,
-    GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathRecord, PathVersionRequest,
-    PathWatchRequest, ReconfigRequest, SetDataRequest, StatResponse,
+    GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnlyMessage,
+    PathVersionRequest, PathWatchRequest, ReconfigRequest, SetDataRequest, StatResponse,
 };

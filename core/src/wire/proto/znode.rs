@@ -7,7 +7,7 @@ use crate::wire::{Acl, Stat};
 records! {
     /// A record that contains only a path. It is the request of `getACL`, `sync` and `getAllChildrenNumber`, and the
     /// response of `create` and `sync`.
-    pub struct PathRecord {
+    pub struct PathOnlyMessage {
         /// Path of the znode.
         pub path: String,
     }

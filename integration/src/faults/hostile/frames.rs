@@ -5,8 +5,8 @@ use bytes::Bytes;
 use fastrand::Rng;
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, CreateRequest, CreateTtlRequest,
-    GetEphemeralsRequest, MultiOp, MultiRequest, PathRecord, PathVersionRequest, PathWatchRequest, ReconfigRequest,
-    RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2,
+    GetEphemeralsRequest, MultiOp, MultiRequest, PathOnlyMessage, PathVersionRequest, PathWatchRequest,
+    ReconfigRequest, RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2,
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid, frame};
 
@@ -40,7 +40,7 @@ pub fn valid(rng: &mut Rng) -> Bytes {
     let version = if rng.bool() { -1 } else { rng.i32(..5) };
     let watch = rng.bool();
     let read = || PathWatchRequest { path: path.clone(), watch };
-    let only = || PathRecord { path: path.clone() };
+    let only = || PathOnlyMessage { path: path.clone() };
     let watches = |rng: &mut Rng| CheckOrRemoveWatchesRequest { path: path.clone(), kind: rng.i32(0..6) };
     match rng.u8(..26) {
         0 | 1 => request_frame(xid, OpCode::Create, &create(rng, &path)),

@@ -39,7 +39,7 @@ const RUNTIME_LIFETIME_MS: std::ops::Range<u64> = 2_000..20_000;
 
 /// The parameters of a client process.
 #[derive(Clone, Debug)]
-pub struct StormClientProcessConfig {
+pub struct RecipeWorkloadProcessConfig {
     /// The ensemble's connect string.
     pub hosts: String,
     /// The directory that contains the history and the signal files.
@@ -60,7 +60,7 @@ type RecipeScenarioList = Arc<Vec<Box<dyn RecipeScenario>>>;
 ///
 /// # Errors
 /// Fails if a thread or file cannot be created, or if a client panics or cannot open or close its final session.
-pub fn run(config: &StormClientProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>) -> TestResult {
+pub fn run(config: &RecipeWorkloadProcessConfig, scenarios: Vec<Box<dyn RecipeScenario>>) -> TestResult {
     let journal = RecipeHistoryRecorder::open(&config.folder, &format!("process-{}", config.process), config.process)?;
     let (scenarios, panic_journal) = (Arc::new(scenarios), journal.clone());
     let default_hook = std::panic::take_hook();
@@ -83,7 +83,7 @@ pub fn run(config: &StormClientProcessConfig, scenarios: Vec<Box<dyn RecipeScena
 /// and drops the runtime at a random time. It then uses each recipe once on a fresh session, to check that the recipe
 /// still works.
 fn run_client(
-    config: &StormClientProcessConfig,
+    config: &RecipeWorkloadProcessConfig,
     number: usize,
     scenarios: &RecipeScenarioList,
     journal: &RecipeHistoryRecorder,
@@ -127,7 +127,7 @@ fn runtime(rng: &mut fastrand::Rng) -> std::io::Result<Runtime> {
 /// Opens a session and runs the scenarios on it in several tasks, until the final phases begin or the future is
 /// dropped.
 async fn run_session(
-    config: StormClientProcessConfig,
+    config: RecipeWorkloadProcessConfig,
     number: usize,
     scenarios: RecipeScenarioList,
     journal: RecipeHistoryRecorder,
@@ -155,7 +155,7 @@ async fn run_session(
 }
 
 /// Completes after `time`, unless the `calm` file exists by then, in which case it never completes.
-async fn shutdown_timer(time: Duration, config: &StormClientProcessConfig) {
+async fn shutdown_timer(time: Duration, config: &RecipeWorkloadProcessConfig) {
     tokio::time::sleep(time).await;
     if config.file_exists(CANCEL_FILE) {
         std::future::pending::<()>().await;
@@ -189,7 +189,7 @@ async fn final_pass(actor: &RecipeActor, scenarios: &RecipeScenarioList) {
     actor.journal.record("client", RecipeHistoryEvent::Note("finished the final pass".to_owned()));
 }
 
-impl StormClientProcessConfig {
+impl RecipeWorkloadProcessConfig {
     /// Returns true if the parent has created the signal file `file`.
     fn file_exists(&self, file: &str) -> bool {
         self.folder.join(file).exists()

@@ -5,7 +5,7 @@ use std::ops::Range;
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
 
-use super::client::StormClientProcessConfig;
+use super::client::RecipeWorkloadProcessConfig;
 use crate::harness::process::{self, KillOnDrop};
 use crate::harness::wait;
 
@@ -14,29 +14,29 @@ const CLIENTS_PER_PROCESS: usize = 4;
 
 /// The storm test's client processes. They are killed on drop.
 #[derive(Debug)]
-pub struct StormClientProcesses {
+pub struct RecipeWorkloadProcesses {
     /// The parameters shared by all processes. `process` is incremented for each new one.
-    config: StormClientProcessConfig,
+    config: RecipeWorkloadProcessConfig,
     /// Comma-separated names of the recipes to run, or `None` for all.
     recipes: Option<String>,
-    all: Vec<StormClientProcess>,
+    all: Vec<RecipeWorkloadProcess>,
 }
 
 #[derive(Debug)]
-struct StormClientProcess {
+struct RecipeWorkloadProcess {
     child: KillOnDrop,
     numbers: Range<usize>,
 }
 
-impl StormClientProcesses {
+impl RecipeWorkloadProcesses {
     /// Starts enough processes to run `config.actors` clients.
-    pub fn start(config: StormClientProcessConfig, recipes: Option<String>) -> io::Result<Self> {
+    pub fn start(config: RecipeWorkloadProcessConfig, recipes: Option<String>) -> io::Result<Self> {
         let actors = config.actors;
-        let mut processes = StormClientProcesses { config, recipes, all: Vec::new() };
+        let mut processes = RecipeWorkloadProcesses { config, recipes, all: Vec::new() };
         for from in (0..actors).step_by(CLIENTS_PER_PROCESS) {
             let numbers = from..actors.min(from + CLIENTS_PER_PROCESS);
             let child = processes.spawn(&numbers)?;
-            processes.all.push(StormClientProcess { child, numbers });
+            processes.all.push(RecipeWorkloadProcess { child, numbers });
         }
         Ok(processes)
     }
@@ -92,7 +92,7 @@ impl StormClientProcesses {
 
     fn spawn(&mut self, numbers: &Range<usize>) -> io::Result<KillOnDrop> {
         self.config.process += 1;
-        let StormClientProcessConfig { hosts, folder, process, actors, seed, .. } = &self.config;
+        let RecipeWorkloadProcessConfig { hosts, folder, process, actors, seed, .. } = &self.config;
         let mut command = Command::new(std::env::current_exe()?);
         command.args(["--clients", &actors.to_string(), "--seed", &seed.to_string()]);
         command.args(["--hosts", hosts, "--process", &process.to_string()]).arg("--folder").arg(folder);

@@ -9,10 +9,10 @@ use std::time::{Duration, Instant};
 use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 
-use super::client::{CANCEL_FILE, FINAL_PASS_FILE, FINAL_PASS_SUFFIX, StormClientProcessConfig};
+use super::client::{CANCEL_FILE, FINAL_PASS_FILE, FINAL_PASS_SUFFIX, RecipeWorkloadProcessConfig};
 use super::faults::{self, FaultInjectionStopFlag};
 use super::leaks;
-use super::processes::StormClientProcesses;
+use super::processes::RecipeWorkloadProcesses;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
 use crate::scenarios::actor::RecipeActor;
@@ -67,7 +67,7 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
     let (hosts, actors) = (ensemble.connect_string(), options.clients);
     runtime.block_on(prepare(&hosts, &scenarios, actors))?;
 
-    let config = StormClientProcessConfig {
+    let config = RecipeWorkloadProcessConfig {
         hosts: hosts.clone(),
         folder: folder.path().to_owned(),
         process: 0,
@@ -75,7 +75,7 @@ pub fn run(software: &ServerSoftware, options: &RecipeStormOptions) -> TestResul
         actors,
         seed: options.seed,
     };
-    let mut processes = StormClientProcesses::start(config, options.recipes.clone())?;
+    let mut processes = RecipeWorkloadProcesses::start(config, options.recipes.clone())?;
     let mut progress = RecipeStormProgressReporter::new(RecipeHistoryFileReader::open(folder.path())?);
     inject_faults(options, &mut ensemble, &mut processes, &journal, &mut progress)?;
 
@@ -116,7 +116,7 @@ pub(crate) async fn prepare(hosts: &str, scenarios: &[Box<dyn RecipeScenario>], 
 fn inject_faults(
     options: &RecipeStormOptions,
     ensemble: &mut ProcessEnsemble,
-    processes: &mut StormClientProcesses,
+    processes: &mut RecipeWorkloadProcesses,
     journal: &RecipeHistoryRecorder,
     progress: &mut RecipeStormProgressReporter,
 ) -> TestResult {

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::{Decode, Encode};
-use menagerie_core::wire::proto::{PathRecord, PathWatchRequest, StatResponse};
+use menagerie_core::wire::proto::{PathOnlyMessage, PathWatchRequest, StatResponse};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec};
 use menagerie_integration::harness::mixed::ServerSoftwarePair;
@@ -61,7 +61,7 @@ fn write(client: &mut RawConnection, bytes: usize) -> io::Result<()> {
 }
 
 fn sync(client: &mut RawConnection) -> io::Result<()> {
-    call(client, OpCode::Sync, &PathRecord { path: "/n".into() }).map(drop)
+    call(client, OpCode::Sync, &PathOnlyMessage { path: "/n".into() }).map(drop)
 }
 
 fn read_version(client: &mut RawConnection) -> io::Result<usize> {

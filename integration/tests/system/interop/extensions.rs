@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     AuthPacket, ChildrenPageRequest, ChildrenPageResponse, CreateRequest, GetChildren2Response,
-    KEEPER_FEATURE_FLAGS_PATH, MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathRecord,
+    KEEPER_FEATURE_FLAGS_PATH, MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathOnlyMessage,
     PathVersionRequest, PathWatchRequest, RemoveRecursiveRequest, xid,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
@@ -104,7 +104,7 @@ fn keeper_writes(connection: &mut RawConnection) -> TestResult {
     let subtree = |limit| RemoveRecursiveRequest { path: "/t".into(), limit };
     for _ in 0..2 {
         let (_, body) = connection.request(1, OpCode::CreateIfNotExists, &create_request("/t", ""))?;
-        assert_eq!(PathRecord::from_bytes(&body)?.path, "/t");
+        assert_eq!(PathOnlyMessage::from_bytes(&body)?.path, "/t");
     }
     let results = multi(connection, vec![ensure("/t"), absent("/t/a"), ensure("/t/a")])?;
     assert_eq!(results, [created("/t"), MultiResult::Checked, created("/t/a")]);

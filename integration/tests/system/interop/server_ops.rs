@@ -2,7 +2,7 @@
 //! Intentional differences are not tested here; the book's compatibility page lists them.
 
 use menagerie_core::wire::proto::{
-    CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathRecord, PathVersionRequest,
+    CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathOnlyMessage, PathVersionRequest,
     PathWatchRequest, ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Perms};
@@ -255,7 +255,7 @@ fn every_op_requires_the_same_permission_as_on_zookeeper() -> TestResult {
 
 fn run_every_op(steps: &mut ReplyComparisonScript, path: &str) -> TestResult {
     let read = PathWatchRequest { path: path.into(), watch: false };
-    let only = PathRecord { path: path.into() };
+    let only = PathOnlyMessage { path: path.into() };
     let (child, none, created) = (format!("{path}/child"), format!("{path}/none"), format!("{path}/made"));
     let at = |path: &str, version| PathVersionRequest { path: path.into(), version };
     steps.get(path)?;
