@@ -197,6 +197,13 @@ impl Acl {
         vec![Acl::world(Perms::ALL)]
     }
 
+    /// Returns whether this is a `digest` entry whose hash the server has replaced with `x`.
+    ///
+    /// `getAcl` masks the hashes for a client without admin permission. A masked entry matches no password.
+    pub fn is_masked(&self) -> bool {
+        self.id.scheme == "digest" && self.id.id.ends_with(":x")
+    }
+
     /// Returns an ACL that grants read permission to all clients (ZooKeeper's `READ_ACL_UNSAFE`).
     pub fn read_only() -> Vec<Acl> {
         vec![Acl::world(Perms::READ)]

@@ -14,9 +14,8 @@ impl CopiedAcl {
     ///
     /// Servers mask digests for a client without admin permission. A copy of such an ACL would lock its users out.
     pub(crate) async fn read(client: &Client, path: &str) -> Result<Self, Error> {
-        let is_masked = |entry: &Acl| entry.id.scheme == "digest" && entry.id.id.ends_with(":x");
         match until_answered(|| client.get_acl(path)).await {
-            Ok((acl, _)) if !acl.iter().any(is_masked) => Ok(CopiedAcl(Some(acl))),
+            Ok((acl, _)) if !acl.iter().any(Acl::is_masked) => Ok(CopiedAcl(Some(acl))),
             Err(error) if !error.is_no_node() => Err(error),
             _ => Ok(CopiedAcl::default()),
         }

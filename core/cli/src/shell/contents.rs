@@ -124,7 +124,7 @@ pub(super) fn is_system(client: &Client, path: &str) -> bool {
 
 /// Returns whether `acl` has a digest that the server masked as `x` for a session without admin permission.
 pub(super) fn has_masked_digest(acl: &[Acl]) -> bool {
-    acl.iter().any(|entry| entry.id.scheme == "digest" && entry.id.id.ends_with(":x"))
+    acl.iter().any(Acl::is_masked)
 }
 
 /// Returns whether the error is `NOAUTH`.
