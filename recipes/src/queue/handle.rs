@@ -398,6 +398,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// # Errors
     /// - [`Error::Invalid`] if the dead letter belongs to another queue.
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
+    /// - [`Error::Client`] if the server rejects a request, for example if this client may not read the dead letter.
     pub async fn put_back(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
         let put_back = |session| async move {
             dead_letter::put_back(&session, self.config(), &letter.path, letter.czxid, &letter.data).await

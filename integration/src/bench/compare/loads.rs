@@ -17,7 +17,7 @@ struct BenchWorkloadArgs {
     #[command(flatten)]
     options: BenchOptions,
 
-    /// Kill the leader halfway through and report the longest time without a reply
+    /// Kill the leader halfway through and report the longest time without a successful reply
     #[arg(long, conflicts_with_all = ["raw", "znodes", "sessions"])]
     kill_leader: bool,
 }

@@ -71,7 +71,7 @@ With --znodes, the server is also killed and restarted, and the time until it ac
       -- --seconds 5  get  set --connections 1 --depth 1  mixed --ratio 9:1  --znodes 100000
 
 With --members 3, each side is an ensemble and each member gets its own zoo.cfg: --a 'menagerie server {config}'.
-`set --kill-leader` then kills the leader halfway through and reports the longest time without a reply.
+`set --kill-leader` then kills the leader halfway through and reports the longest time without a successful reply.
 To compare running servers, pass their addresses: --a 127.0.0.1:2181 --b 127.0.0.1:2182.
 Exit codes: the same as for `menagerie bench`.";
 
