@@ -1,7 +1,6 @@
 //! Code shared by the command-line tools and the web console: members' load reports and their diagnosis, recipe
-//! detection, parsers for ACLs and for the output of `cons`, and text formatting.
+//! detection, a parser for the output of `cons`, and text formatting.
 
-pub mod acl;
 pub mod activity;
 pub mod connections;
 pub mod diagnosis;

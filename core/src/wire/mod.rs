@@ -19,7 +19,9 @@ mod secret;
 mod watch_event;
 mod zxid;
 
-// Internals. They are public only for the `menagerie` program, the tests and the fuzz targets.
+// Internals. They are public only for the command-line programs, the tests and the fuzz targets.
+#[doc(hidden)]
+pub mod acl;
 #[doc(hidden)]
 pub mod frame;
 #[doc(hidden)]

@@ -204,7 +204,7 @@ mod tests {
 
     #[test]
     fn acl_has_two_lines_per_entry() {
-        let list = menagerie_core::inspect::acl::parse("world:anyone:r,digest:bob:abc=:cdrwa").unwrap_or_default();
+        let list = menagerie_core::wire::acl::parse("world:anyone:r,digest:bob:abc=:cdrwa").unwrap_or_default();
         assert_eq!(acl(&list), "'world,'anyone\n: r\n'digest,'bob:abc=\n: cdrwa\n");
     }
 

@@ -1,7 +1,6 @@
 //! The export file format: JSON Lines with a header, one record per znode, and an end marker.
 
-use menagerie_core::inspect::acl;
-use menagerie_core::wire::{Acl, CreateMode, path};
+use menagerie_core::wire::{Acl, CreateMode, acl, path};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::contents::ZnodeContents;

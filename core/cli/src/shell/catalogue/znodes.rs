@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use menagerie_core::client::Version;
-use menagerie_core::inspect::acl;
-use menagerie_core::wire::CreateMode;
+use menagerie_core::wire::{CreateMode, acl};
 
 use super::super::args::{FlagSpec, ParsedArgs};
 use super::super::command::{ShellCommand, ZnodeDataFormat};

@@ -10,14 +10,13 @@ use super::error::ConsoleError;
 use super::pages::{self, redirect};
 use super::params::{ConsoleRequestParams, check_path, link};
 use super::write::write;
-use crate::inspect::acl;
 use crate::server::admin::response::HttpResponse;
 use crate::server::context::actions::{self, OperatorActionCaller};
 use crate::server::telemetry::audit::{self, AuditRecord};
 use crate::state::auth;
 use crate::wire::jute::Encode;
 use crate::wire::proto::{CreateRequest, OperatorAction, PathVersionRequest, SetAclRequest, SetDataRequest};
-use crate::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, path};
+use crate::wire::{Acl, CreateMode, ErrorCode, Id, OpCode, acl, path};
 
 pub(super) async fn handle_form(request: &ConsoleRequest) -> Result<HttpResponse, ConsoleError> {
     match &*request.page {

@@ -1,6 +1,6 @@
 //! Parses ACLs in the text form of `zkCli.sh`: `world:anyone:r,digest:bob:<hash>:cdrwa`.
 
-use crate::wire::{Acl, Perms};
+use super::{Acl, Perms};
 
 /// Parses a comma-separated ACL, and rejects entries without permissions.
 ///
