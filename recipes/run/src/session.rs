@@ -14,12 +14,18 @@ use std::time::Duration;
 use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS, WeakClient};
 use menagerie_core::security::kerberos::KerberosEnvVars;
+use menagerie_core::wire::{Acl, acl};
 use menagerie_recipes::{ErrorCode, LossSignal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
 use crate::error::MenagerieRunError;
 use crate::values;
+
+const ACL_VARIABLE: &str = "MENAGERIE_ACL";
+/// The path in the request that validates `--acl`. No znode is created there.
+const ACL_CHECK_PATH: &str = "/.menagerie-run-acl-check";
+const ACL_CHECK_RETRY_DELAY: Duration = Duration::from_millis(100);
 
 const DEFAULT_CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// How long an exiting runner waits for the server to confirm the end of the session.
@@ -33,6 +39,9 @@ const START_PERCENT: u32 = 25;
 const TERM_PERCENT: u32 = 50;
 /// The age of the last answered sync at which the command gets SIGKILL, in percent of the session timeout.
 const KILL_PERCENT: u32 = 65;
+
+/// The alias makes clap parse the whole list from one value. It would treat a `Vec` field as a repeatable option.
+type AclEntries = Vec<Acl>;
 
 /// The options that all subcommands share.
 #[derive(Debug, clap::Args)]
@@ -60,6 +69,11 @@ pub(crate) struct ConnectCliOptions {
     /// Read TLS, SASL and jute.maxbuffer settings from this Java client properties file
     #[arg(long, global = true, value_name = "FILE", help_heading = "Connection")]
     client_configuration: Option<PathBuf>,
+
+    /// Create znodes with this ACL, such as `auth::cdrwa,world:anyone:r`. By default, they are open to everyone
+    #[arg(long, global = true, value_name = "ACL", help_heading = "Connection")]
+    #[arg(value_parser = acl::parse, env = ACL_VARIABLE, hide_env_values = true)]
+    acl: Option<AclEntries>,
 }
 
 impl ConnectCliOptions {
@@ -74,6 +88,7 @@ impl ConnectCliOptions {
             Some(limit) => builder.connect_timeout(limit).wait_for_servers(),
             None => builder.connect_timeout(DEFAULT_CONNECT_TIMEOUT),
         };
+        let builder = builder.acl(self.acl.clone().unwrap_or_else(Acl::open));
         let credentials = SaslCredentials::read(self.jaas.as_deref(), properties).map_err(MenagerieRunError::usage)?;
         let builder = credentials.apply_to(builder).map_err(MenagerieRunError::usage)?;
         let builder = builder.properties_from(properties).map_err(MenagerieRunError::usage)?;
@@ -90,7 +105,49 @@ impl ConnectCliOptions {
             }
         })?;
         client.spawn(keep_syncing(client.downgrade(), sender));
-        Ok(CommandRunnerSession { client, confirmed })
+        let session = CommandRunnerSession { client, confirmed };
+        if let Err(error) = self.check_acl(&session.client).await {
+            session.close().await;
+            return Err(error);
+        }
+        Ok(session)
+    }
+
+    /// Fails if the server rejects `--acl`. Only the server knows its schemes and the identities of this connection.
+    ///
+    /// The first create would report this too late: `register`, for example, has started its command by then.
+    async fn check_acl(&self, client: &Client) -> Result<(), MenagerieRunError> {
+        let Some(acl) = &self.acl else { return Ok(()) };
+        let limit = self.connect_timeout.unwrap_or(DEFAULT_CONNECT_TIMEOUT);
+        let Ok(is_rejected) = timeout(limit, is_acl_rejected(client, acl)).await else {
+            let reason = "the request that checks the ACL timed out".to_owned();
+            return Err(MenagerieRunError::NoServer { hosts: self.server.clone(), reason });
+        };
+        if !is_rejected {
+            return Ok(());
+        }
+        let auth_hint = if acl.iter().any(|entry| entry.id.scheme == "auth") {
+            "an `auth` entry needs credentials from --jaas or --client-configuration, and "
+        } else {
+            ""
+        };
+        Err(MenagerieRunError::Usage(format!(
+            "the server rejects the ACL in --acl or {ACL_VARIABLE}: {auth_hint}each entry needs a valid id and a \
+             scheme that is enabled on the server"
+        )))
+    }
+}
+
+/// Returns whether the server answers `acl` with INVALIDACL. Repeats the request only after a transient error.
+///
+/// A server validates the ACL before it looks up the znode, so a `setACL` that cannot succeed needs no permission and
+/// changes nothing.
+async fn is_acl_rejected(client: &Client, acl: &[Acl]) -> bool {
+    loop {
+        match client.set_acl(ACL_CHECK_PATH, acl.to_vec(), i32::MAX).await {
+            Err(error) if error.is_retryable() => sleep(ACL_CHECK_RETRY_DELAY).await,
+            reply => return reply.is_err_and(|error| error.code() == Some(ErrorCode::InvalidAcl)),
+        }
     }
 }
 

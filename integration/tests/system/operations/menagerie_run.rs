@@ -84,7 +84,7 @@ fn book_transcripts_print_the_same_on_zookeeper() -> TestResult {
 #[test]
 fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
     let server = ServerProcess::start(ServerSoftware::menagerie()?)?;
-    let table: [(&[&str], i32, &str); 22] = [
+    let table: [(&[&str], i32, &str); 27] = [
         (&[], 125, "requires a subcommand"),
         (&["lcok"], 125, "unrecognized subcommand 'lcok'"),
         (&["lok"], 125, "similar"),
@@ -101,6 +101,11 @@ fn each_failure_gives_one_line_and_its_exit_code() -> TestResult {
         (&["lock", "/x", "--timeout", "soon", "--", "true"], 125, "expected a number of seconds"),
         (&["lock", "/x", "--shared", "--limit", "2", "--", "true"], 125, "cannot be used with"),
         (&["cron", "/x", "often", "--", "true"], 125, "invalid value 'often'"),
+        (&["--acl", "world:anyone", "tasks"], 125, "is not scheme:id:permissions"),
+        (&["tasks", "--acl", "world:anyone:x"], 125, "invalid permissions `x`"),
+        (&["tasks", "--acl", "wrold:anyone:r"], 125, "MENAGERIE_ACL: each entry needs a valid id"),
+        (&["tasks", "--acl", "auth::cdrwa,world:anyone:r"], 125, "an `auth` entry needs credentials"),
+        (&["lock", "/read-only", "--acl", "world:anyone:r", "--", "true"], 125, "NOAUTH"),
         (&["--jaas", "/no/such/file", "tasks"], 125, "/no/such/file: "),
         (&["--server", "127.0.0.1:1", "lock", "/x", "--", "true"], 122, "cannot connect to 127.0.0.1:1"),
         (&["tasks", "--server", "127.0.0.1:1", "--connect-timeout", "0.2"], 122, "cannot connect to 127.0.0.1:1"),
@@ -614,7 +619,11 @@ fn worker_outage_that_the_session_survives_uses_no_attempt() -> TestResult {
 fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
     let secured = TlsTestServer::start(ServerSoftware::menagerie()?, &[])?;
     let properties = secured.authority.java_properties(Some("alice"))?;
-    let script = format!("menagerie-run --client-configuration '{}' lock /x -- echo tls", properties.display());
+    // The certificate is the identity for the `auth` entry.
+    let script = format!(
+        "menagerie-run --client-configuration '{}' --acl auth::cdrwa lock /x -- echo tls",
+        properties.display()
+    );
     check_script(&secured.hosts(), &script, "tls\n")?;
 
     let (right, wrong) = (TempJaasFile::new("bob", "bob-secret")?, TempJaasFile::new("bob", "wrong")?);
@@ -623,4 +632,46 @@ fn tls_and_sasl_work_as_in_the_shell() -> TestResult {
     let script =
         [&right, &wrong].map(|file| format!("menagerie-run --jaas '{}' lock /x -- true; echo $?\n", file.path()));
     check_script(&server.connect_string(), &script.concat(), "0\n125\n")
+}
+
+fn check_unusable_acl(software: ServerSoftware) -> TestResult {
+    let script = r"
+        export MENAGERIE_ACL=auth::cdrwa
+        for words in 'lock /x' 'leader /x' 'cron /x @daily' 'register s --port 1' 'watch /x' 'worker k'; do
+            menagerie-run $words -- echo started; echo $?
+        done
+        for words in master 'submit k' 'requeue task-0000000007'; do menagerie-run $words; echo $?; done
+        MENAGERIE_ACL= menagerie-run lock /x -- echo started; echo $?
+        menagerie-run --acl world:anyone:cdrw lock /x -- echo overridden";
+    let server = ServerProcess::start(software)?;
+    check_script(&server.connect_string(), script, &("125\n".repeat(10) + "overridden\n"))
+}
+
+#[test]
+fn unusable_acl_fails_before_the_command_starts() -> TestResult {
+    check_unusable_acl(ServerSoftware::menagerie()?)
+}
+
+#[test]
+fn unusable_acl_fails_the_same_on_zookeeper() -> TestResult {
+    ServerSoftware::zookeeper()?.map_or(Ok(()), check_unusable_acl)
+}
+
+#[test]
+fn acl_protects_locks_tasks_dead_letters_and_requeued_tasks() -> TestResult {
+    let script = r#"
+        export MENAGERIE_ACL=auth::cdrwa,world:anyone:r
+        menagerie-run --jaas "$JAAS" lock /x -- menagerie cli getAcl /x
+        task=$(echo input | menagerie-run --jaas "$JAAS" submit k)
+        menagerie cli getAcl /tasks/$task
+        menagerie-run --jaas "$JAAS" master &
+        menagerie-run --jaas "$JAAS" worker k -- sh -c 'exit 65' &
+        until menagerie cli getAcl /dead/$task 2>/dev/null; do sleep 0.05; done
+        kill $(jobs -p); wait
+        menagerie cli getAcl /tasks/$(menagerie-run --jaas "$JAAS" requeue $task)"#;
+    let jaas = TempJaasFile::new("bob", "bob-secret")?;
+    let settings = [(JAAS_CONFIG_KEY, jaas.path()), SASL_PROVIDER];
+    let server = ServerProcess::start_with(ServerSoftware::menagerie()?, &settings)?;
+    let expected = "'sasl,'bob\n: cdrwa\n'world,'anyone\n: r\n".repeat(4);
+    check_script(&server.connect_string(), &format!("JAAS='{}'{script}", jaas.path()), &expected)
 }
