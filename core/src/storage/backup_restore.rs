@@ -20,8 +20,8 @@ use super::file_names::{install_files, list_file_names, log_files, snapshot_file
 use super::{commit_marker, install};
 use crate::wire::Zxid;
 
-const RESTORE_DIR: &str = "restore";
-const STAGING_DIR: &str = "restore-staged";
+pub(super) const RESTORE_DIR: &str = "restore";
+pub(super) const STAGING_DIR: &str = "restore-staged";
 const ASIDE_PREFIX: &str = "before-restore.";
 
 /// Durably writes `backup` to a subdirectory of `snap_dir`, replacing any backup staged earlier. The server's state is

@@ -377,7 +377,7 @@ pub fn check_file_locations(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path) ->
 }
 
 /// Deletes the temporary files left by interrupted writes.
-fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
+pub(super) fn remove_temporary_files(disk: &dyn Disk, dir: &Path) -> Result<(), Error> {
     for name in list_file_names(disk, dir)? {
         if name.starts_with(TEMPORARY_PREFIX) {
             let path = dir.join(name);

@@ -9,6 +9,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::backup::{Backup, BackupRestoreOptions};
+use super::backup_restore::{RESTORE_DIR, STAGING_DIR};
 use super::epochs::{read_epochs, set_history_lost};
 use super::file_names::{install_name, log_files, snapshot_files};
 use super::watermarks::{DurableZxidWatermarks, ZxidWatermarkFileWriter};
@@ -88,6 +89,10 @@ pub fn start(
     options: &StorageStartOptions,
 ) -> Result<StorageStartupOutput, Error> {
     recovery::prepare(disk.as_ref(), snap_dir, log_dir)?;
+    for name in [RESTORE_DIR, STAGING_DIR, SALVAGE_DIR] {
+        // These files only waste space, so an error must not prevent the start.
+        let _ = recovery::remove_temporary_files(disk.as_ref(), &snap_dir.join(name));
+    }
     let startup = StorageStartupContext { disk, snap_dir, log_dir, options };
     let mut checked = startup.check();
     if checked.as_ref().is_err_and(Error::is_damage) && damage::is_loss_accepted(disk.as_ref(), snap_dir)? {

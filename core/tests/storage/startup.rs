@@ -380,6 +380,18 @@ fn standalone_server_continues_after_the_epochs_of_its_unusable_logs() {
     assert_eq!(start_with(&mem, &standalone).unwrap().data.last_zxid.epoch(), 4);
 }
 
+/// Regression test: a crash during a restore or a salvage left a partial snapshot that was never deleted.
+#[test]
+fn start_deletes_partial_snapshots_in_subdirectories() {
+    for dir in ["/data/restore", "/data/restore-staged", "/data/salvage"].map(Path::new) {
+        let (mem, _) = member();
+        mem.insert_file(&dir.join("tmp.snapshot.9"), b"half a snapshot");
+        mem.insert_file(&dir.join("notes"), b"");
+        assert_eq!(start(&mem).history, INTACT);
+        assert_eq!(mem.list(dir).unwrap(), ["notes"]);
+    }
+}
+
 #[test]
 fn nothing_is_purged_while_the_files_are_damaged() {
     let (mem, history) = member();
