@@ -98,6 +98,14 @@ pub fn start(
     if checked.as_ref().is_err_and(Error::is_damage) && damage::is_loss_accepted(disk.as_ref(), snap_dir)? {
         startup.salvage()?;
         checked = startup.check();
+    } else if let Ok((data, _)) = &checked
+        && !options.is_member
+        && damage::is_loss_accepted(disk.as_ref(), snap_dir)?
+        && !damage::is_damaged(disk.as_ref(), snap_dir)?
+    {
+        // A salvage was interrupted after it had replaced the files. Only a member's check notices the old epochs.
+        let (accepted, _) = startup.known_epochs(&startup.watermarks()?)?;
+        startup.finish_salvage(accepted, data.last_zxid.epoch())?;
     }
     match checked {
         Ok((data, history)) => startup.open_intact(data, history),
@@ -289,7 +297,7 @@ impl StorageStartupContext<'_> {
     }
 
     /// Replaces the files with a snapshot of the state that is left in them. A crash during the call leaves the
-    /// request in place, so the next start repeats the call.
+    /// request in place, so the next start repeats or completes the call.
     fn salvage(&self) -> Result<(), Error> {
         let (disk, snap_dir, marks) = (self.disk.as_ref(), self.snap_dir, self.watermarks()?);
         let (accepted, _) = self.known_epochs(&marks)?;
@@ -310,17 +318,22 @@ impl StorageStartupContext<'_> {
         let reason = "the operator has accepted a loss, and the files are being replaced";
         damage::record(disk, snap_dir, Zxid::ZERO, reason)?;
         self.install(&state)?;
-        // A standalone server may have epoch files too, which must match its log if it later becomes a member.
-        let (epoch, skipped) =
-            (state.tree.last_zxid().epoch(), if self.options.is_member { EPOCHS_SKIPPED } else { 0 });
-        EpochFile::accepted(snap_dir).write(disk, accepted.max(epoch).saturating_add(skipped))?;
-        // Write the epoch of the salvaged state. The old `currentEpoch` could let this member win an election against a
-        // member with a more complete log.
-        EpochFile::current(snap_dir).write(disk, epoch)?;
         tracing::warn!(%last, acknowledged = %marks.last(), "loss accepted; continuing with the readable transactions");
         if is_fuzzy {
             tracing::warn!(%last, "the salvaged tree may contain parts of lost transactions; check recently written znodes");
         }
+        self.finish_salvage(accepted, state.tree.last_zxid().epoch())
+    }
+
+    /// Writes the epoch files for a salvaged state in `epoch`, and removes the records of the old history.
+    fn finish_salvage(&self, accepted: u32, epoch: u32) -> Result<(), Error> {
+        let (disk, snap_dir) = (self.disk.as_ref(), self.snap_dir);
+        // A standalone server may have epoch files too, which must match its log if it later becomes a member.
+        let skipped = if self.options.is_member { EPOCHS_SKIPPED } else { 0 };
+        EpochFile::accepted(snap_dir).write(disk, accepted.max(epoch).saturating_add(skipped))?;
+        // Write the epoch of the salvaged state. The old `currentEpoch` could let this member win an election against a
+        // member with a more complete log.
+        EpochFile::current(snap_dir).write(disk, epoch)?;
         damage::forget_history(disk, snap_dir)
     }
 

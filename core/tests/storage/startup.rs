@@ -392,6 +392,29 @@ fn start_deletes_partial_snapshots_in_subdirectories() {
     }
 }
 
+/// Regression test: a crash during a standalone server's salvage left epoch files that contradicted its data, so the
+/// server reported a loss when it later became a member.
+#[test]
+fn standalone_salvage_updates_the_epoch_files_at_every_crash_point() {
+    let ((damaged, _), standalone) = (member(), StorageStartOptions { is_member: false, ..options() });
+    remove(&damaged, LOGS[1]);
+    assert!(start_with(&damaged, &standalone).is_err());
+    storage::accept_loss(&damaged, Path::new(SNAP)).unwrap().unwrap();
+    for crash in [0, u64::MAX] {
+        for failing in 0.. {
+            let mem = damaged.fork();
+            mem.fail_after(failing, ErrorKind::Other);
+            let is_done = start_with(&mem, &standalone).is_ok();
+            mem.crash(|all| all.min(crash));
+            start_with(&mem, &standalone).unwrap();
+            assert_eq!(start(&mem).history, LocalHistoryIntegrity::Intact { accepted: 4, current: 4 }, "{failing}");
+            if is_done {
+                break;
+            }
+        }
+    }
+}
+
 #[test]
 fn nothing_is_purged_while_the_files_are_damaged() {
     let (mem, history) = member();
