@@ -5,8 +5,8 @@ use std::path::{Path, PathBuf};
 use super::disk::{exists, sync_dir};
 use super::{Disk, Error};
 
-/// Durably moves `files`, which are in `dir`, into the subdirectory `name` of `dir`, in the given order. Returns the
-/// subdirectory, or `None` if `files` is empty.
+/// Durably moves `files`, which are in `dir`, into the subdirectory `name` of `dir`. Returns the subdirectory, or
+/// `None` if `files` is empty.
 ///
 /// No file is overwritten: if the subdirectory already has one of the names, `name.2`, `name.3`, … is used instead.
 /// After a crash, each file is either in `dir` or in the subdirectory, and a call with the remaining files completes
@@ -15,6 +15,26 @@ use super::{Disk, Error};
 /// # Errors
 /// Returns [`Error::Io`]. Some files may already have been moved.
 pub fn move_aside(disk: &dyn Disk, dir: &Path, name: &str, files: &[PathBuf]) -> Result<Option<PathBuf>, Error> {
+    move_in_batches(disk, dir, name, files, files.len())
+}
+
+/// Like [`move_aside`], but makes each move durable before the next, so that a crash cannot leave a gap in a log.
+pub(super) fn move_aside_in_order(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &str,
+    files: &[PathBuf],
+) -> Result<Option<PathBuf>, Error> {
+    move_in_batches(disk, dir, name, files, 1)
+}
+
+fn move_in_batches(
+    disk: &dyn Disk,
+    dir: &Path,
+    name: &str,
+    files: &[PathBuf],
+    batch_size: usize,
+) -> Result<Option<PathBuf>, Error> {
     if files.is_empty() {
         return Ok(None);
     }
@@ -25,12 +45,14 @@ pub fn move_aside(disk: &dyn Disk, dir: &Path, name: &str, files: &[PathBuf]) ->
         aside = dir.join(format!("{name}.{attempt}"));
     }
     disk.create_dir_all(&aside).map_err(Error::io("create", &aside))?;
-    for file in files {
-        disk.rename(file, &moved(&aside, file)).map_err(Error::io("rename", file))?;
+    for batch in files.chunks(batch_size) {
+        for file in batch {
+            disk.rename(file, &moved(&aside, file)).map_err(Error::io("rename", file))?;
+        }
+        // Sync the new entries first, so that a crash cannot leave a file in neither directory.
+        sync_dir(disk, &aside)?;
+        sync_dir(disk, dir)?;
     }
-    // Sync the new entries first, so that a crash cannot leave a file in neither directory.
-    sync_dir(disk, &aside)?;
-    sync_dir(disk, dir)?;
     Ok(Some(aside))
 }
 

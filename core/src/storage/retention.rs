@@ -40,7 +40,7 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
     let old_logs = logs.into_iter().take(first_log).map(|(_, path)| path);
     let mut removed = Vec::new();
     for path in old_snapshots.chain(old_logs) {
-        disk.remove(&path).map_err(Error::io("remove", &path))?;
+        remove_in_order(disk, &path)?;
         removed.push(path);
     }
     Ok(removed)
@@ -60,10 +60,17 @@ pub fn purge_closed_logs(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, end: 
     let Some(oldest) = snapshot_files(disk, snap_dir)?.into_iter().next() else { return Ok(()) };
     if oldest.zxid >= end && appears_complete(disk, &oldest)? {
         for (_, path) in log_files(disk, log_dir)?.into_iter().filter(|(first, _)| *first <= end) {
-            disk.remove(&path).map_err(Error::io("remove", &path))?;
+            remove_in_order(disk, &path)?;
         }
     }
     Ok(())
+}
+
+/// Removes a file and fsyncs its directory. A power failure could otherwise undo this removal but not the next, and
+/// leave a gap in the log. The zxids do not reveal a gap at the end of an epoch.
+fn remove_in_order(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
+    disk.remove(path).map_err(Error::io("remove", path))?;
+    disk::sync_parent(disk, path)
 }
 
 const AUTOPURGE_FILE: &str = "autopurge";

@@ -5,6 +5,7 @@ use std::io::Read;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
+use super::aside::move_aside_in_order;
 use super::disk::exists;
 use super::file_names::{log_files, snapshot_files};
 use super::snapshot::{Compression, SnapshotReader};
@@ -202,8 +203,10 @@ impl ScrubDirectories {
             snapshots.push(file.path.clone());
         }
         // Snapshots first and oldest logs first, so that a crash leaves no new gap.
-        let moved =
-            [move_aside(disk, &self.snap_dir, name, &snapshots)?, move_aside(disk, &self.log_dir, name, &logs)?];
+        let moved = [
+            move_aside(disk, &self.snap_dir, name, &snapshots)?,
+            move_aside_in_order(disk, &self.log_dir, name, &logs)?,
+        ];
         let mut directories: Vec<PathBuf> = moved.into_iter().flatten().collect();
         directories.dedup_by(|left, right| disk.is_same_dir(left, right));
         Ok(directories)

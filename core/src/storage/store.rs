@@ -8,13 +8,14 @@
 use std::path::PathBuf;
 use std::sync::Arc;
 
+use super::aside::move_aside_in_order;
 use super::base_snapshot::{base_snapshot, check_replay};
 use super::discarded::{DiscardedHistoryDir, DiscardedHistoryRetention, TRUNCATED};
 use super::install::{self, ReceivedSnapshot};
 use super::watermarks::ZxidWatermarkFileWriter;
 use super::{
     Disk, EpochFile, Error, RecoveredData, StorageRecoveryOptions, TxnLog, TxnLogOptions, commit_marker, damage,
-    log_files, move_aside, recovery,
+    log_files, recovery,
 };
 use crate::wire::Zxid;
 
@@ -137,7 +138,7 @@ impl LogAndSnapshotStore {
     pub fn move_logs_aside(&mut self, name: &str) -> Result<Option<PathBuf>, Error> {
         self.roll()?;
         let logs: Vec<_> = log_files(self.disk.as_ref(), &self.log_dir)?.into_iter().map(|(_, path)| path).collect();
-        move_aside(self.disk.as_ref(), &self.log_dir, name, &logs)
+        move_aside_in_order(self.disk.as_ref(), &self.log_dir, name, &logs)
     }
 
     /// Rewrites the watermarks from memory if they are missing or replaced. If `with_epochs` is set, also rewrites

@@ -415,6 +415,33 @@ fn standalone_salvage_updates_the_epoch_files_at_every_crash_point() {
     }
 }
 
+/// Regression test: a power failure could undo the removal of a log but keep that of the next one. A DIFF sync then
+/// skipped the missing transactions, if they were at the end of an epoch that ZooKeeper had logged.
+#[test]
+fn reordered_removals_leave_no_gap_in_the_log() {
+    let ((full, history), snap, log) = (member(), Path::new(SNAP), Path::new(LOG));
+    history.write_snapshot(&full, SNAP);
+    remove(&full, "/data/snapshot.0");
+    remove(&full, "/data/watermarks");
+    for operation in ["purge", "purge closed", "move"] {
+        for (failing, lost) in (0..10).flat_map(|failing| (0..3).map(move |lost| (failing, lost))) {
+            let mem = full.fork();
+            let mut store = LogAndSnapshotStore::open(shared(&mem), SNAP.into(), LOG.into(), options().store);
+            mem.fail_after(failing, ErrorKind::Other);
+            match operation {
+                "purge" => drop(storage::purge(&mem, snap, log, 1)),
+                "purge closed" => drop(storage::purge_closed_logs(&mem, snap, log, LAST)),
+                _ => drop(store.move_logs_aside("old")),
+            }
+            mem.crash_losing_dir_change(lost);
+            let range = storage::log_range(&shared(&mem), snap, log, Zxid::new(1, 4), LAST, 1 << 20);
+            if let Ok(Some((next, _))) = range.and_then(|mut range| range.next_entry()) {
+                assert_eq!(next, Zxid::new(2, 1), "{operation} {failing} {lost}");
+            }
+        }
+    }
+}
+
 #[test]
 fn nothing_is_purged_while_the_files_are_damaged() {
     let (mem, history) = member();

@@ -34,6 +34,14 @@ impl MemDisk {
         self.state().crash(choose);
     }
 
+    /// Simulates a power failure on a file system that reorders directory changes. Only the unsynced directory change
+    /// number `index` is lost, if there is one; the later ones survive.
+    pub fn crash_losing_dir_change(&self, index: usize) {
+        let mut state = self.state();
+        state.forget_dir_change(index);
+        state.crash(|all| all);
+    }
+
     /// Lets the next `after` modifying operations succeed, then fails all later ones with `kind` until
     /// [`MemDisk::clear_fault`] is called or a crash is simulated.
     pub fn fail_after(&self, after: u64, kind: io::ErrorKind) {

@@ -208,6 +208,12 @@ impl MemDiskState {
         self.durable_names.insert(path.to_owned(), inode);
     }
 
+    pub(super) fn forget_dir_change(&mut self, index: usize) {
+        if index < self.unsynced_names.len() {
+            self.unsynced_names.remove(index);
+        }
+    }
+
     pub(super) fn crash(&mut self, mut choose: impl FnMut(u64) -> u64) {
         self.boot += 1;
         self.fault = None;
