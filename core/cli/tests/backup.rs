@@ -1,6 +1,7 @@
-//! Tests the checks that `menagerie backup` makes before it contacts a server.
+//! Tests the checks that `menagerie backup` and `menagerie restore` make before they contact a server.
 #![allow(clippy::unwrap_used, clippy::disallowed_methods, reason = "tests")]
 
+use crate::offline_files;
 use crate::program::{menagerie, stderr};
 
 /// Regression test: as root, `menagerie backup /dev/stdout` replaced that link with the backup and reported success.
@@ -25,4 +26,17 @@ fn invalid_port_is_refused() {
     let args = ["backup", "--timeout", "5", "--server", "http://127.0.0.1:80800"];
     let output = menagerie().env_remove("MENAGERIE_AUTH").args(args).arg(home.path().join("b")).output().unwrap();
     assert_eq!(output.status.code(), Some(2), "{output:?}");
+}
+
+/// Regression test: a directory whose only data was a leader's snapshot counted as empty, so the backup replaced it.
+#[test]
+fn restore_refuses_while_a_snapshot_is_pending() {
+    let (home, backup) = (tempfile::tempdir().unwrap(), offline_files::vectors().join("snapshot.4b"));
+    let [config, dir] = ["zoo.cfg", "version-2"].map(|name| home.path().join(name));
+    std::fs::write(&config, format!("dataDir={}\nclientPort=1\n", home.path().display())).unwrap();
+    std::fs::create_dir(&dir).unwrap();
+    std::fs::copy(&backup, dir.join("install.4b")).unwrap();
+    let output = menagerie().args(["restore", "--allow-fuzzy"]).args([&backup, &config]).output().unwrap();
+    assert!(output.status.code() == Some(1) && stderr(&output).contains("already contains data"), "{output:?}");
+    assert!(dir.join("install.4b").exists());
 }

@@ -70,6 +70,10 @@ pub(super) fn run(
             return Err(BackupCommandError::NotEmpty(dir.clone()));
         }
     }
+    match storage::check_no_pending_snapshot(&RealDisk, &snap_dir) {
+        Err(storage::Error::PendingSnapshot { .. }) => return Err(BackupCommandError::NotEmpty(snap_dir)),
+        checked => checked?,
+    }
     if !options.ignore_running_members {
         ensure_members_stopped(&config)?;
     }
