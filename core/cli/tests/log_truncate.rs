@@ -250,6 +250,23 @@ fn truncate_refuses_while_a_snapshot_is_pending() {
     }
 }
 
+/// Regression test: the tools reported a directory as intact, based on files that the next start would not use.
+#[test]
+fn verify_refuses_a_directory_with_a_pending_snapshot() {
+    for pending in ["install.4b", "restore/snapshot.4b"] {
+        let home = offline_files::prepare();
+        let dir = home.path().join("whole");
+        fs::create_dir(dir.join("restore")).unwrap();
+        fs::copy(dir.join("snapshot.4b"), dir.join(pending)).unwrap();
+        for (tool, file) in [("log", "log.1"), ("snapshot", "snapshot.4b")] {
+            let verify = |path: &Path| menagerie().args([tool, "verify"]).arg(path).output().unwrap();
+            let output = verify(&dir);
+            assert!(output.status.code() == Some(3) && stderr(&output).contains(pending), "{output:?}");
+            assert!(verify(&dir.join(file)).status.success());
+        }
+    }
+}
+
 /// Regression test: if `--snapshots` was forgotten, the error said that every snapshot in the log directory is newer.
 #[test]
 fn truncate_without_snapshots_suggests_the_option() {

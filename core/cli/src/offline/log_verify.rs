@@ -95,6 +95,9 @@ struct TxnLogDefect {
 
 /// Verifies the logs and prints the results. Returns `true` if nothing is damaged or missing.
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &LogVerifyOptions) -> OfflineToolResult {
+    for argument in options.files.iter().chain(&options.snapshots) {
+        source::refuse_pending_snapshot(tool.disk.as_ref(), argument)?;
+    }
     let files = source::logs(tool.disk.as_ref(), &options.files)?;
     let mut whole_directories = Vec::new();
     for argument in &options.files {

@@ -22,6 +22,7 @@ use crate::text::hex;
 pub(super) fn run(tool: &mut OfflineToolContext<'_>, options: &SnapshotVerifyOptions) -> OfflineToolResult {
     let mut is_intact = true;
     for argument in &options.files {
+        source::refuse_pending_snapshot(tool.disk.as_ref(), argument)?;
         for snapshot in source::snapshots(tool.disk.as_ref(), argument)? {
             is_intact &= verify(tool, options, &snapshot)?;
         }

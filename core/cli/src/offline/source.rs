@@ -80,6 +80,16 @@ pub(super) fn data_directory(disk: &dyn Disk, argument: &Path) -> Result<PathBuf
         .ok_or_else(|| OfflineToolError::Usage(format!("{} is a file; expected a data directory", argument.display())))
 }
 
+/// Fails if `argument` is a data directory whose files the next start will replace. Ignores I/O errors, because any
+/// other directory may have an unrelated entry named `restore`.
+pub(super) fn refuse_pending_snapshot(disk: &dyn Disk, argument: &Path) -> Result<(), OfflineToolError> {
+    let Ok(Some(dir)) = directory(disk, argument) else { return Ok(()) };
+    match storage::check_no_pending_snapshot(disk, &dir) {
+        Err(error @ storage::Error::PendingSnapshot { .. }) => Err(error.into()),
+        _ => Ok(()),
+    }
+}
+
 /// Returns the parent directory of `file`, or `.` for a bare file name.
 pub(super) fn parent_dir(file: &Path) -> &Path {
     file.parent().filter(|dir| !dir.as_os_str().is_empty()).unwrap_or(Path::new("."))
