@@ -5,15 +5,16 @@ use std::sync::Arc;
 use menagerie_core::server::{ServerConfig, ServerError};
 use menagerie_core::state::tree::DataTree;
 use menagerie_core::storage::{
-    Disk, RealDisk, RecoveredData, StorageRecoveryOptions, min_last_zxid, recover_from_snapshot, snapshot_files,
+    Disk, RealDisk, RecoveredData, StorageRecoveryOptions, check_no_pending_snapshot, min_last_zxid,
+    recover_from_snapshot, snapshot_files,
 };
 use menagerie_core::wire::Zxid;
 
 /// Recovers the tree from the newest readable snapshot and the log after it. The log is needed because the newest
-/// snapshot can be months old. Also returns a description of the lost transactions, if there are any.
+/// snapshot can be months old. Also returns a description of any pending snapshot or lost transactions.
 ///
 /// # Errors
-/// If no snapshot can be recovered, returns the error for the newest one, or a message that there is none.
+/// If no snapshot can be recovered, describes the pending one, the error for the newest one, or that there is none.
 pub(super) fn recover(config: &ServerConfig) -> Result<(RecoveredData, Option<String>), String> {
     let disk: Arc<dyn Disk> = Arc::new(RealDisk);
     let [snapshots, logs] = [&config.data_dir, &config.data_log_dir].map(|directory| directory.join("version-2"));
@@ -21,25 +22,26 @@ pub(super) fn recover(config: &ServerConfig) -> Result<(RecoveredData, Option<St
         StorageRecoveryOptions { max_entry_bytes: config.max_entry_bytes(), ..StorageRecoveryOptions::default() };
     // Read the durable zxid before the log, because a running server raises it only after it has written the log.
     let durable = min_last_zxid(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?;
+    let pending = check_no_pending_snapshot(disk.as_ref(), &snapshots).err().map(|error| error.to_string());
     let mut newest = None;
     for file in snapshot_files(disk.as_ref(), &snapshots).map_err(|error| error.to_string())?.iter().rev() {
         match recover_from_snapshot(&disk, file, Some(&logs), &options) {
             Ok(recovered) => {
-                let loss = describe_loss(&recovered, durable);
+                let loss = pending.or_else(|| describe_loss(&recovered, durable));
                 return Ok((recovered, loss));
             }
             // Try an older snapshot: a running server may still be writing this one, or may have purged it.
             Err(error) => newest = newest.or_else(|| Some(ServerError::from(error).to_string())),
         }
     }
-    Err(newest.unwrap_or_else(|| format!("there is no snapshot in {}", snapshots.display())))
+    Err(pending.or(newest).unwrap_or_else(|| format!("there is no snapshot in {}", snapshots.display())))
 }
 
 /// Checks that a member can start from its files without losing transactions, and returns its tree. A log gap before
 /// the snapshot is harmless; it is normal after a SNAP sync.
 ///
 /// # Errors
-/// Fails if recovery fails, or if the log has a gap after the snapshot or ends too early.
+/// Fails if recovery fails, if a snapshot is pending, or if the log has a gap after the snapshot or ends too early.
 pub(super) fn check(config: &ServerConfig) -> Result<DataTree, String> {
     let (recovered, loss) = recover(config)?;
     loss.map_or(Ok(recovered.tree), Err)
@@ -85,6 +87,17 @@ mod tests {
         // Simulate a SNAP sync that covers the gap. ZooKeeper keeps the older logs in that case.
         std::fs::copy(directory.join("snapshot.4b"), directory.join("snapshot.4c")).unwrap();
         assert_eq!(check(&config).map(drop), Ok(()));
+    }
+
+    /// Regression test: a rollback could start ZooKeeper, which ignores a pending snapshot, on the old files.
+    #[test]
+    fn pending_snapshot_fails_the_check() {
+        for files in [&["snapshot.4b"][..], &[]] {
+            let (home, config) = member_with_files(files);
+            std::fs::write(home.path().join("version-2/install.50"), b"").unwrap();
+            let reason = check(&config).map(drop).unwrap_err();
+            assert!(reason.contains("install.50"), "{reason}");
+        }
     }
 
     /// Regression test: the checks passed although the log had lost its end, so a rollback could start ZooKeeper on a
