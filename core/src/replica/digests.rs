@@ -9,7 +9,7 @@ use crate::state::tree::DataTree;
 use crate::wire::Zxid;
 use crate::wire::jute::Decode;
 use crate::wire::quorum::TreeDigestVerdict;
-use crate::wire::txn::{DIGEST_VERSION, TxnRecord};
+use crate::wire::txn::{DIGEST_VERSION, Txn, TxnRecord};
 use crate::zab::{InMemoryTxnLogTail, ZabInput, ZabRole};
 
 /// Under a leader that does not compare trees, such as a ZooKeeper server, mismatches are reported only once they have
@@ -43,11 +43,13 @@ struct DigestMismatchStreak {
 }
 
 impl TreeDigestCheckState {
-    /// Compares a recovered tree with the last digest in its log. They differ if the log ends before all changes in a
-    /// fuzzy snapshot.
+    /// Compares a recovered tree with the digest at the end of its log, if there is one. They differ if the log ends
+    /// before all changes in a fuzzy snapshot.
     pub(super) fn after_recovery(tree: &DataTree, log: &InMemoryTxnLogTail) -> Self {
-        let mut entries = log.after(log.base()).rev();
-        let logged = entries.find_map(|entry| digest_in(&TxnRecord::from_bytes(&entry.payload).ok()?));
+        let mut records = log.after(log.base()).rev().filter_map(|entry| TxnRecord::from_bytes(&entry.payload).ok());
+        // An error transaction has no digest and changes nothing. Any other one makes the earlier digests outdated.
+        let last = records.find(|record| !matches!(record.txn, Txn::Error { .. }));
+        let logged = last.as_ref().and_then(digest_in);
         let differs = logged.is_some_and(|logged| logged != tree.digest());
         TreeDigestCheckState {
             is_fuzzy: differs,

@@ -48,19 +48,37 @@ fn under_a_leader_that_cannot_compare_trees_only_lasting_mismatches_are_counted(
     assert!(ensemble.connect(1, CONN, 0).is_some());
 }
 
+/// Starts a member with an empty tree, and with a log whose zxids start at the first one of epoch 1.
+fn recover(config: ReplicaConfig, payloads: Vec<Bytes>) -> Replica {
+    let entries = (1..).zip(payloads).map(|(counter, payload)| LogEntry { zxid: Zxid::new(1, counter), payload });
+    let log = InMemoryTxnLogTail::new(Zxid::ZERO, entries.collect::<Vec<_>>(), 9, 999);
+    let recovered = RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
+    let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
+    let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 0 };
+    Replica::new_member(config, ensemble, recovered, Arc::new(SharedReplicaState::for_tests()), now).unwrap()
+}
+
 /// A crash during a snapshot sync can leave a log that ends before some changes in the snapshot.
 #[test]
 fn tree_that_does_not_match_its_log_is_not_served_read_only() {
     for (digest, is_exact) in [(DataTree::new().digest().cast_signed(), true), (7, false)] {
-        let (zxid, now) = (Zxid::new(1, 1), MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 0 });
-        let log = InMemoryTxnLogTail::new(Zxid::ZERO, vec![LogEntry { zxid, payload: claim(zxid, digest) }], 9, 999);
-        let recovered = RecoveredZabState { epochs: Epochs::new(1, 1).unwrap(), log, oldest_snapshot: Zxid::ZERO };
-        let shared = SharedReplicaState::for_tests();
-        let ensemble = zab::ZabConfig::new(1, "server.1=a:1:2\nserver.2=b:1:2\nserver.3=c:1:2".parse().unwrap());
         let config = ReplicaConfig { read_only_mode_enabled: true, ..config(1) };
-        let mut replica = Replica::new_member(config, ensemble, recovered, Arc::new(shared), now).unwrap();
-        replica.handle(MonotonicAndWallTime { monotonic_ms: 10_000, ..now }, ReplicaInput::Tick);
+        let mut replica = recover(config, vec![claim(Zxid::new(1, 1), digest)]);
+        replica.handle(MonotonicAndWallTime { monotonic_ms: 10_000, wall_ms: 0 }, ReplicaInput::Tick);
         assert_eq!(replica.serves_read_only(), is_exact);
         assert!(replica.poll_timeout() > 10_000);
+    }
+}
+
+/// A leader with `digest.enabled=false` logs writes without digests, after an earlier leader's writes with digests.
+#[test]
+fn recovered_tree_is_not_compared_with_an_outdated_digest() {
+    for (txn, status) in [
+        (Txn::Delete { path: "/a".into() }, TreeIntegrityStatus::Exact),
+        (Txn::Error { err: ErrorCode::NoNode.code() }, TreeIntegrityStatus::Fuzzy),
+    ] {
+        let header = TxnHeader { zxid: Zxid::new(1, 2), kind: txn.kind().code(), ..TxnHeader::default() };
+        let log = vec![claim(Zxid::new(1, 1), 7), TxnRecord { header, txn, digest: None }.to_bytes()];
+        assert_eq!(recover(config(1), log).shared.tree_status(), status);
     }
 }
