@@ -130,6 +130,10 @@ impl Replica {
             );
         }
         self.digests.refuses_new_clients = false;
+        if !self.config.digest_enabled {
+            // No later check could clear a mismatch that was found during recovery.
+            self.digests.mismatches = None;
+        }
         if let Some(run) = &mut self.digests.mismatches {
             *run = DigestMismatchStreak { since_ms: self.now.monotonic_ms, ..DigestMismatchStreak::default() };
             self.request_verdict();

@@ -82,3 +82,11 @@ fn recovered_tree_is_not_compared_with_an_outdated_digest() {
         assert_eq!(recover(config(1), log).shared.tree_status(), status);
     }
 }
+
+#[test]
+fn member_with_digests_disabled_does_not_stay_suspect() {
+    let mut replica = recover(ReplicaConfig { digest_enabled: false, ..config(1) }, vec![claim(Zxid::new(1, 1), 7)]);
+    assert_eq!(replica.shared.tree_status(), TreeIntegrityStatus::Fuzzy);
+    replica.end_fuzzy_replay();
+    assert_eq!(replica.shared.tree_status(), TreeIntegrityStatus::Exact);
+}
