@@ -9,7 +9,7 @@
 //! `ACTIVE_MS`:
 //!
 //! - a connection may have writes of cost `WINDOW_COST` in flight, plus a burst ([`InFlightWriteWindow`]);
-//! - a request above `HUGE_COST` delays the session's next such request, in proportion to its cost. It cannot be
+//! - a request above `HUGE_COST` delays the session's next such request, in proportion to the excess. It cannot be
 //!   interrupted, so the only way to keep it out of other clients' 99th percentile is to make it rare.
 
 use std::collections::BTreeMap;

@@ -158,7 +158,7 @@ fn decode_new_session(body: &Bytes) -> Result<(i32, Option<SessionPassword>), De
     Ok((reader.int()?, SessionPassword::decode_trailing(&mut reader)?))
 }
 
-/// Bytes that a log entry adds to the transaction record: the header and the digest.
+/// The size of a transaction record's header and digest, in bytes.
 const ENTRY_OVERHEAD: usize = 32 + 12;
 
 impl Replica {

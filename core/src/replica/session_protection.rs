@@ -1,7 +1,7 @@
 //! Decides when new sessions get unguessable passwords. [`crate::state::session::SessionPasswordTable`] stores them.
 //!
 //! The member that opens a session derives a password from its own random secret. The leader puts that password into
-//! the `createSession` transaction if it is protecting sessions, so protection uses no zxid of its own.
+//! the `createSession` transaction if it is protecting sessions, so a password needs no transaction of its own.
 //!
 //! The leader starts protecting once all configured members are connected and can check such passwords. Later leaders
 //! continue, even while members are down. When a ZooKeeper server connects, the leader commits a *release*: a

@@ -208,6 +208,7 @@ pub(super) struct SessionCloseQueue {
     /// Session ids in closing order. A session that was closed out of order stays in this list, but has no entry in
     /// `waiting`.
     order: VecDeque<i64>,
+    /// The session ids in `order`, so that none is listed twice.
     in_order: BTreeSet<i64>,
     waiting: BTreeMap<i64, PendingSessionClose>,
     /// The zxid and the cost of each session close that is proposed but not yet applied. The cost is about the number
@@ -226,8 +227,8 @@ struct PendingSessionClose {
     /// Whether the transaction that marks the session as closing has been proposed. It lets a new leader resume the
     /// close; see `CLOSING_MARKER_TIMEOUT_MS`.
     is_marked: bool,
-    /// Requests for the session that arrived after the close was queued. They are rejected, in order, once the close is
-    /// proposed.
+    /// Requests for the session that arrived after the close was queued. They are handled, in order, once the close is
+    /// proposed, so writes and attempts to resume the session fail.
     deferred: Vec<RequestAwaitingSessionClose>,
 }
 

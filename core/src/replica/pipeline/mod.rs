@@ -354,8 +354,8 @@ impl<T> RequestPipeline<T> {
         let (tree, ReadRequest { xid, op, body }) = (view.tree(), request);
         let (ids, tag) = (queued.map_or(host.ids(), |queued| &queued.ids), queued.map(|queued| &queued.tag));
         let outcome = if op == OpCode::MemberReport {
-            // A `memberReport` is needed most during an overload, so it does not wait for admission like other
-            // expensive reads. Its cost ends the iteration.
+            // A `memberReport` is needed most during an overload, so it skips the admission that other
+            // expensive reads wait for. Its cost ends the iteration.
             put_member_report(host, tree, ids, xid, body, &mut self.output);
             CostLimitedReadOutcome::Served { cost: MAX_ITERATION_COST }
         } else {

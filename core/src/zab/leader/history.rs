@@ -76,6 +76,8 @@ impl Leader {
 
     /// Falls back to a snapshot for each learner whose log search has used up half of `initLimit`. The learner receives
     /// nothing during the search, so it would time out, and so would a new leader whose quorum needs it.
+    ///
+    /// A leader whose tree is suspect or disputed accepts these timeouts, and abandons no search.
     pub(super) fn abandon_slow_log_searches(&mut self, core: &mut ZabPeerCore, now_ms: u64) {
         if core.tree.is_suspect || core.is_tree_disputed() {
             // The tree may be wrong, and a snapshot would copy the error.
