@@ -123,3 +123,16 @@ async fn permanent_service_and_large_barrier_are_listed() {
     assert_eq!(["service registry · 1", "double barrier · 1"].map(|filter| list.contains(filter)), [true, true]);
     console.server.stop().await;
 }
+
+/// Regression test: a held semaphore was no longer recognised once the server had deleted its empty `locks` container.
+#[tokio::test(flavor = "multi_thread")]
+async fn semaphore_without_its_locks_container_is_shown() {
+    let console = ConsoleTestServer::start("").await;
+    let client = console.client().await;
+    let lease = format!("/sem/leases/{CONTENDER_PREFIX}-lease-");
+    create_with_parents(&client, &lease, "host-7", CreateMode::EphemeralSequential).await;
+    create_with_parents(&client, "/dhcp/leases/host-8", "", CreateMode::Persistent).await;
+    let list = console.send("GET", "recipes", "Host: localhost\r\n", "");
+    assert!(list.contains("semaphore · 1") && list.contains("1 holding"), "{list}");
+    console.server.stop().await;
+}

@@ -10,7 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use names::{ContenderKind, ContenderName, ContenderSortKey, is_guid, item_framework};
 
-pub use names::{DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, LockMode, is_kazoo_lease, kazoo_semaphore_path};
+pub use names::{
+    DetectedRecipeLibrary, KAZOO_SEMAPHORE_SUFFIX, LockMode, is_curator_lease, is_kazoo_lease, kazoo_semaphore_path,
+};
 pub use scan::{DetectedRecipe, DetectedRecipeZnode, RecipeScanZnodeSource, RecipeScanner};
 pub use schedule::is_schedule_status;
 
@@ -27,7 +29,7 @@ pub struct InspectedChildZnode<'a> {
 pub enum RecipeKind {
     Lock(DetectedRecipeLibrary),
     ReadWriteLock(DetectedRecipeLibrary),
-    /// A semaphore, with the children `locks` and `leases`.
+    /// A semaphore, with the children `locks` and `leases`. `locks` may be missing while no contender waits.
     Semaphore,
     /// Kazoo's semaphore, whose children are its leases. Its waiters queue in a lock next to it.
     KazooSemaphore,

@@ -133,6 +133,11 @@ pub fn kazoo_semaphore_path(lock_path: &str) -> Option<&str> {
     lock_path.strip_suffix(KAZOO_SEMAPHORE_SUFFIX).filter(|semaphore| path::validate(semaphore).is_ok())
 }
 
+/// Returns whether `name` has the form of a lease of a Curator or Menagerie semaphore.
+pub fn is_curator_lease(name: &str) -> bool {
+    ContenderName::parse(name).is_some_and(|contender| contender.kind == ContenderKind::Lease)
+}
+
 /// Returns whether `name` has the form of a lease of a Kazoo semaphore.
 pub fn is_kazoo_lease(name: &str) -> bool {
     name.len() == 32 && is_guid(name)

@@ -9,7 +9,8 @@ use super::schedule::StoredScheduleStatus;
 use super::tasks::{self, MasterWorkerZnodeFields};
 use super::{
     DetectedRecipeLibrary, InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, RecipeZnodeRole, assign_roles,
-    detect_by_contents, detect_by_names, is_item, is_kazoo_lease, kazoo_semaphore_path, lacks_position,
+    detect_by_contents, detect_by_names, is_curator_lease, is_item, is_kazoo_lease, kazoo_semaphore_path,
+    lacks_position,
 };
 use crate::wire::{Stat, path};
 
@@ -77,6 +78,12 @@ impl<Z: RecipeScanZnodeSource> RecipeScanner<'_, Z> {
             }
             Some(recipe) => return self.read_recipe(root, recipe, &names, &data).await.map(Some),
             None => {}
+        }
+        // The server deletes a semaphore's `locks` container while no contender waits.
+        if names.iter().any(|name| name == "leases")
+            && self.names(&path::join(root, "leases")).await?.iter().any(|name| is_curator_lease(name))
+        {
+            return self.read_recipe(root, RecipeKind::Semaphore, &names, &data).await.map(Some);
         }
         // The children's names do not identify a Menagerie queue, or a Kazoo locking queue that has no `taken` child
         // yet. Detect these queues by the item names one level down.

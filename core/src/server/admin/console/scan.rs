@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use super::params::MAX_PATH_BYTES;
 use crate::inspect::recipes::{
     DetectedRecipeLibrary, InspectedChildZnode, KAZOO_SEMAPHORE_SUFFIX, RecipeKind, detect_by_contents,
-    detect_by_names, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
+    detect_by_names, is_curator_lease, is_kazoo_lease, is_schedule_status, kazoo_semaphore_path,
 };
 use crate::server::ServerContext;
 use crate::state::tree::{DataTree, NodeKind, NodeRef, SnapshotCursor, SnapshotTraversalStatus};
@@ -176,6 +176,13 @@ pub(super) fn detect_recipe(tree: &DataTree, path: &str, node: NodeRef<'_>) -> O
     }
     if has_only_leases(node) && tree.node(&format!("{path}{KAZOO_SEMAPHORE_SUFFIX}")).is_some() {
         return Some(RecipeKind::KazooSemaphore);
+    }
+    // The server deletes a semaphore's `locks` container while no contender waits.
+    if node.children().take(SAMPLE_CHILDREN).any(|name| name == "leases")
+        && let Some(leases) = tree.node(&path::join(path, "leases"))
+        && leases.children().take(SAMPLE_CHILDREN).any(is_curator_lease)
+    {
+        return Some(RecipeKind::Semaphore);
     }
     // In a large double barrier, `ready` is not among the first children.
     let has_ready = node.child_count() > SAMPLE_CHILDREN && tree.node(&path::join(path, "ready")).is_some();
