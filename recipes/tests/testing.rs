@@ -266,3 +266,16 @@ async fn poll_times_does_not_count_its_own_timer() {
 async fn poll_times_with_a_limit_of_zero_does_not_poll() {
     assert_eq!(poll_times(std::future::ready(()), 0, WAIT_TIMEOUT).await, PollTimesOutcome::LimitReached);
 }
+
+/// Regression test: the check waited forever for a server that accepts connections but does not answer, such as a
+/// paused member.
+#[tokio::test(start_paused = true)]
+async fn watch_check_fails_if_a_server_does_not_answer() -> TestResult {
+    let listener = TcpListener::bind("127.0.0.1:0").await?;
+    let address = listener.local_addr()?.to_string();
+    let service = TestService::external(&address);
+    let checked = tokio::time::timeout(WAIT_TIMEOUT * 10, service.assert_no_watches()).await?;
+    let message = checked.err().ok_or("the assertion passed")?.to_string();
+    assert!(message.contains(&address), "{message}");
+    Ok(())
+}

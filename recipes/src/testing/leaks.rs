@@ -11,7 +11,7 @@ use tokio::net::TcpStream;
 
 use super::client::split_connect_string;
 use super::contender_name::is_contender;
-use super::{Result, TestService, eventually};
+use super::{Result, TestService, eventually, soon};
 
 /// The number of characters of a leaked znode's data to include in the error.
 const MAX_SHOWN_CHARS: usize = 60;
@@ -23,7 +23,8 @@ impl TestService {
     /// the test's directory, because servers do not report the paths of other watches.
     ///
     /// # Errors
-    /// Fails if a server is unreachable or does not allow the four-letter words `mntr` and `wchp`.
+    /// Fails if a server is unreachable, does not answer within [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT), or does not
+    /// allow the four-letter words `mntr` and `wchp`.
     pub async fn watches(&self) -> Result<usize> {
         if self.shared_service_root().is_some() {
             return Ok(self.watched().await?.len());
@@ -163,10 +164,13 @@ async fn orphans(client: &Client, root: &str) -> Result<Vec<LeakedNode>> {
 }
 
 pub(super) async fn four_letter_word(server: &str, word: &str) -> Result<String> {
-    let mut socket = TcpStream::connect(server).await?;
-    socket.write_all(word.as_bytes()).await?;
     let mut text = String::new();
-    socket.read_to_string(&mut text).await?;
+    let query = async {
+        let mut socket = TcpStream::connect(server).await?;
+        socket.write_all(word.as_bytes()).await?;
+        socket.read_to_string(&mut text).await
+    };
+    soon(&format!("the answer of {server} to {word}"), query).await??;
     Ok(text)
 }
 
