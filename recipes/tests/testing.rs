@@ -279,3 +279,22 @@ async fn watch_check_fails_if_a_server_does_not_answer() -> TestResult {
     assert!(message.contains(&address), "{message}");
     Ok(())
 }
+
+/// Regression test: `partition` waited until the operating system gave up on connecting to an unreachable server.
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn partition_interrupts_a_pending_connect() -> TestResult {
+    let socket = tokio::net::TcpSocket::new_v4()?;
+    socket.bind("127.0.0.1:0".parse()?)?;
+    let (full, reachable) = (socket.listen(1)?, TcpListener::bind("127.0.0.1:0").await?);
+    let address = full.local_addr()?;
+    // Linux queues one connection more than the backlog, and does not answer further attempts.
+    let _queued = (TcpStream::connect(address).await?, TcpStream::connect(address).await?);
+    let upstream = format!("{address},{}", reachable.local_addr()?);
+    let proxy = menagerie_recipes::testing::FaultProxy::start(&upstream).await?;
+    let _clients = (TcpStream::connect(proxy.hosts()).await?, TcpStream::connect(proxy.hosts()).await?);
+    // Once the second connection is forwarded, the proxy has also accepted the first.
+    let _forwarded = reachable.accept().await?;
+    tokio::time::pause();
+    soon("the partition starts", proxy.partition()).await
+}

@@ -32,12 +32,15 @@ pub(super) async fn accept(listener: TcpListener, state: Arc<FaultProxyState>) {
 
 /// Relays one connection until it closes, is cut or hits a fault. Returning closes both sockets.
 async fn connect(client: TcpStream, first: usize, state: Arc<FaultProxyState>, mut cuts: watch::Receiver<u64>) {
-    let Some(service) = dial(&state.upstream, first).await else { return };
-    let _ = (client.set_nodelay(true), service.set_nodelay(true));
+    let relayed = async {
+        let service = dial(&state.upstream, first).await?;
+        let _ = (client.set_nodelay(true), service.set_nodelay(true));
+        relay(client, service, &state).await.ok()
+    };
     tokio::select! {
         biased;
         _ = cuts.changed() => {}
-        _ = relay(client, service, &state) => {}
+        _ = relayed => {}
     }
 }
 
