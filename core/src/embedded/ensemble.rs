@@ -271,7 +271,7 @@ impl EnsembleBuilder {
         self
     }
 
-    /// Sets `snapCount`, the number of transactions between snapshots.
+    /// Sets `snapCount` for all members. See [`ServerBuilder::snap_count`].
     pub fn snap_count(mut self, transactions: u32) -> Self {
         self.server_builder = self.server_builder.snap_count(transactions);
         self

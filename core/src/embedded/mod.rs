@@ -25,8 +25,7 @@ use crate::server::{self, ServerConfig, ServerError};
 
 pub use ensemble::{Ensemble, EnsembleBuilder};
 
-/// Number of attempts to bind a port that is in use, and the delay between them. A child process that is being spawned
-/// holds a stopped server's sockets until its `exec`, which takes far less than the total.
+/// Number of attempts to bind a port that is in use, and the delay between them. See [`start`] for the reason.
 const MAX_BIND_ATTEMPTS: usize = 10;
 const PORT_RETRY_DELAY: Duration = Duration::from_millis(20);
 
@@ -151,7 +150,7 @@ impl ServerBuilder {
         self
     }
 
-    /// Sets `snapCount`, the number of transactions between snapshots.
+    /// Sets `snapCount`. A snapshot starts after a random number of transactions, between half of this and all of it.
     pub fn snap_count(mut self, transactions: u32) -> Self {
         self.config.snap_count = transactions;
         self

@@ -93,7 +93,8 @@ impl<T> ExecutorRunQueue<T> {
         }
     }
 
-    /// Takes the oldest task of `class`. Call [`ExecutorRunQueue::finish`] after running it.
+    /// Takes the oldest task of `class`, which must come from `next_class`, because batch and log tasks share a queue.
+    /// Call [`ExecutorRunQueue::finish`] after running it.
     pub(super) fn pop(&mut self, class: ExecutorTaskClass) -> Option<T> {
         match class {
             ExecutorTaskClass::Consensus => self.consensus.pop_front(),

@@ -3,8 +3,8 @@
 //! Two invariants keep tasks from being stranded:
 //!
 //! - While a thread blocks in the I/O driver, no task is runnable. Scheduling a task wakes that thread.
-//! - While a task runs, one sleeping thread is the watchdog. It starts working if no thread has returned to the
-//!   scheduler for [`STALL_TIMEOUT`].
+//! - While a task runs, one sleeping thread is the watchdog. It starts working if no thread is polling for I/O and none
+//!   has returned to the scheduler for [`STALL_TIMEOUT`].
 
 use std::future::poll_fn;
 use std::io;

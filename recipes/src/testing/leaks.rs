@@ -57,7 +57,7 @@ impl TestService {
     /// Waits up to [`WAIT_TIMEOUT`](super::WAIT_TIMEOUT) for all orphans under `path` to be deleted.
     ///
     /// An orphan is a znode that its owner should have removed: any ephemeral znode, or a lock, lease or election
-    /// contender of Menagerie, Curator or Kazoo. The check passes if `path` does not exist.
+    /// contender of Menagerie, Curator or Kazoo. `path` itself is not checked, and need not exist.
     ///
     /// # Errors
     /// Fails if any orphan remains, listing each one with its session and data. Also fails if the service is

@@ -54,7 +54,7 @@ pub struct DetectedRecipe {
 /// Detects recipes in a `RecipeScanZnodeSource`.
 pub struct RecipeScanner<'a, Z> {
     pub znodes: &'a Z,
-    /// Maximum number of entries read per recipe.
+    /// Maximum number of entries returned per recipe.
     pub max_entries: usize,
     /// The current time in milliseconds since the Unix epoch. Used to tell when delayed tasks and schedules are due.
     pub now_ms: i64,

@@ -81,7 +81,7 @@ impl<'a> JuteReader<'a> {
         self.str()?.ok_or(DecodeError::UnexpectedNull { offset })
     }
 
-    /// Reads a string that must not be null into an owned `String`.
+    /// Reads a string that must not be null, and returns an owned copy.
     ///
     /// # Errors
     /// Returns [`DecodeError::UnexpectedNull`] if the string is null.

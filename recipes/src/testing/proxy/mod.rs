@@ -96,7 +96,7 @@ impl FaultProxy {
     /// Starts a proxy for `upstream` on a free port of 127.0.0.1.
     ///
     /// `upstream` is a comma-separated list of `host:port` addresses, optionally followed by a chroot. New connections
-    /// go to these servers in rotation, skipping any server that is unreachable.
+    /// go to these servers in rotation, skipping any server to which connecting fails.
     ///
     /// # Errors
     /// Fails if no local port can be bound.
