@@ -426,3 +426,19 @@ async fn existing_shared_value_opens_on_a_read_only_server() -> TestResult {
         ended = serve_read_only(listener, &requests) => Err(format!("the server stopped: {ended:?}").into()),
     }
 }
+
+/// Regression test: a holder that could not read its own znode reported only that its client was closed.
+#[tokio::test]
+async fn loss_of_an_unreadable_znode_mentions_the_acl() -> TestResult {
+    let service = TestService::start().await?;
+    let path = service.path("lock");
+    service.create_znode(&path).await?;
+    let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
+    let client = builder.acl(unreadable()?).connect().await?;
+    let message = match Lock::acquire(&path).on(&client).await {
+        Ok(guard) => soon("the lock is lost", guard.lost()).await?.to_string(),
+        Err(error) => error.to_string(),
+    };
+    assert!(message.contains("ACL"), "{message}");
+    Ok(())
+}

@@ -355,7 +355,7 @@ pub enum LossReason {
     SessionExpired,
     /// The session can no longer be used, for example because the client was closed or its runtime shut down. Also
     /// reported if the server refuses to let the holder read its own znode, because a deletion could not be detected.
-    #[error("the client was closed")]
+    #[error("the client was closed, or an ACL does not let it read the znode")]
     SessionClosed,
     /// Another client deleted the znode.
     #[error("the znode was deleted")]
