@@ -654,14 +654,29 @@ async fn largest_transaction_can_be_acknowledged_after_an_abort() -> TestResult 
     let builder = Client::builder().hosts(service.hosts()).session_timeout(crate::support::LONG_SESSION_TIMEOUT);
     let client = builder.max_request_bytes(2000).connect().await?;
     let transactions = TwoPhaseCommit::at(service.path("tx")).on(&client);
-    let tx = transactions.coordinate(["a", "b"]).payload("p".repeat(1000)).begin().await?;
+    let mut length = 1700;
+    let tx = loop {
+        match transactions.coordinate(["a", "b"]).payload("p".repeat(length)).begin().await {
+            Err(_) if length > 1000 => length -= 10,
+            begun => break begun?,
+        }
+    };
     let participants = join(&transactions, &tx, &["a", "b"]).await?;
     vote(&participants, TwoPhaseVote::Yes).await?;
-    // Abort with the longest reason that fits.
-    for length in (0..1000).rev() {
-        if tx.abort(&"r".repeat(length)).await.is_ok() {
-            break;
-        }
-    }
+    tx.abort(&"r".repeat(1000)).await?;
+    try_join_all(participants.iter().map(TwoPhaseParticipant::done)).await?;
+    soon("the transaction is removed", tx.finished()).await??;
+    Ok(())
+}
+
+/// Regression test: a reason that did not fit into a request made a no vote or an abort fail.
+#[tokio::test]
+async fn oversized_reasons_are_truncated() -> TestResult {
+    let (service, _, transactions) = setup().await?;
+    let tx = transactions.coordinate(["a"]).begin().await?;
+    let participants = join(&transactions, &tx, &["a"]).await?;
+    let reason = "€".repeat(400_000);
+    assert_eq!(participants[0].vote(TwoPhaseVote::No, &reason).await?, TwoPhaseVoteOutcome::Counted);
+    assert_eq!(tx.abort(&reason).await?, aborted(&"€".repeat(66)));
     acknowledge(&service, tx, &participants).await
 }

@@ -10,7 +10,7 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
-use super::txn_node::{TwoPhaseAckOnBehalfOf, TwoPhaseTxnZnode};
+use super::txn_node::{MAX_ABORT_REASON_BYTES, TwoPhaseAckOnBehalfOf, TwoPhaseTxnZnode};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::pipeline::pipelined;
@@ -228,7 +228,8 @@ impl TwoPhaseCoordinator {
 
     /// Aborts the transaction without waiting for votes, and returns the decision in effect.
     ///
-    /// If the transaction was already decided, that decision stands, even if it was to commit.
+    /// If the transaction was already decided, that decision stands, even if it was to commit. Only the first 200 bytes
+    /// of `reason` are stored.
     ///
     /// # Errors
     /// Same as [`TwoPhaseCoordinator::decision`].
@@ -236,6 +237,7 @@ impl TwoPhaseCoordinator {
     /// # Cancel safety
     /// If the future is dropped, the transaction may or may not be aborted.
     pub async fn abort(&self, reason: &str) -> Result<TwoPhaseDecision, Error> {
+        let reason = &reason[..reason.floor_char_boundary(MAX_ABORT_REASON_BYTES)];
         self.node.abort(&self.record, reason.to_owned()).await
     }
 

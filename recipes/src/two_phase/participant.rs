@@ -66,6 +66,8 @@ pub enum TwoPhaseVoteOutcome {
 
 /// The index in a vote's multi of the check that the transaction is still open.
 const TXN_CHECK_OP: usize = 0;
+/// The maximum number of bytes of a reason that are stored with a vote, so that the vote fits into a request.
+const MAX_VOTE_REASON_BYTES: usize = 2048;
 
 impl TwoPhaseParticipant {
     pub(super) async fn open(node: TwoPhaseTxnZnode, name: String) -> Result<Self, Error> {
@@ -102,7 +104,8 @@ impl TwoPhaseParticipant {
 
     /// Casts this participant's vote.
     ///
-    /// `reason` is stored for operators to read. For a no vote, its first 200 bytes become part of the abort reason.
+    /// The first 2 KiB of `reason` are stored for operators to read. For a no vote, its first 200 bytes become part of
+    /// the abort reason.
     ///
     /// The vote is written atomically with a check that the transaction is open, so a vote after the decision returns
     /// [`TwoPhaseVoteOutcome::TooLate`]. Repeating the same vote has no further effect.
@@ -120,7 +123,7 @@ impl TwoPhaseParticipant {
 
     async fn cast(&self, vote: TwoPhaseVote, reason: &str) -> Result<TwoPhaseVoteOutcome, Error> {
         let (client, vote_path) = (&self.node.client, self.node.participant_path(&self.name));
-        let data = vote.encode(reason);
+        let data = vote.encode(&reason[..reason.floor_char_boundary(MAX_VOTE_REASON_BYTES)]);
         loop {
             let multi = client.multi().check(&self.node.path, INITIAL_VERSION).set_data(
                 &vote_path,

@@ -15,9 +15,9 @@ use crate::watch::children::ChildrenCache;
 pub(super) const INITIAL_VERSION: i32 = 0;
 /// The version of a participant's znode once it contains a vote.
 const VOTED_VERSION: i32 = 1;
-/// The maximum number of bytes that are copied from a no vote's reason into the abort reason, which must fit in one
-/// znode with the payload.
-const MAX_VOTE_REASON_BYTES: usize = 200;
+/// The maximum number of bytes of a caller's reason in the decision. The request that aborts is then smaller than the
+/// request that began the transaction, so it fits with any payload.
+pub(super) const MAX_ABORT_REASON_BYTES: usize = 200;
 
 /// A handle to the znode of one two-phase transaction.
 #[derive(Debug, Clone)]
@@ -177,7 +177,7 @@ impl TwoPhaseTxnZnode {
                     return TwoPhaseVoteTally::No(format!("{name} voted no"));
                 }
                 Some((TwoPhaseVote::No, reason)) => {
-                    let reason = &reason[..reason.floor_char_boundary(MAX_VOTE_REASON_BYTES)];
+                    let reason = &reason[..reason.floor_char_boundary(MAX_ABORT_REASON_BYTES)];
                     return TwoPhaseVoteTally::No(format!("{name}: {reason}"));
                 }
                 None => missing.push(name.clone()),
