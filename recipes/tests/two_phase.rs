@@ -680,3 +680,18 @@ async fn oversized_reasons_are_truncated() -> TestResult {
     assert_eq!(tx.abort(&reason).await?, aborted(&"€".repeat(66)));
     acknowledge(&service, tx, &participants).await
 }
+
+/// Regression test: a vote that an ACL hid made `decision` fail, even after the timeout and after the decision.
+#[tokio::test]
+async fn unreadable_vote_aborts_the_transaction_at_the_timeout() -> TestResult {
+    let (service, client, transactions) = setup().await?;
+    let tx = transactions.coordinate(["a", "b"]).timeout(ZERO_TIMEOUT).begin().await?;
+    let participants = join(&transactions, &tx, &["a"]).await?;
+    vote(&participants, TwoPhaseVote::Yes).await?;
+    service.set_permissions(&format!("{}/b", tx.path()), "wa").await?;
+    client.sync(tx.path()).await?;
+    let expected = aborted("an ACL denies reading a vote");
+    assert_eq!(soon("the participant decides", participants[0].decision()).await??, expected);
+    assert_eq!(soon("the coordinator reads the decision", tx.decision()).await??, expected);
+    Ok(())
+}

@@ -214,6 +214,7 @@ impl TwoPhaseCoordinator {
     /// elapses. If another process decides first, this method returns that decision.
     ///
     /// # Errors
+    /// - [`Error::Client`] with `NOAUTH` if a vote cannot be read before the timeout. After it, the transaction aborts.
     /// - [`Error::Client`] with `NONODE` if all participants that voted acknowledged the decision, which deletes the
     ///   transaction, before this coordinator could read it. This can happen if another process decided, or if the
     ///   reply to this coordinator's decision was lost. A coordinator that must always learn the outcome should also

@@ -87,22 +87,31 @@ impl TwoPhaseTxnZnode {
         let mut children = new_children();
         loop {
             let state = self.read().await?;
-            children.refresh().await?;
+            if let Some(decision) = &state.record.decision {
+                return Ok(decision.clone());
+            }
+            let refreshed = children.refresh().await;
             let is_late = deadline.is_some_and(|deadline| deadline <= Instant::now());
-            match (&state.record.decision, self.tally(&state.record, &children)) {
-                (Some(decision), _) => return Ok(decision.clone()),
-                (None, TwoPhaseVoteTally::AllYes) => {
+            match refreshed {
+                // Do not abort before the deadline: a process that may read all votes can still commit.
+                Err(Error::Client(error)) if is_late && error.code() == Some(ErrorCode::NoAuth) => {
+                    return self.abort(&state.record, "an ACL denies reading a vote".to_owned()).await;
+                }
+                refreshed => refreshed?,
+            }
+            match self.tally(&state.record, &children) {
+                TwoPhaseVoteTally::AllYes => {
                     if let Some(decision) = self.commit(&state.record).await? {
                         return Ok(decision);
                     }
                     // The cached votes are stale. Reread them.
                     children = new_children();
                 }
-                (None, TwoPhaseVoteTally::No(reason)) => return self.abort(&state.record, reason).await,
-                (None, TwoPhaseVoteTally::Missing(names)) if is_late => {
+                TwoPhaseVoteTally::No(reason) => return self.abort(&state.record, reason).await,
+                TwoPhaseVoteTally::Missing(names) if is_late => {
                     return self.abort(&state.record, format!("no vote in time from {}", names.join(", "))).await;
                 }
-                (None, TwoPhaseVoteTally::Missing(_)) => tokio::select! {
+                TwoPhaseVoteTally::Missing(_) => tokio::select! {
                     biased;
                     () = children.changed() => {}
                     _event = state.watch.changed() => {}
