@@ -42,6 +42,7 @@ mod queue_faults;
 mod rate_limit;
 mod refusals;
 mod request_counts;
+mod request_size;
 mod runtimes;
 mod rw_lock;
 mod scaling;

@@ -46,6 +46,8 @@ pub(super) struct ReplyDecodeContext {
     /// The path as the application passed it, for error messages.
     pub(super) path: Box<str>,
     pub(super) write: bool,
+    /// The size of the request's frame, without its length prefix.
+    pub(super) request_bytes: usize,
     /// Whether the handle that made the call moves to a new session after an expiry.
     pub(super) follows_renewal: bool,
     pub(super) chroot: Chroot,
@@ -77,7 +79,7 @@ impl ReplyDecodeContext {
         let cause = chroot_state::refine_no_node(cause, self.chroot_status.as_deref(), || {
             self.chroot.to_server_path(&self.path)
         });
-        Error::for_call(cause, self.op, &self.path)
+        Error::for_request(cause, self.op, &self.path, self.request_bytes)
     }
 
     /// Builds the error for the operation at index `at` of a multi, naming that operation's opcode and path. Falls back

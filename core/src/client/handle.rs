@@ -473,6 +473,7 @@ impl Client {
             op,
             path: path.into(),
             write,
+            request_bytes: request.frame.len() - 4,
             follows_renewal: self.bound.is_none() && self.inner.defaults.renews_sessions,
             chroot: self.chroot.clone(),
             registration,

@@ -75,6 +75,9 @@ pub enum Error {
         loss: LossReason,
     },
     /// A write may or may not have been applied, and there is no way to find out.
+    ///
+    /// A recipe may also return this error when it stops retrying a write that seems to exceed the server's
+    /// `jute.maxbuffer`. The code of `source` is then `BADARGUMENTS`.
     #[error("write may or may not have been applied ({detail}): {source}")]
     Indeterminate {
         /// A description of the write.

@@ -5,6 +5,7 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 
 use crate::common::error::Error;
 use crate::common::paths::is_system_znode;
+use crate::common::request_size;
 use crate::common::retry::{self, await_or_retry, until_answered};
 
 /// The name of the child that exists while a generation (the members admitted by one opening) is inside the barrier.
@@ -60,7 +61,7 @@ impl DoubleBarrierSnapshot {
         }
         let multi = multi.create(&ready_path(directory), "", CreateMode::Persistent);
         let multi = required.iter().fold(multi, |multi, name| multi.check(&path::join(directory, name), Version::Any));
-        ignore_races(multi.commit().await).await
+        ignore_races(client, multi.commit().await).await
     }
 
     /// Tries to delete `ready`.
@@ -69,14 +70,17 @@ impl DoubleBarrierSnapshot {
     /// and has reached the same version. The caller must read the state again to learn the outcome.
     pub(super) async fn close(&self, client: &Client, directory: &str) -> Result<(), Error> {
         let multi = client.multi().check(directory, Version::Is(self.version));
-        ignore_races(multi.delete(&ready_path(directory), Version::Any).commit().await).await
+        ignore_races(client, multi.delete(&ready_path(directory), Version::Any).commit().await).await
     }
 }
 
 /// Ignores errors from a lost race or a lost connection. In both cases the caller reads the state again.
-async fn ignore_races<T>(outcome: Result<T, menagerie_core::client::Error>) -> Result<(), Error> {
+async fn ignore_races<T>(client: &Client, outcome: Result<T, menagerie_core::client::Error>) -> Result<(), Error> {
     match outcome {
-        Err(error) if error.is_retryable() => retry::pause_after(&error).await,
+        Err(error) if error.is_retryable() => {
+            request_size::check_retry(client, &error).await?;
+            retry::pause_after(&error).await;
+        }
         Err(error) if !(error.is_no_node() || error.is_node_exists() || error.is_bad_version()) => {
             return Err(error.into());
         }

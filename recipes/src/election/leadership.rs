@@ -7,6 +7,7 @@ use menagerie_core::client::{Client, Version};
 
 use super::proclamation;
 use crate::common::error::Error;
+use crate::common::request_size;
 use crate::common::retry;
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::{FencedMulti, FencingToken};
@@ -238,7 +239,10 @@ impl LeaderContext {
             let written = self.fenced().set_data(&self.directory, data.clone(), Version::Any).commit().await;
             match written {
                 // The write is idempotent, so it is safe to retry.
-                Err(Error::Client(error)) if error.is_retryable() => retry::pause_after(&error).await,
+                Err(Error::Client(error)) if error.is_retryable() => {
+                    request_size::check_retry(&self.client, &error).await?;
+                    retry::pause_after(&error).await;
+                }
                 written => return written.map(drop),
             }
         }

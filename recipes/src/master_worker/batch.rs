@@ -4,11 +4,12 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::{Client, Error, MultiBuilder, MultiOpOutcome, MultiReadOutcome, Version};
-use menagerie_core::wire::{CreateMode, ErrorCode, Stat};
+use menagerie_core::wire::{CreateMode, Stat};
 use tokio::time::Instant;
 
 use crate::common::error::is_session_over;
-use crate::common::retry::{pause_after, until_answered};
+use crate::common::request_size::{MIN_SERVER_LIMIT_BYTES, SIZE_PROBES, exceeds_server_limit, is_too_large};
+use crate::common::retry::pause_after;
 
 /// The maximum number of items in one multi. An item is the list of operations for one task.
 pub(super) const MAX_WRITE_ITEMS: usize = 256;
@@ -18,10 +19,6 @@ const MAX_WRITE_BYTES: usize = 256 << 10;
 const OP_OVERHEAD_BYTES: usize = 48;
 /// How long a lowered byte limit applies. The connection losses that lowered it may have had another cause.
 const LOWERED_LIMIT_TIMEOUT: Duration = Duration::from_mins(1);
-/// The number of probes that must all lose their connection before a request counts as too large.
-const SIZE_PROBES: u32 = 3;
-/// The request size that every server is assumed to accept.
-const MIN_SERVER_LIMIT_BYTES: usize = 4096;
 
 /// The maximum number of znodes in one read. It also limits the reply's size if the znodes are larger than expected.
 pub(super) const MAX_READ_ITEMS: usize = 64;
@@ -151,7 +148,7 @@ impl SizeLimitedMultiWriter {
         if let [item] = items
             && self.losses > 0
             && bytes > self.largest_accepted
-            && exceeds_server_limit(client, prefix, item).await
+            && exceeds_server_limit(client, |multi| add_ops(add_ops(multi, prefix), item)).await
         {
             self.losses = 0;
             return Ok(MasterWorkerMultiOutcome::TooLarge(format!(
@@ -224,29 +221,6 @@ impl SizeLimitedMultiWriter {
         }
         MasterWorkerMultiOutcome::Rejected { item, op, error }
     }
-}
-
-/// Tests whether the server closes the connection because of the size of a multi. Changes no znode.
-///
-/// A server reports no error for a request above its `jute.maxbuffer`, and a connection loss can have any other cause.
-/// So each probe follows a small multi that was answered, and one answer to a probe proves that the size is accepted.
-async fn exceeds_server_limit(client: &Client, prefix: &[MasterWorkerMultiOp], item: &[MasterWorkerMultiOp]) -> bool {
-    // The two checks contradict each other, so the server applies nothing.
-    let rejected = || client.multi().check("/", Version::Is(0)).check("/", Version::Is(1));
-    for _ in 0..SIZE_PROBES {
-        let _answer = until_answered(|| rejected().commit()).await;
-        let probe = add_ops(add_ops(rejected(), prefix), item).commit().await;
-        // The checks can take the probe over the client's own limit, and it is then not sent.
-        if !probe.is_err_and(|error| error.may_have_applied() || is_too_large(&error)) {
-            return false;
-        }
-    }
-    true
-}
-
-fn is_too_large(error: &Error) -> bool {
-    error.multi_failure().is_none()
-        && matches!(error.code(), Some(ErrorCode::BadArguments | ErrorCode::MarshallingError))
 }
 
 /// Returns `true` if a write was rejected because a znode has changed, rather than by an ACL or a quota.

@@ -8,6 +8,7 @@ use tracing::debug;
 use super::records::{AppliedZnodeMigrationSteps, encode_record};
 use super::step::ZnodeMigrationStep;
 use crate::common::error::{Error, LossReason};
+use crate::common::request_size;
 use crate::guard::held::HeldResource;
 use crate::reliable_write::mark;
 use crate::reliable_write::parents::{self, ParentPolicy};
@@ -87,6 +88,7 @@ impl ZnodeMigrationRunner<'_> {
                     return Err(self.step_error(step, index - FIRST_STEP_OP, error));
                 }
                 _ => {
+                    request_size::check_retry(held.client(), &error).await?;
                     may_have_applied |= error.may_have_applied();
                     parents::prepare_create_retry(self.client, self.directory, ParentPolicy::Persistent, error).await?;
                 }

@@ -11,7 +11,7 @@ use tracing::debug;
 
 use super::reconcile::NodeReconciler;
 use super::spec::{NodeKeeperConfig, PersistentNodeStatus};
-use crate::common::error::{Error, LossReason, is_session_over};
+use crate::common::error::{Error, LossReason};
 use crate::session::binding::next_session;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -363,8 +363,8 @@ async fn reconcile_forever(
                     Err(error) => return error,
                 }
             }
-            Err(Error::Client(error)) if !is_session_over(&error) => {
-                if let Err(error) = desired.reject(Error::Client(error)) {
+            Err(error @ (Error::Client(_) | Error::Indeterminate { .. })) if !error.is_session_over() => {
+                if let Err(error) = desired.reject(error) {
                     return error;
                 }
             }

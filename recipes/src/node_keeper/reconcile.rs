@@ -15,6 +15,7 @@ use tracing::debug;
 
 use super::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus, TOUCH};
 use crate::common::error::{Error, is_session_over};
+use crate::common::request_size;
 use crate::common::retry::{ResettingBackoff, until_answered};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::parents;
@@ -271,7 +272,10 @@ impl NodeReconciler {
                 self.adopt(created.stat.czxid);
                 Ok(())
             }
-            Err(error) if error.may_have_applied() => self.sync().await,
+            Err(error) if error.may_have_applied() => {
+                self.sync().await?;
+                request_size::check_retry(&self.spec.client, &error).await
+            }
             Err(error) => {
                 self.not_created(was_in_doubt);
                 if error.is_node_exists() {
@@ -341,7 +345,10 @@ impl NodeReconciler {
         match multi.commit().await {
             // The next read finds the new znode's czxid.
             Ok(_) => Ok(()),
-            Err(error) if error.may_have_applied() => self.sync().await,
+            Err(error) if error.may_have_applied() => {
+                self.sync().await?;
+                request_size::check_retry(&self.spec.client, &error).await
+            }
             Err(error) => {
                 self.not_created(was_in_doubt);
                 self.recover_from(error).await
@@ -363,6 +370,7 @@ impl NodeReconciler {
     /// unknown. Backs off on retryable errors, because the server may keep rejecting writes for a while.
     async fn recover_from(&mut self, error: client::Error) -> Result<(), Error> {
         if error.is_retryable() {
+            request_size::check_retry(&self.spec.client, &error).await?;
             self.backoff.pause().await;
             return Ok(());
         }

@@ -2,14 +2,15 @@
 //!
 //! The cache is loaded once and then updated by watches, so the cost of a take does not depend on the queue's length.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
-use menagerie_core::client::Client;
+use menagerie_core::client::{self, Client};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+use tracing::warn;
 
 use super::config::QueueConfig;
 use super::hidden_locks::UnwatchableItemLocks;
@@ -74,6 +75,9 @@ struct QueueBacklogState {
     claimed: BTreeSet<String>,
     /// The items that are too large to be claimed.
     oversized: BTreeSet<String>,
+    /// The version and data length that each item had when it was found too large. Unlike `oversized`, this outlasts a
+    /// listing, because a claim above the server's limit closes the connection and so causes the next listing.
+    oversized_states: BTreeMap<String, (i32, usize)>,
     /// The items that seemed free but could not be claimed. The next pick treats them as locked, unless a watch event
     /// explains the failure.
     missed: BTreeSet<String>,
@@ -100,7 +104,7 @@ pub(super) enum FreeQueueItemSearchResult {
 #[derive(Debug)]
 pub(super) struct LocalItemReservation {
     pub(super) name: String,
-    backlog: Arc<QueueBacklogCache>,
+    pub(super) backlog: Arc<QueueBacklogCache>,
 }
 
 impl LocalItemReservation {
@@ -114,9 +118,14 @@ impl LocalItemReservation {
         self.backlog.state().missed.insert(self.name.clone());
     }
 
-    /// Records that the request to claim the item exceeds the size limit, so it is skipped until the next listing.
-    pub(super) fn mark_oversized(&self) {
-        self.backlog.state().oversized.insert(self.name.clone());
+    /// Returns `true`, and skips the item until the next listing, if it was too large with this version and length.
+    pub(super) fn skip_if_oversized(&self, version_and_len: (i32, usize)) -> bool {
+        let mut state = self.backlog.state();
+        let is_oversized = state.oversized_states.get(&self.name) == Some(&version_and_len);
+        if is_oversized {
+            state.oversized.insert(self.name.clone());
+        }
+        is_oversized
     }
 }
 
@@ -143,6 +152,20 @@ impl QueueBacklogCache {
     /// Discards the cached view, so the next `pick` lists the directories again.
     pub(super) fn invalidate(&self) {
         self.state().view = None;
+    }
+
+    /// Records that the request to claim an item exceeds the size limit, so that the item is skipped.
+    pub(super) fn mark_oversized(
+        &self,
+        config: &QueueConfig,
+        name: &str,
+        version_and_len: (i32, usize),
+        error: &client::Error,
+    ) {
+        warn!(path = config.root, item = name, %error, "queue item too large to claim; skipping it");
+        let mut state = self.state();
+        state.oversized.insert(name.to_owned());
+        state.oversized_states.insert(name.to_owned(), version_and_len);
     }
 
     /// Picks a free item that is not in `tried`.

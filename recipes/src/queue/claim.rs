@@ -7,6 +7,7 @@ use tracing::debug;
 
 use super::config::QueueConfig;
 use crate::common::error::Error;
+use crate::common::request_size;
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, watch_node};
@@ -122,6 +123,8 @@ impl QueueItemClaimer<'_> {
             // Another consumer holds the lock, or the item was claimed, modified or deleted since it was read.
             Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion | ErrorCode::NoNode)) => Ok(ItemClaimOutcome::Lost),
             _ if error.may_have_applied() || error.is_retryable() => {
+                // If the claim was applied after all, the cleanup guard deletes its lock.
+                request_size::probe(self.client, &error).await?;
                 debug!(item = self.name, %error, "retrying queue item claim");
                 Ok(ItemClaimOutcome::Unknown)
             }

@@ -9,6 +9,7 @@ use super::config::QueueConfig;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::random;
+use crate::common::request_size;
 use crate::common::retry::{Backoff, await_or_retry, children_or_empty, until_answered};
 use crate::reliable_write::acl::CopiedAcl;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
@@ -199,7 +200,10 @@ pub(super) async fn move_to_dead_letters(
             // item is gone, so the retry fails and creates no duplicate.
             Some((1, ErrorCode::NoNode | ErrorCode::NodeExists)) => pending.prepare_retry(client, error).await?,
             Some((_, ErrorCode::NodeExists | ErrorCode::NoNode | ErrorCode::BadVersion)) => return Ok(()),
-            _ if error.is_retryable() => backoff.pause().await,
+            _ if error.is_retryable() => {
+                request_size::probe(client, &error).await?;
+                backoff.pause().await;
+            }
             _ => return Err(error.into()),
         }
     }

@@ -9,10 +9,12 @@ use menagerie_core::client::{self, Client, MultiBuilder, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{debug, warn};
 
+use super::backlog::QueueBacklogCache;
 use super::claim::{ClaimedItem, LOCK_VERSION, PREFETCHED_LOCK_VERSION};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, PendingDeadLetter, truncate_reason};
 use crate::common::error::{Error, LossReason, is_session_over};
+use crate::common::request_size;
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::HeldResource;
 use crate::reliable_write::acl::CopiedAcl;
@@ -74,7 +76,7 @@ impl<T> Delivery<T> {
     ///
     /// This must complete before the application gets the item, or an item that crashes its consumer would never reach
     /// the delivery limit.
-    pub(super) async fn count_if_prefetched(&mut self) -> Result<bool, Error> {
+    pub(super) async fn count_if_prefetched(&mut self, backlog: &QueueBacklogCache) -> Result<bool, Error> {
         let Some(owner) = self.prefetched_by.take() else { return self.regain().await };
         if self.held.lost().loss().is_some() {
             return Ok(false);
@@ -87,12 +89,15 @@ impl<T> Delivery<T> {
             let Err(error) = multi.set_data(&self.item, self.data.clone(), Version::Is(previous)).commit().await else {
                 break;
             };
+            let error = request_size::probe(&client, &error).await.err().unwrap_or(error);
             match error.multi_failure() {
                 // An earlier attempt wrote the lock. `regain` checks that it is still this consumer's.
                 Some((0, ErrorCode::BadVersion)) if may_have_applied => break,
                 Some((_, ErrorCode::BadVersion | ErrorCode::NoNode)) => return Ok(false),
-                // The item is too large to rewrite. The next claim without prefetching logs that and skips the item.
-                _ if error.code() == Some(ErrorCode::BadArguments) => return Ok(false),
+                _ if error.code() == Some(ErrorCode::BadArguments) => {
+                    backlog.mark_oversized(&self.config, path::name(&self.item), (previous, self.data.len()), &error);
+                    return Ok(false);
+                }
                 _ if error.is_retryable() => may_have_applied |= error.may_have_applied(),
                 _ => return Err(error.into()),
             }
@@ -238,6 +243,7 @@ impl<T> Delivery<T> {
                 }
                 result => return result.map(drop),
             };
+            request_size::probe(client, &error).await?;
             backoff.pause().await;
             // Retry only if this delivery's own lock still exists. The next delivery gets the same versions as this
             // one, so the multi could remove its lock.
@@ -336,7 +342,10 @@ impl<T> Delivery<T> {
                 },
                 Some((DELETE_OPS.., _)) => return Err(error.into()),
                 Some((_, ErrorCode::NoNode | ErrorCode::BadVersion)) => return lost(),
-                _ if error.may_have_applied() => may_have_applied = true,
+                _ if error.may_have_applied() => {
+                    request_size::check_retry(client, &error).await?;
+                    may_have_applied = true;
+                }
                 _ if error.is_retryable() => {}
                 _ if may_have_applied => return Err(self.indeterminate(error)),
                 _ => return Err(error.into()),

@@ -70,7 +70,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
             self.claims.pop_front();
             // The sender is dropped if the client's runtime shuts down. The next iteration then fails.
             if let QueueTakeOutcome::Taken(mut delivery) = attempt.unwrap_or(Ok(QueueTakeOutcome::Missed))?
-                && delivery.count_if_prefetched().await?
+                && delivery.count_if_prefetched(&backlog).await?
             {
                 consumer.shared_backlog.retain(&backlog);
                 return Ok(Some(*delivery));

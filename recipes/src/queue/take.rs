@@ -7,9 +7,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
-use menagerie_core::wire::{ErrorCode, path};
+use menagerie_core::wire::{ErrorCode, Stat, path};
 use tokio::sync::futures::Notified;
-use tracing::{Instrument, debug_span, warn};
+use tracing::{Instrument, debug_span};
 
 use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache, QueueBacklogKeepAlive};
 use super::claim::QueueItemClaimer;
@@ -135,17 +135,24 @@ impl<T> QueueItemTaker<T> {
         reserved: LocalItemReservation,
         is_prefetch: bool,
     ) -> Result<QueueTakeOutcome<T>, Error> {
-        match self.try_claim(client, &reserved, is_prefetch).await {
+        let path = path::join(&self.config.items(), &reserved.name);
+        let (data, stat) = match until_answered(|| client.get_data(&path)).await {
+            Err(error) if error.is_no_node() => {
+                reserved.record_lost_race();
+                reserved.record_miss();
+                return Ok(QueueTakeOutcome::Missed);
+            }
+            read => read?,
+        };
+        let version_and_len = (stat.version, data.len());
+        if reserved.skip_if_oversized(version_and_len) {
+            return Ok(QueueTakeOutcome::Missed);
+        }
+        match self.try_claim(client, &reserved, data, stat, is_prefetch).await {
             // The claim exceeds the request size limit, though the smaller put did not. Skip the item so that it does
             // not block the queue.
             Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
-                warn!(
-                    path = self.config.root,
-                    item = reserved.name,
-                    %error,
-                    "queue item too large to claim; skipping it"
-                );
-                reserved.mark_oversized();
+                reserved.backlog.mark_oversized(&self.config, &reserved.name, version_and_len, &error);
                 Ok(QueueTakeOutcome::Missed)
             }
             Ok(QueueTakeOutcome::Missed) => {
@@ -160,17 +167,11 @@ impl<T> QueueItemTaker<T> {
         &self,
         client: &Client,
         reserved: &LocalItemReservation,
+        data: Bytes,
+        stat: Stat,
         is_prefetch: bool,
     ) -> Result<QueueTakeOutcome<T>, Error> {
         let (config, name) = (&self.config, reserved.name.as_str());
-        let path = path::join(&config.items(), name);
-        let (data, stat) = match until_answered(|| client.get_data(&path)).await {
-            Err(error) if error.is_no_node() => {
-                reserved.record_lost_race();
-                return Ok(QueueTakeOutcome::Missed);
-            }
-            read => read?,
-        };
         let (first, rest) = match self.decode_item(&data, stat.version) {
             Ok(payloads) => payloads,
             Err(reason) => {

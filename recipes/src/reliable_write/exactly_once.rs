@@ -12,6 +12,7 @@ use super::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::common::error::Error;
 use crate::common::paths::RECEIPT_PREFIX;
 use crate::common::random;
+use crate::common::request_size;
 use crate::common::retry::{Backoff, until_answered};
 
 /// The index of the caller's first operation in the multi, as reported by [`client::Error::multi_failure`].
@@ -60,6 +61,13 @@ impl<'a> ExactlyOnceWrite<'a> {
             };
             if error.may_have_applied() {
                 may_have_applied = true;
+                if let Err(too_large) = request_size::probe(self.client, &error).await {
+                    return match self.has_receipt().await {
+                        Ok(true) => Ok(None),
+                        Ok(false) => Err(too_large.into()),
+                        Err(source) => Err(Error::Indeterminate { detail: description.to_owned(), source }),
+                    };
+                }
             } else if !error.is_retryable() {
                 let is_definite = !may_have_applied || proves_not_applied(&error);
                 // If an earlier attempt may have been applied, the source of `Indeterminate` is the error that ended
@@ -90,7 +98,7 @@ impl<'a> ExactlyOnceWrite<'a> {
                 Ok(_) => return Ok(()),
                 Err(error) if error.may_have_applied() => match self.has_receipt().await {
                     Ok(true) => return Ok(()),
-                    Ok(false) => {}
+                    Ok(false) => request_size::check_retry(self.client, &error).await?,
                     Err(source) => {
                         return Err(Error::Indeterminate { detail: format!("creating {directory}"), source });
                     }

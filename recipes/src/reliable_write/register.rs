@@ -9,6 +9,7 @@ use tracing::debug;
 use super::exactly_once::ExactlyOnceWrite;
 use super::parents::{self, ParentPolicy};
 use crate::common::error::Error;
+use crate::common::request_size;
 use crate::common::retry::{Backoff, pause_after, until_answered};
 
 /// A znode that is used as a compare-and-set register.
@@ -65,6 +66,7 @@ impl<'a> ZnodeCasRegister<'a> {
                     if error.is_read_only() && self.read().await?.is_some() {
                         return Ok(false);
                     }
+                    request_size::check_retry(self.client, &error).await?;
                     pause_after(&error).await;
                 }
                 Err(error) => {
@@ -188,6 +190,7 @@ impl<'a> ZnodeCasRegister<'a> {
                 Err(error) if is_conflict(&error) => return Ok(false),
                 Err(source) if source.may_have_applied() => match self.check_lost_write(seen, data).await {
                     Ok(UnconfirmedWriteOutcome::NotApplied) => {
+                        request_size::check_retry(self.client, &source).await?;
                         debug!(path = self.path, "write was not applied; retrying");
                     }
                     Ok(UnconfirmedWriteOutcome::Conflict) => return Ok(false),

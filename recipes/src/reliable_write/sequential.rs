@@ -13,6 +13,7 @@ use tracing::debug;
 use super::acl::CopiedAcl;
 use crate::common::error::Error;
 use crate::common::number::{SequenceNumber, is_overflowed, strip_overflowed_suffix, synthetic_number};
+use crate::common::request_size;
 use crate::common::retry::{children_or_empty, pause_after, until_answered};
 
 /// A series of sequential znodes under one parent.
@@ -144,7 +145,10 @@ impl<F: Fn(&str) -> Option<SequenceNumber>> SequentialZnodeSeries<'_, F> {
                     debug!(path = old, "another client took the next number; retrying");
                 }
                 Err(error) if error.is_no_node() || error.is_bad_version() => return Ok(None),
-                Err(error) if error.is_retryable() => pause_after(&error).await,
+                Err(error) if error.is_retryable() => {
+                    request_size::check_retry(self.client, &error).await?;
+                    pause_after(&error).await;
+                }
                 Err(error) => return Err(error.into()),
             }
         }

@@ -14,6 +14,7 @@ use super::permits::{self, SemaphoreLimit};
 use crate::common::error::{Error, LossReason};
 use crate::common::pipeline::pipelined;
 use crate::common::random;
+use crate::common::request_size;
 use crate::common::retry::{self, children_or_empty, until_answered};
 use crate::guard::held::GuardLifetimeOptions;
 use crate::guard::monitor::read_and_watch_node;
@@ -196,6 +197,7 @@ impl<'a> SemaphorePermitAcquirer<'a> {
                     if let Some(paths) = self.find().await? {
                         return Ok(Some(paths));
                     }
+                    request_size::check_retry(&self.client, &error).await?;
                 }
                 _ if error.is_retryable() => retry::pause_after(&error).await,
                 _ => return Err(error.into()),

@@ -12,6 +12,7 @@ use super::witness::CommitWitness;
 use crate::common::error::Error;
 use crate::common::pipeline::pipelined;
 use crate::common::random;
+use crate::common::request_size;
 use crate::common::retry::{self, until_answered};
 
 /// Commits transactions through one client. Each commit also writes to an ephemeral znode under `witnesses`, which
@@ -68,9 +69,15 @@ impl OptimisticTxnCommitter<'_> {
     async fn check_reads(&self, rw_set: ReadWriteSet) -> Result<OptimisticCommitOutcome, Error> {
         let plan = plan::plan(&ReadWriteSet { writes: BTreeMap::new(), ..rw_set }, &BTreeMap::new());
         // The multi has no net effect, so it is safe to retry.
-        match until_answered(|| plan::append_to(&plan, self.client.multi()).commit()).await {
-            Ok(_) => Ok(OptimisticCommitOutcome::Committed),
-            Err(error) => classify_failure(&plan, 0, error),
+        loop {
+            match plan::append_to(&plan, self.client.multi()).commit().await {
+                Ok(_) => return Ok(OptimisticCommitOutcome::Committed),
+                Err(error) if error.is_retryable() => {
+                    request_size::probe(self.client, &error).await?;
+                    retry::pause_after(&error).await;
+                }
+                Err(error) => return classify_failure(&plan, 0, error),
+            }
         }
     }
 
@@ -119,7 +126,13 @@ impl OptimisticTxnCommitter<'_> {
             match witness.was_applied(self.client, &guid).await {
                 Ok(Some(true)) => return Ok(Some(committed(witness))),
                 // Not applied, so retry. If the earlier attempt still arrives, the retry fails its version check.
-                Ok(Some(false)) if !witness_write_failed => {}
+                Ok(Some(false)) if !witness_write_failed => {
+                    if let Err(too_large) = request_size::probe(self.client, cause).await {
+                        // If this write succeeds, no attempt was applied, and a delayed one fails its version check.
+                        let fenced = self.client.set_data(witness.path(), "", Version::Is(witness.version())).await;
+                        return Err(if fenced.is_ok() { too_large.into() } else { indeterminate(plan, &too_large) });
+                    }
+                }
                 Ok(_) => return Err(indeterminate(plan, cause)),
                 // Report this error instead of the lost reply, because it shows whether the session has ended.
                 Err(error) => return Err(indeterminate(plan, &error)),

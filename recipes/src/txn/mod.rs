@@ -153,6 +153,7 @@ impl TxnRunner {
     ///   has children.
     /// - [`Error::Client`] with `NOAUTH` or `QUOTAEXCEEDED` if the server refuses a write, including the write to the
     ///   witness.
+    /// - [`Error::Client`] with `BADARGUMENTS` if the commit exceeds the client's or the server's request size limit.
     ///
     /// # Cancel safety
     /// Dropping the future abandons the transaction. If the commit was already sent, it may still be applied.

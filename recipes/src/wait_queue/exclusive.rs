@@ -9,6 +9,7 @@ use tracing::debug;
 
 use crate::common::error::Error;
 use crate::common::metrics;
+use crate::common::request_size;
 use crate::common::retry::until_answered;
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, watch_node};
@@ -78,7 +79,10 @@ impl EphemeralNodeClaimParams {
         loop {
             match self.try_create(data).await {
                 Ok(Some(czxid)) => return Ok(czxid),
-                Err(error) if error.may_have_applied() => until_answered(|| self.client.sync(&self.path)).await?,
+                Err(error) if error.may_have_applied() => {
+                    request_size::check_retry(&self.client, &error).await?;
+                    until_answered(|| self.client.sync(&self.path)).await?;
+                }
                 Err(error) if !error.is_node_exists() => {
                     parents::prepare_create_retry(&self.client, path::parent(&self.path), self.parents, error).await?;
                     continue;

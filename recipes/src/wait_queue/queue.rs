@@ -11,6 +11,7 @@ use tracing::{Instrument, Span, debug, debug_span};
 use crate::common::error::{Error, LossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::paths::check_name;
+use crate::common::request_size;
 use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
 use crate::common::{metrics, random};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
@@ -152,7 +153,10 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
             }
             match cleanup.track_create(self.client.create(&path_prefix, self.payload.clone(), mode)).await {
                 Ok(created) => return Ok(CreatedZnodeId { path: created.path, czxid: created.stat.czxid }),
-                Err(error) if error.may_have_applied() => may_exist = true,
+                Err(error) if error.may_have_applied() => {
+                    request_size::check_retry(&self.client, &error).await?;
+                    may_exist = true;
+                }
                 Err(error) => parents::prepare_create_retry(&self.client, &self.directory, self.parents, error).await?,
             }
         }

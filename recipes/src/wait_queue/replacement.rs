@@ -9,6 +9,7 @@ use menagerie_core::client::{Client, MultiBuilder};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
 use crate::common::error::{Error, LossReason};
+use crate::common::request_size;
 use crate::common::retry;
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, read_and_watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
@@ -56,7 +57,10 @@ impl WaitQueueReplacementNode {
                 Some((_, ErrorCode::NoNode)) => {
                     return Err(Error::lost(error.path().unwrap_or_default(), LossReason::NodeDeleted));
                 }
-                _ if error.is_retryable() => retry::pause_after(&error).await,
+                _ if error.is_retryable() => {
+                    request_size::check_retry(&self.client, &error).await?;
+                    retry::pause_after(&error).await;
+                }
                 _ => return Err(error.into()),
             }
         }

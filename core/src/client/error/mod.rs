@@ -24,6 +24,7 @@ struct ErrorInner {
     cause: ClientErrorCause,
     op: Option<OpCode>,
     path: Option<Box<str>>,
+    request_bytes: usize,
 }
 
 /// The internal cause of an [`Error`].
@@ -72,7 +73,7 @@ impl ClientErrorCause {
 
 impl Error {
     pub(super) fn new(cause: ClientErrorCause) -> Self {
-        Error { inner: Arc::new(ErrorInner { cause, op: None, path: None }) }
+        Error { inner: Arc::new(ErrorInner { cause, op: None, path: None, request_bytes: 0 }) }
     }
 
     pub(super) fn invalid(message: impl fmt::Display) -> Self {
@@ -81,7 +82,31 @@ impl Error {
 
     /// Creates an error whose message names the operation and path.
     pub(super) fn for_call(cause: ClientErrorCause, op: OpCode, path: &str) -> Self {
-        Error { inner: Arc::new(ErrorInner { cause, op: Some(op), path: Some(path.into()) }) }
+        Self::for_request(cause, op, path, 0)
+    }
+
+    /// Like [`Error::for_call`], but also records the size of the request.
+    pub(super) fn for_request(cause: ClientErrorCause, op: OpCode, path: &str, request_bytes: usize) -> Self {
+        Error { inner: Arc::new(ErrorInner { cause, op: Some(op), path: Some(path.into()), request_bytes }) }
+    }
+
+    /// Returns the size of the failed request as `jute.maxbuffer` counts it, or 0 if the size was not recorded.
+    #[doc(hidden)]
+    pub fn request_bytes(&self) -> usize {
+        self.inner.request_bytes
+    }
+
+    /// Returns a BADARGUMENTS error for the same call, for a caller that has found the request to be too large.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn to_too_large(&self) -> Self {
+        let (op, path, request_bytes) = (self.inner.op, self.inner.path.clone(), self.inner.request_bytes);
+        let message = format!(
+            "the server closes the connection on a request of {request_bytes} bytes, probably because of its \
+             jute.maxbuffer; send less data or raise that limit"
+        );
+        let cause = ClientErrorCause::Invalid(message.into());
+        Error { inner: Arc::new(ErrorInner { cause, op, path, request_bytes }) }
     }
 
     /// Returns the client path of the failed call, if it has one. For a multi, this is the path of the operation that

@@ -354,6 +354,7 @@ mod tests {
             op: OpCode::Multi,
             path: "".into(),
             write: true,
+            request_bytes: 0,
             chroot,
             registration: None,
             chroot_status: None,

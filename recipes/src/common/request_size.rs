@@ -1,0 +1,70 @@
+//! Detects writes that exceed the server's `jute.maxbuffer`, so that they are not retried forever.
+//!
+//! A server reports no error for such a request. It closes the connection, which can also have any other cause.
+
+use std::time::Duration;
+
+use menagerie_core::client::{self, Client, MultiBuilder, Version};
+use menagerie_core::wire::ErrorCode;
+use tokio::sync::Mutex;
+
+use super::error::Error;
+use super::retry::until_answered;
+
+/// The number of probes that must all lose their connection before a request counts as too large.
+pub(crate) const SIZE_PROBES: u32 = 3;
+/// The request size that every server is assumed to accept.
+pub(crate) const MIN_SERVER_LIMIT_BYTES: usize = 4096;
+/// The encoded size of a multi with two checks and one `setData`, without the three paths and the data.
+const PROBE_OVERHEAD_BYTES: usize = 72;
+/// The longest wait for the probes of another caller, whose future may no longer be polled.
+const PROBE_LOCK_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// Serializes the probes of a session. An oversized probe would otherwise make a concurrent smaller one fail too.
+#[derive(Default)]
+struct SizeProbeLock(Mutex<()>);
+
+/// Fails with [`Error::Indeterminate`] if the write that failed with `error` seems too large to be retried.
+pub(crate) async fn check_retry(client: &Client, error: &client::Error) -> Result<(), Error> {
+    let indeterminate = |source| Error::Indeterminate { detail: "sending a large request".to_owned(), source };
+    probe(client, error).await.map_err(indeterminate)
+}
+
+/// Fails with `BADARGUMENTS` if the write that failed with `error` seems too large to be retried.
+///
+/// That does not prove that the write was not applied: the network may have failed each time, and servers may have
+/// different limits. Use [`check_retry`], unless the caller determines the outcome or does not report it.
+pub(crate) async fn probe(client: &Client, error: &client::Error) -> Result<(), client::Error> {
+    if !error.is_connection_loss() || !error.may_have_applied() || error.request_bytes() <= MIN_SERVER_LIMIT_BYTES {
+        return Ok(());
+    }
+    let padding = error.request_bytes().saturating_sub(PROBE_OVERHEAD_BYTES + 3 * client.complete_path("/").len());
+    let pad = move |multi: MultiBuilder| multi.set_data("/", vec![0_u8; padding], Version::Any);
+    // Box this rare path, so that it does not enlarge the future of every write.
+    if Box::pin(exceeds_server_limit(client, pad)).await { Err(error.to_too_large()) } else { Ok(()) }
+}
+
+/// Tests whether the server closes the connection on a multi with the operations that `add_ops` adds. Changes no znode.
+///
+/// Each probe follows a small multi that was answered, and one answer to a probe proves that the size is accepted.
+pub(crate) async fn exceeds_server_limit(client: &Client, add_ops: impl Fn(MultiBuilder) -> MultiBuilder) -> bool {
+    let lock = client.extension(SizeProbeLock::default);
+    let Ok(_guard) = tokio::time::timeout(PROBE_LOCK_TIMEOUT, lock.0.lock()).await else { return false };
+    // The two checks contradict each other, so the server applies nothing.
+    let rejected = || client.multi().check("/", Version::Is(0)).check("/", Version::Is(1));
+    for _ in 0..SIZE_PROBES {
+        let _answer = until_answered(|| rejected().commit()).await;
+        let outcome = add_ops(rejected()).commit().await;
+        // The checks can take the probe over the client's own limit, and it is then not sent.
+        if !outcome.is_err_and(|error| error.may_have_applied() || is_too_large(&error)) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Returns `true` if a multi was refused as a whole with one of the codes that report its size.
+pub(crate) fn is_too_large(error: &client::Error) -> bool {
+    error.multi_failure().is_none()
+        && matches!(error.code(), Some(ErrorCode::BadArguments | ErrorCode::MarshallingError))
+}
