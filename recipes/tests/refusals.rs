@@ -11,10 +11,12 @@ use crate::support::{
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions};
+use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::{CandidateRole, LeaderContext};
 use menagerie_recipes::master_worker::{Master, TaskClient};
+use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
     Counter, Election, Error, Group, Lock, LossReason, Partitioner, PersistentNodeStatus, Queue, SharedValue, Topic,
@@ -440,5 +442,36 @@ async fn loss_of_an_unreadable_znode_mentions_the_acl() -> TestResult {
         Err(error) => error.to_string(),
     };
     assert!(message.contains("ACL"), "{message}");
+    Ok(())
+}
+
+/// Regression test: the error named only the copy's path, although the ACL to repair is that of the item.
+#[tokio::test]
+async fn item_with_a_disabled_acl_scheme_is_named_and_kept() -> TestResult {
+    let directory = tempfile::tempdir()?;
+    let mut config = ServerConfig::default().with_tick_time_ms(3000);
+    (config.data_dir, config.data_log_dir) = (directory.path().into(), directory.path().into());
+    (config.client_address, config.pre_alloc_kb) = (Some("127.0.0.1:0".parse()?), 256);
+    let open = |client: &Client| Queue::<u32>::at("/queue").on(client).layout(QueueLayout::Native);
+    let server = Server::start(config.clone()).await?;
+    let client = TestService::external(server.address().to_string()).client().await?;
+    open(&client).put(&1).await?;
+    let item = format!("/queue/items/{}", client.get_children("/queue/items").await?[0]);
+    let anyone = Acl::new(Perms::ALL, "world", "anyone");
+    client.set_acl(&item, vec![anyone.clone(), Acl::new(Perms::ALL, "digest", "ann:hash")], -1).await?;
+    client.close().await?;
+    server.stop().await;
+
+    config.auth.digest = None;
+    let server = Server::start(config).await?;
+    let client = TestService::external(server.address().to_string()).client().await?;
+    let queue = open(&client);
+    let rejected = queue.take().await?.reject("no").await;
+    let delayed = soon("the item is delivered again", queue.take()).await??.nack_after(WINDOW).await;
+    for outcome in [rejected, delayed] {
+        assert!(matches!(&outcome, Err(Error::Invalid(message)) if message.contains(&item)), "{outcome:?}");
+    }
+    client.set_acl(&item, vec![anyone], -1).await?;
+    soon("the item is delivered again", queue.take()).await??.reject("no").await?;
     Ok(())
 }

@@ -199,6 +199,7 @@ pub(super) async fn move_to_dead_letters(
             // The dead letters directory is missing, or the name is taken. If an attempt with a lost reply took it, the
             // item is gone, so the retry fails and creates no duplicate.
             Some((1, ErrorCode::NoNode | ErrorCode::NodeExists)) => pending.prepare_retry(client, error).await?,
+            Some((1, ErrorCode::InvalidAcl)) => return Err(invalid_acl_error(&item)),
             Some((_, ErrorCode::NodeExists | ErrorCode::NoNode | ErrorCode::BadVersion)) => return Ok(()),
             _ if error.is_retryable() => {
                 request_size::probe(client, &error).await?;
@@ -271,6 +272,7 @@ pub(super) async fn put_back(
         };
         match error.multi_failure() {
             Some((FIRST_OP_INDEX, ErrorCode::NoNode)) => return Ok(false),
+            Some((FIRST_OP_INDEX.., ErrorCode::InvalidAcl)) => return Err(invalid_acl_error(dead_path)),
             // The directory's sequence counter has overflowed, or another producer took the next number.
             Some((_, ErrorCode::NodeExists | ErrorCode::BadVersion)) => tail = series.tail().await?,
             Some((0, ErrorCode::NoNode)) => config.create_missing_dir(client, &config.receipts(), error).await?,
@@ -310,6 +312,15 @@ pub(super) async fn delete(client: &Client, config: &QueueConfig, dead_path: &st
 /// A multi cannot check a czxid, so a replacement after this read is not detected.
 async fn is_replaced(client: &Client, dead_path: &str, czxid: Zxid) -> Result<bool, Error> {
     Ok(until_answered(|| client.exists(dead_path)).await?.is_some_and(|stat| stat.czxid > czxid))
+}
+
+/// Returns the error for an item or dead letter at `path` whose copy the server has refused with `INVALIDACL`. Falling
+/// back to another ACL could expose the data.
+pub(super) fn invalid_acl_error(path: &str) -> Error {
+    Error::Invalid(format!(
+        "{path} was not moved, because the server no longer accepts its ACL (INVALIDACL); change that ACL, or enable \
+         its scheme on the servers"
+    ))
 }
 
 fn foreign_letter_error(config: &QueueConfig, dead_path: &str) -> Error {

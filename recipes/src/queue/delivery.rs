@@ -12,7 +12,7 @@ use tracing::{debug, warn};
 use super::backlog::QueueBacklogCache;
 use super::claim::{ClaimedItem, LOCK_VERSION, PREFETCHED_LOCK_VERSION};
 use super::config::QueueConfig;
-use super::dead_letter::{DeadLetterReason, PendingDeadLetter, truncate_reason};
+use super::dead_letter::{DeadLetterReason, PendingDeadLetter, invalid_acl_error, truncate_reason};
 use crate::common::error::{Error, LossReason, is_session_over};
 use crate::common::request_size;
 use crate::common::retry::{Backoff, until_answered};
@@ -202,6 +202,7 @@ impl<T> Delivery<T> {
     /// # Errors
     /// - [`Error::Invalid`] if the [layout](super::QueueLayout) does not support delays. The item is returned to the
     ///   queue immediately.
+    /// - [`Error::Invalid`] if the server no longer accepts the item's ACL. The item is returned to the queue.
     /// - The errors of [`Delivery::ack`].
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
         let client = self.held.client().clone();
@@ -265,6 +266,7 @@ impl<T> Delivery<T> {
     /// # Errors
     /// - [`Error::Client`] if the server refuses to create the dead letter, for example because of an ACL or a quota.
     ///   The item is then returned to the queue.
+    /// - [`Error::Invalid`] if the server no longer accepts the item's ACL. The item is returned to the queue.
     /// - The errors of [`Delivery::ack`].
     ///
     /// # Cancel safety
@@ -340,6 +342,7 @@ impl<T> Delivery<T> {
                     Some(version) => lock_version = version,
                     None => return lost(),
                 },
+                Some((_, ErrorCode::InvalidAcl)) => return Err(invalid_acl_error(&self.item)),
                 Some((DELETE_OPS.., _)) => return Err(error.into()),
                 Some((_, ErrorCode::NoNode | ErrorCode::BadVersion)) => return lost(),
                 _ if error.may_have_applied() => {
