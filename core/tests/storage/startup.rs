@@ -421,11 +421,13 @@ fn standalone_salvage_updates_the_epoch_files_at_every_crash_point() {
 fn reordered_removals_leave_no_gap_in_the_log() {
     let ((full, history), snap, log) = (member(), Path::new(SNAP), Path::new(LOG));
     history.write_snapshot(&full, SNAP);
-    remove(&full, "/data/snapshot.0");
     remove(&full, "/data/watermarks");
     for operation in ["purge", "purge closed", "move"] {
         for (failing, lost) in (0..10).flat_map(|failing| (0..3).map(move |lost| (failing, lost))) {
             let mem = full.fork();
+            if operation == "purge closed" {
+                remove(&mem, "/data/snapshot.0");
+            }
             let mut store = LogAndSnapshotStore::open(shared(&mem), SNAP.into(), LOG.into(), options().store);
             mem.fail_after(failing, ErrorKind::Other);
             match operation {

@@ -66,12 +66,16 @@ pub fn recent_entries(
 /// The zxids of all snapshots and watermarks. Where one lies between two epochs of the log, transactions may be
 /// missing.
 #[derive(Debug)]
-struct PossibleLogGapZxids(Vec<Zxid>);
+struct PossibleLogGapZxids {
+    /// In ascending order.
+    snapshots: Vec<Zxid>,
+    watermarks: Vec<Zxid>,
+}
 
 impl PossibleLogGapZxids {
     fn read(disk: &dyn Disk, snap_dir: &Path) -> Result<Self, Error> {
-        let snapshots = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid);
-        Ok(PossibleLogGapZxids(snapshots.chain(DurableZxidWatermarks::read(disk, snap_dir)?.ends).collect()))
+        let snapshots = snapshot_files(disk, snap_dir)?.into_iter().map(|file| file.zxid).collect();
+        Ok(PossibleLogGapZxids { snapshots, watermarks: DurableZxidWatermarks::read(disk, snap_dir)?.ends })
     }
 
     /// Returns whether no transaction is missing between the adjacent log entries `before` and `next`.
@@ -79,7 +83,13 @@ impl PossibleLogGapZxids {
         if before.epoch() == next.epoch() {
             return next == before.next();
         }
-        next.counter() == 1 && before < next && !self.0.iter().any(|zxid| *zxid > before && *zxid < next)
+        // Before the oldest snapshot, the one that marked a gap may have been purged. Only a watermark then shows where
+        // the epoch ended.
+        if self.snapshots.first().is_some_and(|oldest| before < *oldest) && !self.watermarks.contains(&before) {
+            return false;
+        }
+        let mut known = self.snapshots.iter().chain(&self.watermarks);
+        next.counter() == 1 && before < next && !known.any(|zxid| *zxid > before && *zxid < next)
     }
 }
 

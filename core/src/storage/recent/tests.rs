@@ -116,6 +116,17 @@ fn snapshot_between_two_epochs_marks_a_possible_gap() {
     assert_eq!(all(&disk, Zxid::new(3, 6)), (Zxid::new(3, 3), zxids_in_epoch(3, 4..=6)));
 }
 
+/// Regression test: a DIFF sync skipped the transactions in such a gap once the snapshot at (3, 0) had been purged.
+#[test]
+fn gap_is_not_crossed_after_its_snapshot_is_purged() {
+    let (old, new) = (zxids_in_epoch(1, 5..=7), zxids_in_epoch(3, 1..=4));
+    for files in [vec![&old[..], &new[..]], vec![&[&old[..], &new[..]].concat()[..]]] {
+        let (_, disk) = disk_with(&files, &[new[3]]);
+        assert_eq!(all(&disk, new[3]), (new[0], new[1..].to_vec()));
+        assert_eq!(range(&disk, old[0], new[3]), (true, old[1..].to_vec(), false));
+    }
+}
+
 #[test]
 fn entries_start_after_corruption_or_a_torn_tail() {
     let one = zxids_in_epoch(0, 1..=9);
