@@ -36,11 +36,18 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
         // The superseded files that a sync set aside are kept only until the next purge that deletes a snapshot.
         purge_superseded(disk, snap_dir, log_dir)?;
     }
-    let old_snapshots = snapshots.into_iter().filter(|file| file.zxid < oldest).map(|file| file.path);
-    let old_logs = logs.into_iter().take(first_log).map(|(_, path)| path);
     let mut removed = Vec::new();
-    for path in old_snapshots.chain(old_logs) {
-        remove_in_order(disk, &path)?;
+    for file in snapshots.into_iter().filter(|file| file.zxid < oldest) {
+        disk.remove(&file.path).map_err(Error::io("remove", &file.path))?;
+        removed.push(file.path);
+    }
+    if !removed.is_empty() {
+        // A power failure may undo only some removals of logs. A DIFF sync avoids the resulting gap if it precedes the
+        // oldest snapshot. An error is ignored, so that a purge still frees space on a full disk.
+        let _ = disk.sync_dir(snap_dir);
+    }
+    for (_, path) in logs.into_iter().take(first_log) {
+        disk.remove(&path).map_err(Error::io("remove", &path))?;
         removed.push(path);
     }
     Ok(removed)
@@ -60,17 +67,10 @@ pub fn purge_closed_logs(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, end: 
     let Some(oldest) = snapshot_files(disk, snap_dir)?.into_iter().next() else { return Ok(()) };
     if oldest.zxid >= end && appears_complete(disk, &oldest)? {
         for (_, path) in log_files(disk, log_dir)?.into_iter().filter(|(first, _)| *first <= end) {
-            remove_in_order(disk, &path)?;
+            disk.remove(&path).map_err(Error::io("remove", &path))?;
         }
     }
     Ok(())
-}
-
-/// Removes a file and fsyncs its directory. A power failure could otherwise undo this removal but not the next, and
-/// leave a gap in the log. The zxids do not reveal a gap at the end of an epoch.
-fn remove_in_order(disk: &dyn Disk, path: &Path) -> Result<(), Error> {
-    disk.remove(path).map_err(Error::io("remove", path))?;
-    disk::sync_parent(disk, path)
 }
 
 const AUTOPURGE_FILE: &str = "autopurge";
@@ -153,6 +153,14 @@ mod tests {
         damage::record(&disk, Path::new("/snap"), Zxid::ZERO, "the tree differs").unwrap();
         purge_closed_logs(&disk, Path::new("/snap"), Path::new("/log"), Zxid(0x10)).unwrap();
         assert_eq!(disk.list(Path::new("/log")).unwrap(), ["log.1", "log.11"]);
+    }
+
+    /// When space is low, the disk thread purges between two writes to the log.
+    #[test]
+    fn purge_fsyncs_only_once() {
+        let disk = disk(&[("5", COMPLETE), ("10", COMPLETE), ("20", COMPLETE)], &["1", "6", "11"]);
+        assert_eq!(purged(&disk, 1).len(), 4);
+        assert_eq!(disk.sync_count(), 1);
     }
 
     #[test]
