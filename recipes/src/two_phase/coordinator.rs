@@ -101,7 +101,7 @@ impl TwoPhaseCoordinatorBuilder {
     /// ends first, the transaction stays open, and [`TwoPhaseCommit::unfinished`](super::TwoPhaseCommit::unfinished)
     /// lists it.
     pub async fn begin(self) -> Result<TwoPhaseCoordinator, Error> {
-        let span = debug_span!("tx.begin", path = self.path);
+        let span = debug_span!("two_phase.begin", path = self.path);
         self.create().instrument(span).await
     }
 
@@ -223,7 +223,7 @@ impl TwoPhaseCoordinator {
     /// # Cancel safety
     /// Dropping the future removes its watches. The decision may or may not have been made.
     pub async fn decision(&self) -> Result<TwoPhaseDecision, Error> {
-        let span = debug_span!("tx.decision", path = self.node.path);
+        let span = debug_span!("two_phase.decision", path = self.node.path);
         self.node.decide(self.deadline).instrument(span).await
     }
 
@@ -273,7 +273,7 @@ impl TwoPhaseCoordinator {
     /// - [`Error::Invalid`] if the transaction is undecided. Call [`TwoPhaseCoordinator::abort`] first.
     /// - [`Error::Client`] if the server rejects a request.
     pub async fn forget(&self) -> Result<(), Error> {
-        let span = debug_span!("tx.forget", path = self.node.path);
+        let span = debug_span!("two_phase.forget", path = self.node.path);
         self.node.acknowledge(TwoPhaseAckOnBehalfOf::All).instrument(span).await.map(drop)
     }
 

@@ -117,7 +117,7 @@ impl TwoPhaseParticipant {
     /// # Cancel safety
     /// If the future is dropped, the vote may or may not be recorded.
     pub async fn vote(&self, vote: TwoPhaseVote, reason: &str) -> Result<TwoPhaseVoteOutcome, Error> {
-        let span = debug_span!("tx.vote", path = self.node.path, participant = self.name, %vote);
+        let span = debug_span!("two_phase.vote", path = self.node.path, participant = self.name, %vote);
         self.cast(vote, reason).instrument(span).await
     }
 
@@ -173,7 +173,7 @@ impl TwoPhaseParticipant {
     /// # Cancel safety
     /// Dropping the future removes its watches.
     pub async fn decision(&self) -> Result<TwoPhaseDecision, Error> {
-        let span = debug_span!("tx.decision", path = self.node.path, participant = self.name);
+        let span = debug_span!("two_phase.decision", path = self.node.path, participant = self.name);
         self.await_decision().instrument(span).await
     }
 
@@ -203,7 +203,7 @@ impl TwoPhaseParticipant {
     /// # Cancel safety
     /// If the future is dropped, the acknowledgement may or may not be recorded.
     pub async fn done(&self) -> Result<(), Error> {
-        let span = debug_span!("tx.done", path = self.node.path, participant = self.name);
+        let span = debug_span!("two_phase.done", path = self.node.path, participant = self.name);
         let acknowledge = self.node.acknowledge(TwoPhaseAckOnBehalfOf::Participant(&self.name)).instrument(span);
         ShutdownOutageTimeout::new(&self.node.client).apply(&self.node.path, acknowledge).await.map(drop)
     }

@@ -13,12 +13,12 @@ use menagerie_recipes::persistent_node::PersistentNodeKind;
 use super::prelude::*;
 use crate::scenarios::failure::require_unless_timed_out;
 
-const NAME: &str = "presence";
+const NAME: &str = "persistent-node";
 const PATH: &str = "/presence";
 /// The data that an actor writes into another actor's znode.
 const FOREIGN: &str = "foreign";
 
-/// The `presence` scenario: actors keep `PersistentNode`s and delete or overwrite each other's znodes. Each znode must
+/// The `persistent-node` scenario: actors keep `PersistentNode`s and delete or overwrite each other's. Each znode must
 /// be restored while its handle lives, and be removed with the handle.
 #[derive(Debug)]
 pub struct PersistentNodeScenario {

@@ -7,9 +7,9 @@ use menagerie_recipes::Sequence;
 
 use super::prelude::*;
 
-const NAME: &str = "names";
+const NAME: &str = "sequence";
 
-/// The `names` scenario: actors call [`Sequence::next`] concurrently, and the numbers must be unique and increasing.
+/// The `sequence` scenario: actors call [`Sequence::next`] concurrently. The numbers must be unique and increasing.
 #[derive(Debug)]
 pub struct SequenceScenario;
 
