@@ -1,12 +1,18 @@
 //! Tests for requests that are within the client's size limit, but above the server's `jute.maxbuffer`.
+#![allow(clippy::disallowed_methods, reason = "the tasks of the proxy end with the runtime of the test")]
 
-use crate::support::{ProxyFault, TestResult, TestService, soon, start_with_proxy};
+use std::sync::Arc;
+
+use crate::support::{ProxyFault, TestResult, TestService, soon, start_with_proxy, wait_for_children};
 use futures_util::StreamExt;
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::{Error, Group, Lock, Queue, TxnRunner};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::sync::Semaphore;
 
 const SERVER_LIMIT: usize = 10_000;
 
@@ -15,6 +21,37 @@ async fn start() -> TestResult<(Server, Client)> {
     let server = builder.max_session_timeout(crate::support::LONG_SESSION_TIMEOUT).start().await?;
     let client = TestService::external(server.connect_string()).client().await?;
     Ok((server, client))
+}
+
+/// Connects through a proxy that drops the connection at a request above 4 KiB, once per permit of the semaphore.
+pub(crate) async fn flaky_client(service: &TestService) -> TestResult<(Client, Arc<Semaphore>)> {
+    let listener = TcpListener::bind(("127.0.0.1", menagerie_core::embedded::port::free()?)).await?;
+    let proxied = TestService::external(listener.local_addr()?.to_string());
+    let upstream = service.hosts().split(',').next().ok_or("no server")?.to_owned();
+    let faults = Arc::new(Semaphore::new(0));
+    let remaining = Arc::clone(&faults);
+    tokio::spawn(async move {
+        while let Ok((socket, _)) = listener.accept().await {
+            tokio::spawn(relay(socket, upstream.clone(), Arc::clone(&remaining)));
+        }
+    });
+    Ok((proxied.client().await?, faults))
+}
+
+async fn relay(socket: TcpStream, upstream: String, faults: Arc<Semaphore>) -> std::io::Result<()> {
+    let (mut requests, mut to_client) = socket.into_split();
+    let (mut replies, mut to_server) = TcpStream::connect(upstream).await?.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut replies, &mut to_client).await });
+    loop {
+        let length = requests.read_u32().await?;
+        // A four-letter word reads as a length above 1 MiB.
+        if length > 1 << 20 || (length > 4096 && faults.forget_permits(1) == 1) {
+            return Ok(());
+        }
+        let mut frame = length.to_be_bytes().to_vec();
+        (&mut requests).take(length.into()).read_to_end(&mut frame).await?;
+        to_server.write_all(&frame).await?;
+    }
 }
 
 fn large() -> String {
@@ -81,5 +118,18 @@ async fn large_put_with_a_lost_reply_is_applied_once() -> TestResult {
     proxy.inject(ProxyFault::BeforeReply(OpCode::Multi));
     soon("`put` returns", queue.put(&large()).into_future()).await??;
     assert_eq!(queue.len().await?, 2);
+    Ok(())
+}
+
+#[tokio::test]
+async fn large_member_is_recreated_after_repeated_disconnects() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, faults) = flaky_client(&service).await?;
+    let group = service.path("group");
+    let _member = Group::join(&group, "a").on(&client).payload(large()).await?;
+    faults.add_permits(4);
+    service.client().await?.delete(&format!("{group}/a"), Version::Any).await?;
+    wait_for_children(&service, &group, 1).await?;
+    assert_eq!(faults.available_permits(), 0);
     Ok(())
 }

@@ -346,9 +346,11 @@ async fn reconcile_forever(
     let set_status = |new: PersistentNodeStatus| {
         status.send_replace(new);
     };
+    let mut was_written = false;
     loop {
         match reconciler.reconcile(|| desired.latest(), set_status).await {
             Ok(()) => {
+                was_written = true;
                 desired.confirm_written();
                 tokio::select! {
                     biased;
@@ -363,6 +365,9 @@ async fn reconcile_forever(
                     Err(error) => return error,
                 }
             }
+            // A server has accepted this data before, so the disconnects probably had another cause than its size.
+            Err(error @ Error::Indeterminate { .. })
+                if was_written && desired.waiting.is_empty() && !error.is_session_over() => {}
             Err(error @ (Error::Client(_) | Error::Indeterminate { .. })) if !error.is_session_over() => {
                 if let Err(error) = desired.reject(error) {
                     return error;
