@@ -591,3 +591,20 @@ async fn panic_before_the_handler_returns_its_future_fails_only_that_run() -> Te
         stopped = schedule.run(handler) => match stopped? {},
     }
 }
+
+#[tokio::test]
+async fn runner_with_a_large_status_survives_repeated_disconnects() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, faults) = crate::request_size::flaky_client(&service).await?;
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, |schedule| schedule.history(200)).await?;
+    faults.add_permits(4);
+    // The history grows until the status is large enough for the faults.
+    for hour in (1..200).take_while(|_| faults.available_permits() > 0) {
+        drop(hourly.run_at(hour * HOUR).await?);
+        let is_idle =
+            |status: &ScheduleStatus| status.history.iter().all(|run| run.outcome != ScheduleTickOutcome::Running);
+        wait_for_status(&hourly.schedule, is_idle).await?;
+    }
+    assert_eq!(faults.available_permits(), 0);
+    Ok(())
+}

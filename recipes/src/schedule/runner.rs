@@ -18,7 +18,6 @@ use super::runs::{ActiveScheduleRuns, EndedScheduleRun};
 use super::status::{ScheduleStatus, ScheduleTickHistoryEntry, ScheduleTickOutcome};
 use super::tick::ScheduleTick;
 use crate::common::error::{Error, LossReason};
-use crate::common::request_size;
 use crate::common::retry::{self, ResettingBackoff};
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::{panic_error, run_attempt};
@@ -388,10 +387,7 @@ impl ScheduleLeaderTerm<'_> {
         let outcomes = loop {
             match self.held.fenced().set_data(&self.schedule.path, data.clone(), Version::Any).commit().await {
                 // The write is idempotent, so it is safe to retry.
-                Err(Error::Client(error)) if error.is_retryable() => {
-                    request_size::check_retry(self.held.client(), &error).await?;
-                    retry::pause_after(&error).await;
-                }
+                Err(Error::Client(error)) if error.is_retryable() => retry::pause_after(&error).await,
                 written => break written?,
             }
         };
