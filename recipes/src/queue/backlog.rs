@@ -10,6 +10,7 @@ use std::time::Duration;
 use menagerie_core::client::{self, Client};
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
+use tokio::time::Instant;
 use tracing::warn;
 
 use super::config::QueueConfig;
@@ -27,6 +28,10 @@ const CONTENTION_WINDOW: usize = 16;
 
 /// The number of takes for which a consumer assumes contention after it loses a race for an item.
 const CONTENDED_TAKES: usize = 64;
+
+/// How long items are skipped as too large. Network failures can make a healthy item seem too large, but each retry of
+/// an item above the server's limit closes the connection.
+const OVERSIZED_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A session's caches of queue items, stored with [`Client::extension`]. All handles for one queue share a cache, so
 /// that concurrent `take` calls do not compete for the same item.
@@ -78,6 +83,8 @@ struct QueueBacklogState {
     /// The version and data length that each item had when it was found too large. Unlike `oversized`, this outlasts a
     /// listing, because a claim above the server's limit closes the connection and so causes the next listing.
     oversized_states: BTreeMap<String, (i32, usize)>,
+    /// The time at which `oversized` and `oversized_states` are cleared.
+    oversized_until: Option<Instant>,
     /// The items that seemed free but could not be claimed. The next pick treats them as locked, unless a watch event
     /// explains the failure.
     missed: BTreeSet<String>,
@@ -166,6 +173,7 @@ impl QueueBacklogCache {
         let mut state = self.state();
         state.oversized.insert(name.to_owned());
         state.oversized_states.insert(name.to_owned(), version_and_len);
+        state.oversized_until.get_or_insert_with(|| Instant::now() + OVERSIZED_TIMEOUT);
     }
 
     /// Picks a free item that is not in `tried`.
@@ -256,6 +264,10 @@ impl Drop for QueueViewRefreshGuard<'_> {
 
 impl QueueBacklogState {
     fn choose(&mut self, index: &QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
+        if self.oversized_until.take_if(|until| *until <= Instant::now()).is_some() {
+            self.oversized.clear();
+            self.oversized_states.clear();
+        }
         let excluded = [&self.claimed, &self.oversized, tried];
         let mut free = index.free().filter(|key| excluded.iter().all(|names| !names.contains(key.name())));
         let first = free.next()?;
@@ -377,5 +389,26 @@ struct NotifyWaker(Notify);
 impl Wake for NotifyWaker {
     fn wake(self: Arc<Self>) {
         self.0.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use super::*;
+    use crate::queue::layout::QueueLayout;
+
+    #[tokio::test(start_paused = true)]
+    async fn item_that_seemed_oversized_is_tried_again() {
+        let (name, backlog) = ("qn-0000000001", Arc::new(QueueBacklogCache::default()));
+        let mut index = QueueItemIndex::new(QueueLayout::ZooKeeper);
+        index.add(name);
+        let error = Client::builder().hosts("host:invalid-port").connect_lazily().unwrap_err();
+        backlog.mark_oversized(&QueueConfig::new(None, "/queue".to_owned()), name, (0, 5000), &error);
+        assert_eq!(backlog.state().choose(&index, &BTreeSet::new()), None);
+        tokio::time::advance(Duration::from_hours(1)).await;
+        let name = backlog.state().choose(&index, &BTreeSet::new()).unwrap();
+        let reserved = LocalItemReservation { name, backlog };
+        assert!(!reserved.skip_if_oversized((0, 5000)));
     }
 }
