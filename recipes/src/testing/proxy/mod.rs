@@ -161,8 +161,9 @@ impl FaultProxy {
 
     /// Like [`FaultProxy::inject`], but for a sequence of faults that fire in order. Replaces any pending faults.
     pub fn inject_all(&self, faults: impl IntoIterator<Item = ProxyFault>) {
+        let (faults, mut pending) = (faults.into_iter().collect(), self.state.faults());
         self.state.partition_on_fault.store(false, Ordering::SeqCst);
-        *self.state.faults() = faults.into_iter().collect();
+        *pending = faults;
     }
 
     /// Like [`FaultProxy::inject`], but also rejects new connections once the fault has fired.
@@ -209,11 +210,17 @@ impl FaultProxyState {
         self.request_counts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Consumes the pending fault, and starts the partition if one was requested.
-    fn fire_fault(&self) {
+    /// Consumes the next fault if it is for the opcode `op`, and starts the partition if one was requested.
+    fn fire_fault(&self, op: i32) -> Option<ProxyFault> {
+        // Hold the lock throughout, so that only one connection fires the fault.
+        let mut faults = self.faults();
+        let (ProxyFault::BeforeRequest(wanted) | ProxyFault::BeforeReply(wanted)) = *faults.front()?;
+        if wanted.code() != op {
+            return None;
+        }
         if self.partition_on_fault.load(Ordering::SeqCst) {
             self.open.send_replace(false);
         }
-        self.faults().pop_front();
+        faults.pop_front()
     }
 }

@@ -2,6 +2,7 @@
 
 use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, PoisonError};
+use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
@@ -17,7 +18,11 @@ pub(super) async fn accept(listener: TcpListener, state: Arc<FaultProxyState>) {
     loop {
         tokio::select! {
             accepted = listener.accept() => {
-                let Ok((client, _)) = accepted else { return };
+                let Ok((client, _)) = accepted else {
+                    // Usually no file descriptors are left. Pending connections are accepted later.
+                    tokio::time::sleep(Duration::from_millis(10)).await;
+                    continue;
+                };
                 // Subscribe before checking `open`, so that a cut between the two steps is not missed.
                 let cuts = state.cuts.subscribe();
                 if *state.open.borrow() {
@@ -97,20 +102,15 @@ fn inspect_request(frame: &[u8], state: &FaultProxyState, dropped_xid: &Mutex<Op
     if let Some(op) = op {
         *state.request_counts().entry(op).or_default() += 1;
     }
-    let fault = state.faults().front().copied();
-    match fault {
-        Some(ProxyFault::BeforeRequest(wanted)) if Some(wanted.code()) == op => {
-            state.fire_fault();
-            false
-        }
-        Some(ProxyFault::BeforeReply(wanted)) if Some(wanted.code()) == op => {
-            state.fire_fault();
+    match op.and_then(|op| state.fire_fault(op)) {
+        Some(ProxyFault::BeforeRequest(_)) => false,
+        Some(ProxyFault::BeforeReply(_)) => {
             // The connection closes at the first dropped reply, which drops the later replies too.
             let mut dropped_xid = dropped_xid.lock().unwrap_or_else(PoisonError::into_inner);
             *dropped_xid = dropped_xid.or(xid);
             true
         }
-        _ => true,
+        None => true,
     }
 }
 
