@@ -24,10 +24,10 @@ struct AclSchemeUsage {
 /// Returns a blocker for each ACL scheme that is in use but would be unavailable and for lost transactions, and
 /// warnings for missing ACLs and for settings that the data needs.
 ///
-/// All members have the same tree, so only the first readable one is checked. Each member's log is checked. If
-/// no local member's files are readable, returns a blocker for each of them, because such a member could not restart.
+/// All members have the same tree, so only the first readable one is checked. Each member's log is checked, and
+/// each member whose files cannot be recovered gets a blocker, because it could not restart.
 pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
-    let (mut findings, mut unreadable, mut is_tree_checked) = (Vec::new(), Vec::new(), false);
+    let (mut findings, mut is_tree_checked) = (Vec::new(), false);
     for (id, local) in &survey.local {
         match files::recover(&local.config) {
             Ok((recovered, loss)) => {
@@ -38,10 +38,10 @@ pub(super) fn find(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
                     findings.extend(data_settings::find(*id, &local.config, &recovered.tree));
                 }
             }
-            Err(reason) => unreadable.push(unrecoverable_finding(*id, &reason)),
+            Err(reason) => findings.push(unrecoverable_finding(*id, &reason)),
         }
     }
-    if is_tree_checked { findings } else { unreadable }
+    findings
 }
 
 /// Checks the files of a member that is about to be stopped. Returns a blocker if it could not restart or would lose

@@ -399,3 +399,20 @@ fn log_gap_after_the_snapshot_is_a_blocker() {
     let gaps = found.iter().filter(|finding| finding.description.contains("gap between 0x4b and 0x4d"));
     assert_eq!(gaps.map(|finding| finding.severity).collect::<Vec<_>>(), [FindingSeverity::Blocker; 2], "{found:?}");
 }
+
+/// Regression test: a member whose files could not be recovered was not reported if another local member's could.
+#[test]
+fn unrecoverable_member_is_reported_beside_a_healthy_one() {
+    let (home, mut survey) = (tempfile::tempdir().unwrap(), healthy());
+    for id in [1, 2] {
+        let (mut local, data_dir) = (survey.local[&1].clone(), home.path().join(id.to_string()));
+        std::fs::create_dir_all(data_dir.join("version-2")).unwrap();
+        local.config = ServerConfig { data_log_dir: data_dir.clone(), data_dir, ..ServerConfig::default() };
+        survey.local.insert(id, local);
+    }
+    let snapshot = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/linked/storage_vectors/snapshot.4b");
+    std::fs::copy(snapshot, home.path().join("1/version-2/snapshot.4b")).unwrap();
+    let found = super::data_checks::find(&survey);
+    let missing = found.iter().filter(|finding| finding.description.contains("there is no snapshot"));
+    assert_eq!(missing.map(|finding| finding.member).collect::<Vec<_>>(), [Some(2)], "{found:?}");
+}
