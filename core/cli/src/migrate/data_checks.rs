@@ -78,7 +78,7 @@ pub(super) fn unrecoverable_finding(id: i64, reason: &str) -> MigrationFinding {
     MigrationFinding {
         severity: FindingSeverity::Blocker,
         member: Some(id),
-        description: format!("Menagerie could not start from this member's files: {reason}"),
+        description: format!("this member's data files are not ready for migration: {reason}"),
         remedy: "fix this before stopping the member, then run the check again".to_owned(),
     }
 }

@@ -43,7 +43,7 @@ async fn migrate_replaces_three_members_and_rolls_back() -> TestResult {
     let plan = host.migrate(&[])?;
     assert_eq!(plan.status.code(), Some(0), "{}", text(&plan));
     assert!(text(&plan).contains("Step 3 of 3") && text(&plan).contains("the leader, on"), "{}", text(&plan));
-    assert!(!text(&plan).contains("could not start from"), "{}", text(&plan));
+    assert!(!text(&plan).contains("not ready for migration"), "{}", text(&plan));
 
     // A failed start aborts the migration and prints a rollback command.
     block_in_place(|| host.wait_until_responsive(3))?;
