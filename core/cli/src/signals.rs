@@ -10,6 +10,7 @@ use tokio::time::Instant;
 #[derive(Default)]
 pub(crate) struct SignalReceiver {
     handlers: Option<[Signal; 2]>,
+    hangup: Option<Signal>,
     count: u32,
     last_counted: Option<Instant>,
 }
@@ -21,12 +22,28 @@ impl SignalReceiver {
         Ok(Self { handlers: Some(handlers), ..Self::default() })
     }
 
+    /// Also receives SIGHUP, but only until a signal has been counted, because a closing terminal can send it twice.
+    ///
+    /// Does nothing if SIGHUP is ignored, as under `nohup`, or if Linux's `/proc` is not available to rule that out.
+    #[expect(clippy::disallowed_methods, reason = "reads from procfs")]
+    pub(crate) fn with_hangup(mut self) -> Self {
+        let status = std::fs::read_to_string("/proc/self/status").unwrap_or_default();
+        let ignored = status.lines().find_map(|line| line.strip_prefix("SigIgn:"));
+        // SIGHUP is the lowest bit of the mask.
+        if ignored.and_then(|mask| u64::from_str_radix(mask.trim(), 16).ok()).is_some_and(|mask| mask & 1 == 0) {
+            self.hangup = signal(SignalKind::hangup()).ok();
+        }
+        self
+    }
+
     /// Waits for the next signal, without counting it. Cancel safe.
     pub(crate) async fn recv(&mut self) -> SignalKind {
         let Some([interrupt, terminate]) = &mut self.handlers else { return future::pending().await };
+        let hangup = if self.count == 0 { self.hangup.as_mut() } else { None };
         tokio::select! {
             Some(()) = interrupt.recv() => SignalKind::interrupt(),
             Some(()) = terminate.recv() => SignalKind::terminate(),
+            Some(()) = async move { hangup?.recv().await } => SignalKind::hangup(),
             else => future::pending().await,
         }
     }

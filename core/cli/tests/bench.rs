@@ -254,6 +254,21 @@ async fn interrupt_during_setup_cleans_up() {
     }
 }
 
+/// Regression test: SIGHUP killed the benchmark, which left its znodes behind.
+#[cfg(target_os = "linux")]
+#[tokio::test(flavor = "multi_thread")]
+async fn repeated_sighup_cleans_up() {
+    // With a handler here, the child starts with the default action even if the tests run under `nohup`.
+    let _hangups = tokio::signal::unix::signal(tokio::signal::unix::SignalKind::hangup()).unwrap();
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    let running = BenchProcess::start(&server.connect_string(), "get --keys 50000000");
+    wait_for_bench_znodes(&client).await;
+    let output = running.wait_for_exit(|process| send_signal(&process.0, Signal::HUP)).await;
+    assert_eq!(output.status.code(), Some(130), "{output:?}");
+    assert_eq!(root_children(&server).await, ["zookeeper"]);
+}
+
 /// Regression test: Ctrl-C during the warm-up printed a report of zeros and exited with success.
 #[tokio::test(flavor = "multi_thread")]
 async fn an_interrupt_during_the_warm_up_reports_nothing() {

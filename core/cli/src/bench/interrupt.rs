@@ -9,12 +9,14 @@ use crate::signals::SignalReceiver;
 const SIGNAL_DEBOUNCE: Duration = Duration::from_millis(50);
 
 /// A counter of SIGINT and SIGTERM. Once it has been created, these signals no longer terminate the process.
+///
+/// On Linux, SIGHUP also counts as the first signal, except under `nohup`.
 pub struct InterruptCounter(SignalReceiver);
 
 impl InterruptCounter {
     /// Installs the signal handlers. If that fails, the signals terminate the process as usual.
     pub fn listen() -> Self {
-        Self(SignalReceiver::install().unwrap_or_default())
+        Self(SignalReceiver::install().map(SignalReceiver::with_hangup).unwrap_or_default())
     }
 
     /// Returns whether a signal has been counted. Signals are counted only while `wait_for_count` or

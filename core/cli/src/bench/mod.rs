@@ -110,7 +110,7 @@ pub enum BenchError {
     /// A system call failed.
     #[error("system error: {0}")]
     System(#[from] std::io::Error),
-    /// SIGINT or SIGTERM arrived before the measurement started.
+    /// A signal arrived before the measurement started.
     #[error("interrupted before anything was measured")]
     Interrupted,
 }
