@@ -26,6 +26,12 @@ const TXN_TYPE_RANGE: std::ops::Range<usize> = 28..32;
 const MAX_WARNINGS_PER_SECOND: u32 = 20;
 /// Maximum length of a logged rejection reason, in characters. The reason can quote the client's request.
 const MAX_REASON_CHARS: usize = 400;
+/// Maximum total size of a request's member lists, in bytes. They are validated before the client's permission is
+/// checked, and validation blocks the leader.
+const MAX_LIST_BYTES: usize = 64 << 10;
+
+/// A canonical host, a port, and the id of a member that uses them.
+type UsedAddress = (String, u16, i64);
 
 /// Returns the new configuration in an encoded reconfig transaction, or `None` for any other transaction or an invalid
 /// configuration. Used as [`crate::zab::ZabConfig::parse_reconfig`].
@@ -172,11 +178,16 @@ impl WriteValidator<'_> {
 /// Builds the configuration that `request` describes, or returns a message explaining why it is invalid. The caller
 /// sets the new version.
 fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Result<EnsembleConfig, String> {
+    let lists = [&request.joining, &request.leaving, &request.new_members];
+    if lists.into_iter().flatten().map(String::len).sum::<usize>() > MAX_LIST_BYTES {
+        return Err(format!("the member lists exceed {MAX_LIST_BYTES} bytes"));
+    }
     if let Some(all) = &request.new_members {
         let lines = all.replace(',', "\n");
         let members: EnsembleConfig = lines.parse().map_err(|expected| format!("expected {expected}"))?;
         check_ids(current, lines.lines())?;
-        members.members.iter().try_for_each(|(id, member)| check_address_conflicts(&members, *id, member))?;
+        let used = used_addresses(&members);
+        members.members.iter().try_for_each(|(id, member)| check_address_conflicts(&used, *id, member))?;
         return Ok(members);
     }
     if current.hierarchy.is_some() {
@@ -188,10 +199,15 @@ fn requested_config(current: &EnsembleConfig, request: &ReconfigRequest) -> Resu
         next.members.remove(&id);
     }
     check_ids(current, entries(request.joining.as_ref()))?;
+    let mut used = used_addresses(&next);
     for server in entries(request.joining.as_ref()) {
         let (id, member) =
             parse_server(server).map_err(|expected| format!("cannot add `{server}`: expected {expected}"))?;
-        check_address_conflicts(&next, id, &member)?;
+        check_address_conflicts(&used, id, &member)?;
+        if next.members.contains_key(&id) {
+            used.retain(|(.., owner)| *owner != id);
+        }
+        used.extend(addresses(id, &member));
         next.members.insert(id, member);
     }
     Ok(next)
@@ -236,28 +252,33 @@ fn check_ids<'a>(current: &EnsembleConfig, lines: impl Iterator<Item = &'a str>)
 }
 
 /// Checks that `member` can bind all its ports, and shares no address with any other member.
-fn check_address_conflicts(members: &EnsembleConfig, id: i64, member: &ConfiguredMember) -> Result<(), String> {
+fn check_address_conflicts(used: &BTreeSet<UsedAddress>, id: i64, member: &ConfiguredMember) -> Result<(), String> {
     for client in member.client.iter().chain(&member.secure_client) {
-        let is_wildcard = is_wildcard_host(&client.host);
+        let (is_wildcard, client_host) = (is_wildcard_host(&client.host), canonical_host(&client.host));
         let is_taken = member.addresses.iter().any(|at| {
             [at.quorum_port, at.election_port].contains(&client.port)
-                && (is_wildcard || canonical_host(&at.host) == canonical_host(&client.host))
+                && (is_wildcard || canonical_host(&at.host) == client_host)
         });
         if is_taken {
             return Err(format!("server.{id} would use port {} twice: choose another client port", client.port));
         }
     }
-    let own_addresses = addresses(member);
-    for (other, other_member) in members.members.iter().filter(|(other, _)| **other != id) {
-        if let Some(shared_address) = addresses(other_member).iter().find(|address| own_addresses.contains(address)) {
+    for (host, port, _) in addresses(id, member) {
+        let mut owners = used.range((host.clone(), port, i64::MIN)..=(host.clone(), port, i64::MAX));
+        if let Some((.., other)) = owners.find(|(.., owner)| *owner != id) {
+            let shared_address = HostPort { host, port };
             return Err(format!("server.{id} and server.{other} would both use {shared_address}"));
         }
     }
     Ok(())
 }
 
-fn addresses(member: &ConfiguredMember) -> Vec<HostPort> {
-    let host_port = |host: &str, port| HostPort { host: canonical_host(host), port };
+fn used_addresses(config: &EnsembleConfig) -> BTreeSet<UsedAddress> {
+    config.members.iter().flat_map(|(id, member)| addresses(*id, member)).collect()
+}
+
+fn addresses(id: i64, member: &ConfiguredMember) -> Vec<UsedAddress> {
+    let host_port = |host: &str, port: u16| (canonical_host(host), port, id);
     let peer_addresses = member.addresses.iter();
     let peers =
         peer_addresses.flat_map(|at| [host_port(&at.host, at.quorum_port), host_port(&at.host, at.election_port)]);
@@ -268,7 +289,7 @@ fn addresses(member: &ConfiguredMember) -> Vec<HostPort> {
         _ => host_port(&client.host, client.port),
     });
     // Client port 0 occupies no fixed port, so members on one host may all have it.
-    peers.chain(clients.filter(|client| client.port != 0)).collect()
+    peers.chain(clients.filter(|(_, port, _)| *port != 0)).collect()
 }
 
 /// Returns one spelling for all the ways to write `host` that can be recognized without a DNS lookup.

@@ -278,3 +278,17 @@ fn every_rejected_reconfig_is_logged_with_its_reason() {
     assert_eq!(lines.len(), reasons.len(), "{log}");
     assert!(lines.iter().zip(reasons).all(|(line, reason)| line.contains(reason)), "{log}");
 }
+
+/// Regression test: the leader validated member lists of any size before it checked the client's permission.
+#[test]
+fn oversized_member_list_is_rejected() {
+    let mut ensemble = reconfigurable_ensemble();
+    let leader = ensemble.leader();
+    for (bytes, expected) in [(64 << 10, ErrorCode::Ok), ((64 << 10) + 1, ErrorCode::BadArguments)] {
+        let padded = |list: &str| format!("{list}{}", " ".repeat(bytes - list.len()));
+        let all = replacing(&padded("server.1=a:1:2,server.2=b:1:2,server.3=c:1:2"));
+        for request in [joining(&padded("server.4=d:1:2:observer")), leaving(&padded("4")), all] {
+            assert_eq!(err(&reconfig(&mut ensemble, leader, &request)), expected);
+        }
+    }
+}
