@@ -130,7 +130,8 @@ impl Client {
     /// - UNIMPLEMENTED on a standalone server.
     /// - NOAUTH without write permission on `/zookeeper/config`.
     /// - BADVERSION if the expected version does not match.
-    /// - BADARGUMENTS if too few participants would remain, or a member has no client address.
+    /// - BADARGUMENTS if too few participants would remain, or the member list is invalid or too long. ZooKeeper 3.9
+    ///   also rejects a joining member without a client address.
     /// - NEWCONFIGNOQUORUM if too few of the new members are connected to the leader. Menagerie also requires
     ///   this of every server that gains a vote.
     /// - RECONFIGINPROGRESS if another change is in progress.
