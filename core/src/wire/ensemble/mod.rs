@@ -270,8 +270,8 @@ fn split_host(text: &str) -> Option<(&str, &str)> {
         Some(bracketed) => bracketed.split_once("]:")?,
         None => text.split_once(':')?,
     };
-    // Reject characters that are special in `zoo.cfg`, because such a host could not be written to that file.
-    (!host.is_empty() && !host.contains(['\\', '#', '!', '=']) && !host.contains(char::is_whitespace))
+    // Reject characters that are special in `zoo.cfg`, because such a host could not be read back from that file.
+    (!host.is_empty() && !host.contains(['\\', '#', '!', '=', '[', ']']) && !host.contains(char::is_whitespace))
         .then_some((host, rest))
 }
 
@@ -291,6 +291,14 @@ mod tests {
 
     fn client(host: &str, port: u16) -> HostPort {
         HostPort { host: host.to_owned(), port }
+    }
+
+    /// Regression test: such a member was accepted, but the text that a reconfig stores for it did not parse again.
+    #[test]
+    fn host_with_a_stray_bracket_is_rejected() {
+        for text in ["[[a]:1:2", "a]:1:2", "a:1:2;[[b]:3", "a:1:2;;[[b]:3"] {
+            assert!(text.parse::<ConfiguredMember>().is_err(), "{text}");
+        }
     }
 
     #[test]
