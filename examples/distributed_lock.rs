@@ -10,7 +10,7 @@ use std::time::Duration;
 use menagerie_core::client::{CONNECT_VARIABLE, Client};
 use menagerie_core::embedded::Server;
 use menagerie_recipes::lock::Lock;
-use menagerie_recipes::{GuardedWorkError, LossPolicy, ambient};
+use menagerie_recipes::{GuardLossPolicy, GuardedWorkError, ambient};
 
 #[tokio::main]
 async fn main() -> Result<(), Box<dyn Error>> {
@@ -25,8 +25,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     };
 
     let pid = std::process::id();
-    // With `LossPolicy::Expired`, the work continues while the servers elect a new leader.
-    let lock = Lock::acquire("/lock").payload(format!("process {pid}")).loss_policy(LossPolicy::Expired);
+    // With `GuardLossPolicy::Expired`, the work continues while the servers elect a new leader.
+    let lock = Lock::acquire("/lock").payload(format!("process {pid}")).loss_policy(GuardLossPolicy::Expired);
     let guard = lock.timeout(time.saturating_add(Duration::from_mins(1))).await?;
     println!("process {pid} holds /lock, with fencing token {}", guard.token());
     match guard.run(work(time)).await {

@@ -28,9 +28,9 @@ use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, ConnectResponse, Create2Response,
     CreateRequest, CreateTtlRequest, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
     GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, MultiRequest, MultiResponse,
-    OperatorAction, OperatorActionResponse, PathOnlyMessage, PathVersionRequest, PathWatchRequest, ReconfigRequest,
-    ReplyHeader, RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2, StatResponse,
-    WatcherEvent, WhoAmIResponse,
+    OperatorAction, OperatorActionResponse, PathOnlyMessage, PathVersionRequest, ReconfigRequest, ReplyHeader,
+    RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2, StatResponse,
+    WatchableReadRequest, WatcherEvent, WhoAmIResponse,
 };
 use menagerie_core::wire::quorum::{ElectionGreeting, QuorumAuthPacket, VoteNotification, ZabPacket, take_packet};
 use menagerie_core::wire::quota::Quota;
@@ -104,7 +104,7 @@ fn request_record(frame: &Bytes) {
         OpCode::SetData => round_trip::<SetDataRequest>(&body),
         OpCode::SetAcl => round_trip::<SetAclRequest>(&body),
         OpCode::Exists | OpCode::GetData | OpCode::GetChildren | OpCode::GetChildren2 => {
-            round_trip::<PathWatchRequest>(&body);
+            round_trip::<WatchableReadRequest>(&body);
         }
         OpCode::GetAcl | OpCode::Sync | OpCode::GetAllChildrenNumber => round_trip::<PathOnlyMessage>(&body),
         OpCode::GetEphemerals => round_trip::<GetEphemeralsRequest>(&body),

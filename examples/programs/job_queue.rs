@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use menagerie_recipes::Error;
-use menagerie_recipes::queue::{Delivery, Queue, QueueLayout};
+use menagerie_recipes::queue::{Queue, QueueDelivery, QueueLayout};
 
 /// The reason that a job failed.
 enum ExampleJobError {
@@ -45,7 +45,7 @@ async fn main() -> Result<(), Error> {
     Ok(())
 }
 
-async fn handle(job: Delivery<String>) -> Result<(), Error> {
+async fn handle(job: QueueDelivery<String>) -> Result<(), Error> {
     match work(job.payload(), job.attempt()).await {
         Ok(()) => {
             println!("done: {}", job.payload());

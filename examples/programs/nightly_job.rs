@@ -6,7 +6,7 @@ use std::thread;
 use std::time::Duration;
 
 use menagerie_recipes::blocking::BlockingRuntime;
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::{Error, Lock, SharedValue};
 
 fn main() -> Result<(), Error> {
@@ -14,7 +14,7 @@ fn main() -> Result<(), Error> {
     let night = std::env::args().nth(1).unwrap_or_else(|| "tonight".to_owned());
     let runtime = BlockingRuntime::connect(hosts)?;
     let guard = runtime.wait(Lock::acquire("/nightly/lock"))?;
-    let last = runtime.wait(SharedValue::open_as(Text, "/nightly/last", String::new()))?;
+    let last = runtime.wait(SharedValue::open_as(TextCodec, "/nightly/last", String::new()))?;
     if runtime.wait(last.get())?.value == night {
         println!("{night}: already done by another host");
     } else {

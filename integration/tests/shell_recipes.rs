@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::election::Election;
 use menagerie_recipes::queue::{Queue, QueueLayout};
 use menagerie_recipes::schedule::{Schedule, Timestamp};
@@ -80,7 +80,7 @@ async fn taken_queue_item_is_shown_with_its_consumer() -> TestResult {
     ];
     for (layout, name) in layouts {
         let path = service.path(&format!("{layout:?}"));
-        let queue = Queue::with_codec(Text, &path).on(&client).layout(layout).consumer("host-7");
+        let queue = Queue::with_codec(TextCodec, &path).on(&client).layout(layout).consumer("host-7");
         queue.put_all(&["a".to_owned(), "b".to_owned()]).await?;
         assert_eq!(summary(&service, &path).await?, format!("{name}, waits: 2"));
         let delivery = soon("a delivery", queue.take()).await??;

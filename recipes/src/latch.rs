@@ -32,7 +32,7 @@ use crate::common::error::Error;
 use crate::common::paths::RECEIPT_PREFIX;
 use crate::common::retry::{Backoff, until_answered};
 use crate::reliable_write::combined::BatchingCasRegister;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
@@ -57,21 +57,21 @@ pub struct Latch {
     client: Option<Client>,
     path: String,
     count: u32,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
 }
 
 impl Latch {
     /// Returns a handle for the latch at `path`. `count` is the initial count, used only if the latch does not exist
     /// yet.
     pub fn at(path: impl Into<String>, count: u32) -> Self {
-        Latch { client: None, path: path.into(), count, parents: ParentPolicy::default() }
+        Latch { client: None, path: path.into(), count, parents: MissingParentPolicy::default() }
     }
 
     on_client!(client);
 
-    /// Sets how missing parent znodes are created. Defaults to [`ParentPolicy::Container`].
+    /// Sets how missing parent znodes are created. Defaults to [`MissingParentPolicy::Container`].
     #[must_use]
-    pub fn parents(mut self, parents: ParentPolicy) -> Self {
+    pub fn parents(mut self, parents: MissingParentPolicy) -> Self {
         self.parents = parents;
         self
     }

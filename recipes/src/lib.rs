@@ -38,7 +38,7 @@
 //! | Wait until other processes are ready | [`Barrier`], [`DoubleBarrier`], [`Latch`] |
 //! | Share a counter, or generate unique numbers | [`Counter`], [`counter::IdAllocator`], [`Sequence`] |
 //! | Change configuration at run time | [`SharedValue`] for one value, [`Cache`] for a subtree |
-//! | Update several znodes atomically | [`TxnRunner`], or [`two_phase`] if other systems must vote |
+//! | Update several znodes atomically | [`OptimisticTxnRunner`], or [`two_phase`] if other systems must vote |
 //! | Migrate a tree's layout, applying each step once | [`Migration`] |
 //! | Reject writes that violate a rule | [`Schema`] |
 //!
@@ -74,7 +74,7 @@
 //! | [`Cache`] | Every lasting change is seen, in order per znode; recreated znodes are detected | `CuratorCache` / `TreeCache` | Not applicable: it only reads | Reread in a new session | Disconnects, session expiry |
 //! | [`discovery`] | An instance is registered once, and stays registered while its session lives; resolvers track changes | `ServiceDiscovery`, `ServiceProvider` / – | No duplicate znode | Registered again in a new session | Disconnects, session expiry |
 //! | [`Sequence`] | Numbers are unique, and later calls get higher ones | – | Found by GUID, so no number is skipped | The sequence continues | Lost replies |
-//! | [`TxnRunner`] | Reads and writes of several znodes are atomic, and applied once | – | Resolved through a witness znode | Continues; [`Error::Indeterminate`] if a commit was pending | Lost replies, contention |
+//! | [`OptimisticTxnRunner`] | Reads and writes of several znodes are atomic, and applied once | – | Resolved through a witness znode | Continues; [`Error::Indeterminate`] if a commit was pending | Lost replies, contention |
 //! | [`two_phase`] | One decision for all participants; commits only if all voted yes | – | Retried, applied once | Coordinators and participants continue | Lost replies, crashed coordinators and participants |
 //! | [`Migration`] | Each step is applied once, in order, together with its record | `MigrationManager` / – | Retried, applied once | Continues under a new lock | Lost replies, races, lost locks |
 //! | [`Schema`] | No checked write violates a rule | `SchemaSet` / – | The client's error is returned | The client's error is returned | Functional tests |
@@ -142,7 +142,7 @@ pub use barrier::Barrier;
 pub use bytes::{self, Bytes};
 pub use cache::Cache;
 pub use common::codec;
-pub use common::error::LossReason;
+pub use common::error::GuardLossReason;
 pub use common::error::{Error, GuardedWorkError};
 pub use counter::Counter;
 pub use double_barrier::DoubleBarrier;
@@ -152,7 +152,7 @@ pub use group::Group;
 pub use guard::fence::FencedMulti;
 pub use guard::fence::FencingToken;
 pub use guard::held::HeldResource;
-pub use guard::monitor::{LossPolicy, LossSignal};
+pub use guard::monitor::{GuardLossPolicy, GuardLossSignal};
 pub use guard::revocation_request::RevocationRequest;
 pub use latch::Latch;
 pub use lock::Lock;
@@ -168,7 +168,7 @@ pub use partition::Partitioner;
 pub use persistent_node::PersistentNode;
 pub use queue::Queue;
 pub use rate_limit::RateLimit;
-pub use reliable_write::parents::ParentPolicy;
+pub use reliable_write::parents::MissingParentPolicy;
 pub use reliable_write::protected::LockNaming;
 pub use rw_lock::RwLock;
 #[cfg(feature = "schedule")]
@@ -181,7 +181,7 @@ pub use session::ambient::{init, with_client};
 pub use shared::SharedValue;
 pub use topic::Topic;
 pub use two_phase::TwoPhaseCommit;
-pub use txn::TxnRunner;
+pub use txn::OptimisticTxnRunner;
 pub use wait_queue::contenders::{ContenderInfo, ContenderStream};
 pub use wait_queue::ticket::WaitQueueTicket;
 

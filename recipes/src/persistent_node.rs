@@ -41,7 +41,7 @@ use crate::common::error::Error;
 use crate::common::retry::Backoff;
 use crate::node_keeper::keeper::{NodeKeepAliveGuard, NodeKeeper};
 use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus, TOUCH};
-use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
+use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
 
@@ -80,7 +80,7 @@ pub enum PersistentNodeKind {
 }
 
 /// A sender that is dropped once the writes to the `touch` child have stopped.
-type TouchStoppedSender = oneshot::Sender<()>;
+type TtlRefreshStoppedSender = oneshot::Sender<()>;
 
 /// A handle that keeps a znode in place. See [the module](self) for its guarantees.
 ///
@@ -104,7 +104,7 @@ pub struct PersistentNode {
     node: NodeKeeper,
     /// The stop signal for the task that refreshes a TTL znode, or `None` for other kinds of znode. Using or dropping
     /// it stops the periodic writes.
-    touching: Option<oneshot::Sender<TouchStoppedSender>>,
+    touching: Option<oneshot::Sender<TtlRefreshStoppedSender>>,
 }
 
 impl PersistentNode {
@@ -163,10 +163,10 @@ impl PersistentNode {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{ParentPolicy, persistent_node::{PersistentNodeKind, PersistentNode}};
+/// use menagerie_recipes::{MissingParentPolicy, persistent_node::{PersistentNodeKind, PersistentNode}};
 /// let builder = PersistentNode::start("/services/web", PersistentNodeKind::Ephemeral, "10.0.0.7:80")
 ///     .on(&client)
-///     .parents(ParentPolicy::Persistent);
+///     .parents(MissingParentPolicy::Persistent);
 /// assert!(client.exists("/services").await?.is_none(), "nothing is created yet");
 /// let web = builder.await?;
 /// assert_eq!(client.get_data(web.path()).await?.0, "10.0.0.7:80");
@@ -179,14 +179,14 @@ pub struct PersistentNodeBuilder {
     path: String,
     kind: PersistentNodeKind,
     data: Bytes,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     on_conflict: NodeConflictPolicy,
     timeout: Option<Duration>,
 }
 
 impl PersistentNodeBuilder {
     fn new(path: String, kind: PersistentNodeKind, data: Bytes) -> Self {
-        let (parents, on_conflict) = (ParentPolicy::default(), NodeConflictPolicy::default());
+        let (parents, on_conflict) = (MissingParentPolicy::default(), NodeConflictPolicy::default());
         PersistentNodeBuilder { client: None, path, kind, data, parents, on_conflict, timeout: None }
     }
 
@@ -260,7 +260,7 @@ async fn start_touching(
     ttl: Duration,
     mut parent_status: watch::Receiver<PersistentNodeStatus>,
     keep_parent: NodeKeepAliveGuard,
-) -> Result<oneshot::Sender<TouchStoppedSender>, Error> {
+) -> Result<oneshot::Sender<TtlRefreshStoppedSender>, Error> {
     tokio::select! {
         biased;
         error = fatal_error(&mut parent_status) => return Err(error),
@@ -275,7 +275,7 @@ async fn keep_touching(
     client: Client,
     child: String,
     ttl: Duration,
-    stop_rx: oneshot::Receiver<TouchStoppedSender>,
+    stop_rx: oneshot::Receiver<TtlRefreshStoppedSender>,
     mut parent_status: watch::Receiver<PersistentNodeStatus>,
     keep_parent: NodeKeepAliveGuard,
 ) {

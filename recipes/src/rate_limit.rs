@@ -66,7 +66,7 @@ use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerTimeEstimator;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
@@ -105,22 +105,22 @@ pub struct RateLimit {
     path: String,
     count: u32,
     per: Duration,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     clock: ServerTimeEstimator,
 }
 
 impl RateLimit {
     /// Creates a handle for the limit at `path`, which allows `count` permits in each period `per`.
     pub fn at(path: impl Into<String>, count: u32, per: Duration) -> Self {
-        let (parents, clock) = (ParentPolicy::default(), ServerTimeEstimator::default());
+        let (parents, clock) = (MissingParentPolicy::default(), ServerTimeEstimator::default());
         RateLimit { client: None, path: path.into(), count, per, parents, clock }
     }
 
     on_client!(client);
 
-    /// Sets how missing parent znodes are handled. The default is [`ParentPolicy::Container`].
+    /// Sets how missing parent znodes are handled. The default is [`MissingParentPolicy::Container`].
     #[must_use]
-    pub fn parents(mut self, parents: ParentPolicy) -> Self {
+    pub fn parents(mut self, parents: MissingParentPolicy) -> Self {
         self.parents = parents;
         self
     }

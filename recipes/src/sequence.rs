@@ -35,7 +35,7 @@ use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
 use crate::common::number::{is_overflowed, short_synthetic_number};
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::{ContenderNamingScheme as _, LockNaming, WaitQueueChildKind};
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
@@ -164,7 +164,7 @@ impl UniqueSequenceNameBuilder {
             directory: self.path.clone(),
             naming: naming.clone(),
             payload: Bytes::new(),
-            parents: ParentPolicy::Persistent,
+            parents: MissingParentPolicy::Persistent,
             recipe: "sequence",
         };
         // Only the entry's sequence number is needed. The entry is dropped without waiting in the queue.

@@ -5,7 +5,7 @@ use crate::support::{
     AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, TestResult, TestService, expire_and_wait, soon, start_with_client,
 };
 use menagerie_core::client::Client;
-use menagerie_recipes::{Error, Lock, LossPolicy, ambient, init};
+use menagerie_recipes::{Error, GuardLossPolicy, Lock, ambient, init};
 
 /// Regression test: after an expiry, the replacement client connected to `MENAGERIE_CONNECT` or 127.0.0.1:2181 instead
 /// of using the hosts and chroot of the client passed to `init`.
@@ -22,7 +22,7 @@ async fn expired_ambient_client_is_replaced_with_the_same_settings() -> TestResu
         .chroot(&path)?;
     let _ambient_guard = AMBIENT_CLIENT_LOCK.lock().await;
     init(client.clone());
-    let guard = Lock::acquire("/lock").loss_policy(LossPolicy::Expired).await?;
+    let guard = Lock::acquire("/lock").loss_policy(GuardLossPolicy::Expired).await?;
     assert_eq!(ambient::client().await?.session_id(), client.session_id());
     for _ in 0..2 {
         expire_and_wait(&service, &client).await?;

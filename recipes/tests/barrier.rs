@@ -6,13 +6,13 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::double_barrier::DoubleBarrierGuard;
-use menagerie_recipes::{Barrier, DoubleBarrier, Error, LossReason};
+use menagerie_recipes::{Barrier, DoubleBarrier, Error, GuardLossReason};
 use tokio::task::JoinHandle;
 
 /// Spawns a task that enters the double barrier for `n` participants.
@@ -36,13 +36,13 @@ async fn waiter_is_released_only_when_the_barrier_is_removed() -> TestResult {
         client.set_data(&path, "still closed", Version::Any).await?;
         assert!(matches!(
             poll_times(barrier.wait().into_future(), 20, Duration::from_millis(100)).await,
-            PollTimesOutcome::Idle
+            LimitedPollOutcome::Idle
         ));
         assert!(!waiting.is_finished());
         match guard {
             Some(guard) => {
                 client.delete(&path, Version::Any).await?;
-                assert_eq!(soon("the holder sees the loss", guard.lost()).await?, LossReason::NodeDeleted);
+                assert_eq!(soon("the holder sees the loss", guard.lost()).await?, GuardLossReason::NodeDeleted);
             }
             None => assert!(barrier.lift().await?),
         }
@@ -72,7 +72,7 @@ async fn scenario_07_held_barrier_ends_with_its_session_and_raised_barrier_persi
     soon("the waiter is released", waiting).await???;
     // The holder's server may deliver the delete event before the client learns that its session expired.
     let loss = soon("the holder sees the loss", guard.lost()).await?;
-    assert!(matches!(loss, LossReason::SessionExpired | LossReason::NodeDeleted), "{loss:?}");
+    assert!(matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::NodeDeleted), "{loss:?}");
     other.sync("/").await?;
     assert!(other.exists(&raised).await?.is_some());
     // A waiter that is bound to a session fails when that session expires.
@@ -261,7 +261,7 @@ async fn scenario_16_abandoned_entries_are_not_counted() -> TestResult {
     service.expire(&dying).await?;
     let failed = soon("the expired participant fails", dead).await??;
     assert!(
-        matches!(failed, Err(Error::SessionExpired | Error::Lost { loss: LossReason::NodeDeleted, .. })),
+        matches!(failed, Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::NodeDeleted, .. })),
         "{failed:?}"
     );
     let first = enter(&client, &path, 2);
@@ -386,7 +386,7 @@ async fn expired_participant_counts_as_having_left() -> TestResult {
     service.expire(&dying).await?;
     // The participant's server may deliver the delete event before the client learns that its session expired.
     let loss = soon("the expired participant sees the loss", second.lost()).await?;
-    assert!(matches!(loss, LossReason::SessionExpired | LossReason::NodeDeleted), "{loss:?}");
+    assert!(matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::NodeDeleted), "{loss:?}");
     soon("the surviving participant leaves", leaving).await???;
     assert!(matches!(second.leave().await, Err(Error::SessionExpired)));
     assert!(service.children(&path).await?.is_empty());
@@ -422,7 +422,7 @@ async fn scenario_02_enter_is_cancel_safe_even_with_lost_replies() -> TestResult
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let entering = DoubleBarrier::enter(&path, 1).on(&client).into_future();
-            completed |= matches!(poll_times(entering, polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(_)));
+            completed |= matches!(poll_times(entering, polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(Ok(_)));
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             service.assert_no_watches().await?;
             if completed {

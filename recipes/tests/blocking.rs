@@ -9,7 +9,7 @@ use crate::support::{
 };
 use menagerie_core::client::Client;
 use menagerie_recipes::blocking::BlockingRuntime;
-use menagerie_recipes::{Counter, Election, Error, Lock, LossReason, Queue};
+use menagerie_recipes::{Counter, Election, Error, GuardLossReason, Lock, Queue};
 
 /// Starts a service and returns it with the Tokio runtime that runs it.
 fn start() -> TestResult<(tokio::runtime::Runtime, TestService)> {
@@ -51,7 +51,7 @@ fn heartbeats_and_lease_timers_run_while_the_thread_blocks() -> TestResult {
     let lease = runtime.wait(Lock::acquire(service.path("lease")).lease(Duration::from_millis(100)))?;
     thread::sleep(runtime.client().negotiated_timeout() * 3 / 2);
     assert!(guard.is_valid(), "lost: {:?}", guard.lost().loss());
-    assert_eq!(lease.lost().loss(), Some(LossReason::LeaseEnded));
+    assert_eq!(lease.lost().loss(), Some(GuardLossReason::LeaseEnded));
     runtime.wait(guard.release())?;
     Ok(())
 }

@@ -7,7 +7,7 @@ use crate::support::{ProxyFault, TestResult, TestService, eventually, soon, star
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::cache::{Cache, CacheBuilder, CacheEvent, CacheEventStream, CacheSnapshot};
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::{Error, with_client};
 
 /// A copy of the cached tree that is rebuilt from events alone.
@@ -69,7 +69,7 @@ fn name(path: &str) -> &str {
 }
 
 fn text_cache(client: &Client, path: &str) -> CacheBuilder<String> {
-    CacheBuilder::new(path, Text).on(client)
+    CacheBuilder::new(path, TextCodec).on(client)
 }
 
 fn contents(snapshot: &CacheSnapshot<String>) -> BTreeMap<String, String> {
@@ -368,7 +368,7 @@ async fn cache_resyncs_in_a_new_session() -> TestResult {
     let (service, other) = start_with_client().await?;
     let root = create_tree(&service, &other).await?;
     let (client, proxy) = service.client_with_proxy().await?;
-    let cache = with_client(client.clone(), CacheBuilder::new(&root, Text).into_future()).await?;
+    let cache = with_client(client.clone(), CacheBuilder::new(&root, TextCodec).into_future()).await?;
     let (mut events, mut mirror) = (cache.events(), CacheEventReplayer::default());
     mirror.apply_until(&mut events, "Resynced").await?;
     mirror.take_log();

@@ -10,7 +10,7 @@ use std::pin::Pin;
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times,
     start_with_client,
 };
 use menagerie_core::client::Client;
@@ -228,16 +228,16 @@ async fn drop_after(
     }
     let context = format!("after {polls} polls with {failure:?}");
     let is_end = match polled {
-        PollTimesOutcome::Ready(outcome) => {
+        LimitedPollOutcome::Ready(outcome) => {
             let guard = outcome.map_err(|error| format!("{error} {context}"))?;
             let actual =
                 if guard.is_some() { ExpectedAcquireOutcome::Acquired } else { ExpectedAcquireOutcome::Refused };
             assert_eq!(actual, expected, "{context}");
             true
         }
-        PollTimesOutcome::LimitReached => false,
-        PollTimesOutcome::Idle if expected == ExpectedAcquireOutcome::Blocked => true,
-        PollTimesOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
+        LimitedPollOutcome::LimitReached => false,
+        LimitedPollOutcome::Idle if expected == ExpectedAcquireOutcome::Blocked => true,
+        LimitedPollOutcome::Idle => return Err(format!("the acquisition hangs {context}").into()),
     };
     let tree = || contender_znodes(holder, path);
     eventually(&format!("the znodes are removed {context}"), tree, |left| *left == nodes).await?;

@@ -11,9 +11,9 @@ use futures_util::future::{join_all, try_join_all};
 use futures_util::stream::{FuturesUnordered, StreamExt};
 use futures_util::{FutureExt, poll};
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::counter::{CounterUpdate, IdAllocator};
-use menagerie_recipes::{Counter, Error, Latch, Queue, RateLimit, SharedValue, TxnRunner};
+use menagerie_recipes::{Counter, Error, Latch, OptimisticTxnRunner, Queue, RateLimit, SharedValue};
 
 const CALLERS: usize = 60;
 
@@ -112,7 +112,7 @@ async fn conflicting_transactions_retry_one_at_a_time() -> TestResult {
     let path = &service.path("sum");
     service.create_znode(path).await?;
     client.set_data(path, "0", -1).await?;
-    let runner = TxnRunner::new().on(&client).witnesses(service.path("witnesses")).attempts(4);
+    let runner = OptimisticTxnRunner::new().on(&client).witnesses(service.path("witnesses")).attempts(4);
     let increment = |_| {
         runner.run(move |txn| async move {
             let sum: usize = txn.get(path).await?.unwrap_or(0);
@@ -183,7 +183,7 @@ async fn cancelled_update_does_not_affect_the_others() -> TestResult {
 #[tokio::test]
 async fn oversized_value_fails_only_its_own_write() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let value = SharedValue::open_as(Text, service.path("value"), String::new()).on(&client).await?;
+    let value = SharedValue::open_as(TextCodec, service.path("value"), String::new()).on(&client).await?;
     let texts = ["small".to_owned(), "x".repeat(2 << 20)];
     let results = join_all(texts.iter().map(|text| value.set(text))).await;
     assert!(results[0].is_ok() && results[1].is_err(), "{results:?}");
@@ -195,7 +195,7 @@ async fn oversized_value_fails_only_its_own_write() -> TestResult {
 #[tokio::test]
 async fn oversized_value_for_a_missing_znode_fails_only_its_own_write() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let value = SharedValue::open_as(Text, service.path("value"), String::new()).on(&client).await?;
+    let value = SharedValue::open_as(TextCodec, service.path("value"), String::new()).on(&client).await?;
     client.delete(value.path(), -1).await?;
     let (large, small) = ("x".repeat(8 << 20), "small".to_owned());
     let (oversized, fitting) = tokio::join!(value.set(&large), value.set(&small));

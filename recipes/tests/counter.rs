@@ -5,12 +5,12 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_fault,
 };
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::counter::{Counter, CounterLayout, CounterUpdate, IdAllocator};
+use menagerie_recipes::counter::{Counter, CounterByteLayout, CounterUpdate, IdAllocator};
 use menagerie_recipes::{Error, with_client};
 
 #[tokio::test]
@@ -57,7 +57,7 @@ async fn encoding_matches_curator_and_overflow_is_rejected() -> TestResult {
     client.set_data(&long, &[0, 0, 0, 0, 0, 0, 1, 0][..], Version::Any).await?;
     assert_eq!(Counter::at(&long).on(&client).add(1).await?, CounterUpdate { pre: 256, post: 257 });
     assert_eq!(client.get_data(&long).await?.0, &[0, 0, 0, 0, 0, 0, 1, 1][..]);
-    let small = Counter::at(&int).on(&client).layout(CounterLayout::Int);
+    let small = Counter::at(&int).on(&client).layout(CounterByteLayout::Int);
     small.set(i64::from(i32::MAX)).await?;
     assert_eq!(client.get_data(&int).await?.0, &[0x7f, 0xff, 0xff, 0xff][..]);
     assert!(matches!(small.add(1).await, Err(Error::Invalid(_))));
@@ -218,11 +218,11 @@ async fn cancelled_addition_leaves_no_receipt() -> TestResult {
     counter.add(0).await?;
     for polls in 1.. {
         match poll_times(counter.add(1), polls, WAIT_TIMEOUT).await {
-            PollTimesOutcome::Ready(done) => {
+            LimitedPollOutcome::Ready(done) => {
                 done?;
                 break;
             }
-            polled => assert!(polls < 60 && matches!(polled, PollTimesOutcome::LimitReached), "{polls}"),
+            polled => assert!(polls < 60 && matches!(polled, LimitedPollOutcome::LimitReached), "{polls}"),
         }
     }
     client.create(&format!("{path}/after"), "", CreateMode::Persistent).await?;
@@ -280,14 +280,15 @@ async fn chunk_with_an_indeterminate_reservation_is_skipped() -> TestResult {
     Ok(())
 }
 
-/// Regression test: Kazoo's `Counter` creates its znode without data, which `CounterLayout::Int` reported as malformed.
+/// Regression test: Kazoo's `Counter` creates its znode without data, which `CounterByteLayout::Int` reported as
+/// malformed.
 #[tokio::test]
 async fn empty_znode_created_by_kazoo_counts_as_zero() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("count");
     service.create_znode(&path).await?;
     client.sync(&path).await?;
-    let counter = Counter::at(&path).on(&client).layout(CounterLayout::Int);
+    let counter = Counter::at(&path).on(&client).layout(CounterByteLayout::Int);
     assert_eq!(counter.get().await?, 0);
     assert_eq!(counter.add(2).await?, CounterUpdate { pre: 0, post: 2 });
     assert_eq!(client.get_data(&path).await?.0, &[0, 0, 0, 2][..]);

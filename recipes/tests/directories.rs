@@ -16,7 +16,7 @@ use menagerie_recipes::queue::{Queue, QueueLayout};
 use menagerie_recipes::rw_lock::RwLockNaming;
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
 use menagerie_recipes::{
-    Barrier, Counter, DoubleBarrier, Election, Error, Group, Lock, LockNaming, ParentPolicy, RwLock, Sequence,
+    Barrier, Counter, DoubleBarrier, Election, Error, Group, Lock, LockNaming, MissingParentPolicy, RwLock, Sequence,
     SharedValue, Topic,
 };
 
@@ -80,7 +80,7 @@ async fn recipe_directories_are_reaped_when_empty() -> TestResult {
         assert!(found.contains(&format!("/app{name}")), "{name} is missing from {found:?}");
     }
     // This persistent directory becomes empty before the containers do, and must not be reaped.
-    Lock::acquire("/kept/lock").on(&client).parents(ParentPolicy::Persistent).await?.release().await?;
+    Lock::acquire("/kept/lock").on(&client).parents(MissingParentPolicy::Persistent).await?.release().await?;
     drop(guards);
     let queue = Queue::<String>::at("/app/queue").on(&client).layout(QueueLayout::Native);
     soon("the item is redelivered", queue.take()).await??.ack().await?;

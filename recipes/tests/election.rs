@@ -7,15 +7,15 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    FaultProxy, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
-    expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
+    FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    eventually, expire_while_partitioned, lead_until_lost, lock_ignoring_poison, poll_times, soon, start_with_client,
     start_with_proxy, wait_for_children,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme, LeaderContext, LeaderWatcher};
-use menagerie_recipes::{Election, Error, FencingToken, GuardedWorkError, Lock, LossPolicy, LossReason};
+use menagerie_recipes::{Election, Error, FencingToken, GuardLossPolicy, GuardLossReason, GuardedWorkError, Lock};
 use tokio::sync::{mpsc, watch};
 
 /// Waits until the observed leader has the id `wanted`, or until there is no leader if `wanted` is `None`.
@@ -96,9 +96,9 @@ async fn only_the_current_leader_can_proclaim() -> TestResult {
     let second = tokio::spawn(election.campaign("b").into_future());
     wait_for_children(&service, &path, 2).await?;
     first.resign().await?;
-    assert!(matches!(lead.proclaim("too late").await, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })));
+    assert!(matches!(lead.proclaim("too late").await, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })));
     let late = lead.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
     let second = soon("b leads", second).await???;
     wait_for_leader(&leaders, Some("b")).await?;
     proclaimed(None).await?;
@@ -194,7 +194,7 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
         }
     })
     .on(&client)
-    .loss_policy(LossPolicy::Expired);
+    .loss_policy(GuardLossPolicy::Expired);
     let mut role = run.role();
     let run = tokio::spawn(run.into_future());
     assert_eq!(soon("the work begins", events_rx.recv()).await?, Some("begun"));
@@ -216,7 +216,7 @@ async fn scenario_07_session_expiry_notifies_the_leader_and_cancels_its_work() -
     // Disconnect first. Otherwise the server might deliver the delete event before the client learns of the expiry.
     expire_while_partitioned(&service, &client, &proxy).await?;
     let loss = soon("the guard is lost", leadership.lost()).await?;
-    assert!(matches!(loss, LossReason::SessionExpired | LossReason::Suspended), "{loss:?}");
+    assert!(matches!(loss, GuardLossReason::SessionExpired | GuardLossReason::Suspended), "{loss:?}");
     let regained = soon("`regain` returns", leadership.regain()).await?;
     assert!(matches!(&regained, Err(error) if error.is_session_over()), "{regained:?}");
     Ok(())
@@ -289,8 +289,8 @@ async fn scenario_10_leader_loses_leadership_when_its_znode_is_deleted() -> Test
     let election = Election::at(&path).on(&client);
     let mut leadership = election.campaign("a").await?;
     client.delete(leadership.path(), Version::Any).await?;
-    assert_eq!(soon("the leader sees the loss", leadership.lost()).await?, LossReason::NodeDeleted);
-    assert!(matches!(leadership.regain().await, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })));
+    assert_eq!(soon("the leader sees the loss", leadership.lost()).await?, GuardLossReason::NodeDeleted);
+    assert!(matches!(leadership.regain().await, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })));
     drop(leadership);
     let run = election.run("b", lead_until_lost);
     let mut role = run.role();
@@ -340,7 +340,7 @@ async fn scenario_15_candidate_requeues_when_the_directory_is_deleted() -> TestR
         candidates.iter().fold(client.multi(), |multi, name| multi.delete(&format!("{path}/{name}"), Version::Any));
     clear.delete(&path, Version::Any).commit().await?;
     let second = soon("the candidate leads", waiting).await???;
-    assert_eq!(soon("the first leader sees the loss", first.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the first leader sees the loss", first.lost()).await?, GuardLossReason::NodeDeleted);
     assert!(second.is_valid() && second.epoch() > first.epoch());
     assert_eq!(service.children(&path).await?.len(), 1);
     Ok(())
@@ -371,7 +371,7 @@ async fn scenario_21_candidates_and_observers_survive_a_reconnect() -> TestResul
 async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> TestResult {
     const DISCONNECTS: usize = 20;
     let service = TestService::start().await?;
-    for policy in [LossPolicy::Suspended, LossPolicy::Expired] {
+    for policy in [GuardLossPolicy::Suspended, GuardLossPolicy::Expired] {
         let path = service.path(&format!("leader-{policy:?}").to_lowercase());
         let highest = Arc::new(AtomicI64::new(0));
         let terms_started = Arc::new(AtomicUsize::new(0));
@@ -402,7 +402,7 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
             proxy.partition().await;
             let mut states = flaky.states();
             soon("the leader is disconnected", states.wait_for(|state| !state.is_connected())).await?;
-            if policy == LossPolicy::Suspended {
+            if policy == GuardLossPolicy::Suspended {
                 wait_for_role(&mut role, "the leader is suspended", |role| *role == CandidateRole::Suspended).await?;
             }
             proxy.heal();
@@ -413,7 +413,7 @@ async fn scenario_23_brief_disconnects_keep_one_leader_and_the_same_znode() -> T
         assert_eq!(service.children(&path).await?, names, "no znode may be recreated");
         let is_next = |role: &CandidateRole| *role == CandidateRole::Follower { position: 1 };
         wait_for_role(&mut follower, "the other candidate still follows", is_next).await?;
-        let terms = if policy == LossPolicy::Suspended { 1 + DISCONNECTS } else { 1 };
+        let terms = if policy == GuardLossPolicy::Suspended { 1 + DISCONNECTS } else { 1 };
         // The role changes before the work starts.
         let started = async || Ok(terms_started.load(Ordering::SeqCst));
         let started = eventually("the last term starts", started, |started| *started >= terms).await?;
@@ -472,7 +472,7 @@ async fn guarded_work_that_returns_after_a_loss_reports_the_loss() -> TestResult
         soon("the leader sees the loss", leadership.lost()).await
     };
     let outcome = leadership.run(async { within_one_poll(disconnect) }).await;
-    assert!(matches!(outcome, Err(GuardedWorkError::Lost { loss: LossReason::Suspended, .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(GuardedWorkError::Lost { loss: GuardLossReason::Suspended, .. })), "{outcome:?}");
     Ok(())
 }
 
@@ -484,7 +484,7 @@ async fn election_operations_survive_lost_replies() -> TestResult {
     election.campaign("first").await?.resign().await?;
     for op in [OpCode::Create2, OpCode::GetChildren] {
         proxy.inject(ProxyFault::BeforeReply(op));
-        let campaign = election.campaign("a").loss_policy(LossPolicy::Expired);
+        let campaign = election.campaign("a").loss_policy(GuardLossPolicy::Expired);
         let leadership = soon("campaign succeeds despite a lost reply", campaign.into_future()).await??;
         assert!(!proxy.is_armed(), "the reply to {op:?} was not dropped");
         assert_eq!(service.children(&path).await?.len(), 1);
@@ -588,13 +588,13 @@ async fn scenario_02_campaign_is_cancel_safe_even_with_lost_replies() -> TestRes
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let polled = poll_times(election.campaign("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
+            completed |= matches!(polled, LimitedPollOutcome::Ready(Ok(_)));
             drop(polled);
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             proxy.inject_all(fault);
             let run =
                 poll_times(election.run("a", lead_until_lost).into_future(), polls, Duration::from_millis(200)).await;
-            assert!(!matches!(run, PollTimesOutcome::Ready(_)));
+            assert!(!matches!(run, LimitedPollOutcome::Ready(_)));
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             if completed {
                 break;

@@ -4,14 +4,14 @@
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_once, poll_times, soon,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_once, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 use futures_util::StreamExt;
 use futures_util::future::select_all;
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::codec::Json;
+use menagerie_recipes::codec::JsonCodec;
 use menagerie_recipes::group::{GroupMemberGuard, GroupWatcher};
 use menagerie_recipes::{Error, Group, NodeConflictPolicy, PersistentNodeStatus};
 
@@ -48,7 +48,7 @@ async fn observers_see_members_and_their_payloads() -> TestResult {
     assert!(members.now().is_empty(), "a group without a znode must have no members");
 
     let b = Group::join(&path, "b").on(&client).payload("one").await?;
-    let numbers = Group::at(&path).on(&client).with_codec::<Vec<i32>>(Json);
+    let numbers = Group::at(&path).on(&client).with_codec::<Vec<i32>>(JsonCodec);
     let a = numbers.join("a").payload([1, 2]).await?;
     wait_for_members(&members, &[("a", "[1,2]"), ("b", "one")]).await?;
     assert_eq!(members.now()[0].session, client.session_id());
@@ -165,7 +165,7 @@ async fn two_members_of_one_session_do_not_share_a_name() -> TestResult {
     let first = group.join("a").payload("first").await?;
     let before = client.get_data(first.path()).await?.1.czxid;
     let mut second = Box::pin(group.join("a").payload("second").into_future());
-    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, PollTimesOutcome::Idle));
+    assert!(matches!(poll_times(&mut second, 20, Duration::from_millis(200)).await, LimitedPollOutcome::Idle));
     assert_eq!(client.get_data(first.path()).await?.0, "first");
     first.leave().await?;
     let second = soon("the second member joins", second).await??;
@@ -188,7 +188,7 @@ async fn lost_reply_does_not_make_two_members_of_one_session_share_a_name() -> T
     wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
     assert!(!proxy.is_armed());
     let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;
-    assert!(matches!(polled, PollTimesOutcome::Idle), "the second member must wait for the name");
+    assert!(matches!(polled, LimitedPollOutcome::Idle), "the second member must wait for the name");
     first.leave().await?;
     let second = soon("the second member joins", second).await???;
     assert!(client.get_data(second.path()).await?.1.czxid > before, "the second member must create its own znode");
@@ -214,7 +214,7 @@ async fn concurrent_joins_do_not_share_a_znode_after_a_lost_reply() -> TestResul
     let (first, mut second) = (first?, others.pop().ok_or("no second join")?);
     assert!(!proxy.is_armed());
     let polled = poll_times(&mut second, 20, Duration::from_millis(500)).await;
-    assert!(!matches!(polled, PollTimesOutcome::Ready(_)), "the second member must wait for the name");
+    assert!(!matches!(polled, LimitedPollOutcome::Ready(_)), "the second member must wait for the name");
     first.leave().await?;
     soon("the second member joins", second).await??.leave().await?;
     Ok(())
@@ -373,7 +373,7 @@ async fn scenario_02_join_is_cancel_safe_even_with_lost_replies() -> TestResult 
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
             let polled = poll_times(group.join("a").into_future(), polls, WAIT_TIMEOUT).await;
-            completed |= matches!(polled, PollTimesOutcome::Ready(Ok(_)));
+            completed |= matches!(polled, LimitedPollOutcome::Ready(Ok(_)));
             drop(polled);
             eventually("all znodes are removed", || service.children(&path), Vec::is_empty).await?;
             service.assert_no_watches().await?;

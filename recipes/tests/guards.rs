@@ -15,7 +15,9 @@ use menagerie_recipes::election::{CandidateRole, ElectionNamingScheme};
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::rw_lock::RwLockNaming;
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
-use menagerie_recipes::{Barrier, ContenderStream, Election, Error, Lock, LossPolicy, LossReason, RwLock, with_client};
+use menagerie_recipes::{
+    Barrier, ContenderStream, Election, Error, GuardLossPolicy, GuardLossReason, Lock, RwLock, with_client,
+};
 
 /// A revocation grace period that is short enough for a test to wait out.
 const SHORT_GRACE: Duration = Duration::from_millis(50);
@@ -66,17 +68,17 @@ async fn revoke_after_applies_across_upgrade_and_downgrade() -> TestResult {
     let reader = lock.write().revoke_after(SHORT_GRACE).await?.downgrade().await?;
     let writer = lock.write().revoke_after(SHORT_GRACE).enqueue().await?;
     assert_eq!(lock.request_revoke("").await?.len(), 1);
-    assert_eq!(soon("the reader is revoked", reader.lost()).await?, LossReason::Revoked);
+    assert_eq!(soon("the reader is revoked", reader.lost()).await?, GuardLossReason::Revoked);
     let writer = soon("the writer acquires the lock", writer.wait()).await??;
     let next = lock.read().revoke_after(SHORT_GRACE).enqueue().await?;
     assert_eq!(lock.request_revoke("").await?.len(), 1);
-    assert_eq!(soon("the writer is revoked", writer.lost()).await?, LossReason::Revoked);
+    assert_eq!(soon("the writer is revoked", writer.lost()).await?, GuardLossReason::Revoked);
     let reader = soon("the next reader acquires the lock", next.wait()).await??;
     let writer = soon("the upgrade returns", reader.try_upgrade()).await??.map_err(|_| "the upgrade was refused")?;
     assert_eq!(lock.request_revoke("").await?.len(), 1);
-    assert_eq!(soon("the writer is revoked", writer.lost()).await?, LossReason::Revoked);
+    assert_eq!(soon("the writer is revoked", writer.lost()).await?, GuardLossReason::Revoked);
     let released = soon("the release returns", writer.release()).await?;
-    assert!(matches!(released, Err(Error::Lost { loss: LossReason::Revoked, .. })), "{released:?}");
+    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{released:?}");
     service.assert_no_watches().await?;
     Ok(())
 }
@@ -100,7 +102,7 @@ async fn semaphore_holder_can_be_revoked_through_any_of_its_permits() -> TestRes
     assert_eq!(soon("the first holder gets the request", one.revocation()).await??.reason, "maintenance");
     // Revoke the last of the three permits. A holder that loses one permit loses all of them.
     assert!(revoker.request_revoke(&holders[3], "you too").await?);
-    assert_eq!(soon("the second holder is revoked", three.lost()).await?, LossReason::Revoked);
+    assert_eq!(soon("the second holder is revoked", three.lost()).await?, GuardLossReason::Revoked);
     let next = soon("the waiter acquires the permits", next).await???;
     assert!(one.is_valid(), "a holder without `revoke_after` must keep its permit");
     assert!(!revoker.request_revoke(&holders[3], "").await?, "the permit must already be gone");
@@ -109,7 +111,7 @@ async fn semaphore_holder_can_be_revoked_through_any_of_its_permits() -> TestRes
     assert_eq!((&requested.payload[..], requested.path.as_str()), (&b"host-1"[..], one.path()));
     assert_eq!(requested.revocation.map(|request| request.reason).as_deref(), Some("maintenance"));
     let released = three.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: LossReason::Revoked, .. })), "{released:?}");
+    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{released:?}");
     next.release().await?;
     one.release().await?;
     Ok(())
@@ -153,8 +155,8 @@ async fn revocation_request_preserves_the_leader_id() -> TestResult {
     let (lead, lost) = (resumed.context(), resumed.lost());
     drop(leadership);
     resumed.resign().await?;
-    assert_eq!(lost.await, LossReason::Released);
-    assert!(matches!(lead.revocation().await, Err(Error::Lost { loss: LossReason::Released, .. })));
+    assert_eq!(lost.await, GuardLossReason::Released);
+    assert!(matches!(lead.revocation().await, Err(Error::Lost { loss: GuardLossReason::Released, .. })));
     Ok(())
 }
 
@@ -278,17 +280,17 @@ async fn revoke_after_still_applies_after_leadership_is_regained() -> TestResult
     let mut leadership = Election::campaign(&path, "a").on(&client).revoke_after(SHORT_GRACE).await?;
     for _ in 0..2 {
         proxy.partition().await;
-        assert_eq!(soon("the leader is suspended", leadership.lost()).await?, LossReason::Suspended);
+        assert_eq!(soon("the leader is suspended", leadership.lost()).await?, GuardLossReason::Suspended);
         proxy.heal();
         soon("the leadership is regained", leadership.regain()).await??;
     }
     let other = service.client().await?;
     other.sync("/").await?;
     Election::at(&path).on(&other).request_revoke("").await?.ok_or("no leader")?;
-    assert_eq!(soon("the leader is revoked", leadership.lost()).await?, LossReason::Revoked);
+    assert_eq!(soon("the leader is revoked", leadership.lost()).await?, GuardLossReason::Revoked);
     eventually("the znode is gone", || service.children(&path), Vec::is_empty).await?;
     let regained = soon("`regain` returns", leadership.regain()).await?;
-    assert!(matches!(regained, Err(Error::Lost { loss: LossReason::Revoked, .. })), "{regained:?}");
+    assert!(matches!(regained, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{regained:?}");
     Ok(())
 }
 
@@ -296,10 +298,10 @@ async fn revoke_after_still_applies_after_leadership_is_regained() -> TestResult
 async fn revoking_one_of_multiple_locks_releases_only_that_lock() -> TestResult {
     let (service, client) = start_with_client().await?;
     let [a, b] = ["a", "b"].map(|name| service.path(name));
-    let all = Lock::acquire_all([&a, &b]).on(&client).loss_policy(LossPolicy::Expired);
+    let all = Lock::acquire_all([&a, &b]).on(&client).loss_policy(GuardLossPolicy::Expired);
     let locks = all.revoke_after(SHORT_GRACE).await?;
     Lock::at(&b).on(&client).request_revoke("").await?.ok_or("no holder")?;
-    assert_eq!(soon("the holder is revoked", locks.lost()).await?, LossReason::Revoked);
+    assert_eq!(soon("the holder is revoked", locks.lost()).await?, GuardLossReason::Revoked);
     eventually("the revoked lock is released", || service.children(&b), Vec::is_empty).await?;
     assert!(locks[0].is_valid() && !locks[1].is_valid());
     client.delete(locks[0].path(), Version::Any).await?;
@@ -439,7 +441,7 @@ async fn single_znode_guard_is_released_after_its_data_is_overwritten() -> TestR
 #[tokio::test]
 async fn question_mark_converts_client_and_loss_errors() -> TestResult {
     use menagerie_recipes::{Client, CreateMode, client::Version};
-    async fn work(client: &Client, path: &str) -> Result<LossReason, Error> {
+    async fn work(client: &Client, path: &str) -> Result<GuardLossReason, Error> {
         let guard = Lock::acquire(path).on(client).await?;
         guard.run(client.create(guard.path(), "", CreateMode::Persistent)).await?;
         Ok(guard.lost().await)
@@ -454,6 +456,6 @@ async fn question_mark_converts_client_and_loss_errors() -> TestResult {
     let refused = soon("the work fails", work(&client, &service.path("lock"))).await?;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_node_exists()), "{refused:?}");
     let lost = soon("the lock is lost", wait(&client, &service.path("other"))).await?;
-    assert!(matches!(lost, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{lost:?}");
+    assert!(matches!(lost, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{lost:?}");
     Ok(())
 }

@@ -12,7 +12,9 @@ use crate::support::{
 use menagerie_core::client::{Client, MultiOpOutcome, Version};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::lock::{Lock, LockGuard};
-use menagerie_recipes::{Error, GuardedWorkError, LockNaming, LossPolicy, LossReason, ParentPolicy, with_client};
+use menagerie_recipes::{
+    Error, GuardLossPolicy, GuardLossReason, GuardedWorkError, LockNaming, MissingParentPolicy, with_client,
+};
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn contenders_hold_the_lock_one_at_a_time_in_fifo_order() -> TestResult {
@@ -154,7 +156,7 @@ fn a_guard_outlives_the_runtime_it_was_acquired_in() -> TestResult {
     let (taken, given_guard) = guards;
     runtime.block_on(async {
         client.delete(taken.path(), Version::Any).await?;
-        assert_eq!(soon("the holder sees the loss", taken.lost()).await?, LossReason::NodeDeleted);
+        assert_eq!(soon("the holder sees the loss", taken.lost()).await?, GuardLossReason::NodeDeleted);
         drop(given_guard);
         eventually("the guard's znode is gone", || service.children(&given), Vec::is_empty).await?;
         Ok(())
@@ -181,7 +183,7 @@ async fn cancelled_release_still_completes() -> TestResult {
 async fn scenario_18_acquire_and_release_apply_once_despite_lost_replies() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    let lock = Lock::acquire(&path).on(&client).loss_policy(LossPolicy::Expired);
+    let lock = Lock::acquire(&path).on(&client).loss_policy(GuardLossPolicy::Expired);
     // Create the parent first, so that the fault hits the create of the contender itself.
     lock.clone().await?.release().await?;
 
@@ -205,17 +207,17 @@ async fn disconnect_loses_the_lock_unless_the_loss_policy_is_expired() -> TestRe
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
     let guard = Lock::acquire(&path).on(&client).await?;
-    let steady = Lock::acquire(service.path("steady")).on(&client).loss_policy(LossPolicy::Expired).await?;
+    let steady = Lock::acquire(service.path("steady")).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     assert!(guard.is_valid() && steady.is_valid());
     proxy.partition().await;
-    assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, LossReason::Suspended);
+    assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, GuardLossReason::Suspended);
     assert!(!guard.is_valid());
     assert!(steady.is_valid() && steady.lost().loss().is_none());
     proxy.heal();
     // A lost guard stays lost, even though its session and znode survive.
     assert_eq!(service.children(&path).await?.len(), 1);
     soon("the client reconnects", client.exists("/")).await??;
-    assert_eq!(guard.lost().await, LossReason::Suspended);
+    assert_eq!(guard.lost().await, GuardLossReason::Suspended);
     assert!(!guard.is_valid() && steady.is_valid());
     soon("the release returns", guard.release()).await??;
     assert!(service.children(&path).await?.is_empty());
@@ -231,7 +233,7 @@ async fn acquire_and_partition(proxy: &FaultProxy, path: &str) -> TestResult<Opt
     proxy.heal();
     let client = Client::builder().hosts(proxy.hosts()).session_timeout(SHORT_SESSION).connect_timeout(WAIT_TIMEOUT);
     let client = client.connect().await?;
-    let guard = match Lock::acquire(path).on(&client).loss_policy(LossPolicy::Expired).await {
+    let guard = match Lock::acquire(path).on(&client).loss_policy(GuardLossPolicy::Expired).await {
         Err(error) if error.is_session_over() => return Ok(None),
         guard => guard?,
     };
@@ -260,7 +262,7 @@ async fn scenario_07_partitioned_holder_is_invalid_before_another_client_acquire
     let (next, old) = (Lock::acquire(&path).on(&other).into_future(), Arc::clone(&guard));
     let next = tokio::spawn(async move { next.await.map(|next| (next, old.is_valid())) });
 
-    assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, LossReason::DeadlinePassed);
+    assert_eq!(soon("the holder learns of the loss", guard.lost()).await?, GuardLossReason::DeadlinePassed);
     assert!(tokio::time::Instant::now() >= deadline && !guard.is_valid());
     let (next, was_valid) = soon("the next waiter acquires the lock", next).await???;
     assert!(!was_valid, "two holders");
@@ -269,7 +271,8 @@ async fn scenario_07_partitioned_holder_is_invalid_before_another_client_acquire
     let guard = Arc::into_inner(guard).ok_or("the guard is still shared")?;
     let released = soon("the release returns", guard.release()).await?;
     // The error depends on whether the client reconnects before it notices that the session timeout has elapsed.
-    let is_over = matches!(released, Err(Error::SessionExpired | Error::Lost { loss: LossReason::DeadlinePassed, .. }));
+    let is_over =
+        matches!(released, Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::DeadlinePassed, .. }));
     assert!(is_over, "{released:?}");
     // An expired session cannot acquire a lock.
     let again = soon("`try_acquire` returns", Lock::at(&path).on(&cut_off).try_acquire()).await?;
@@ -323,20 +326,20 @@ async fn scenario_10_holder_is_notified_when_its_znode_is_deleted() -> TestResul
     let removal = async {
         other.delete(ticket.path(), Version::Any).await?;
         let waited = soon("the ticket is lost", ticket.wait()).await?;
-        assert!(matches!(waited, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{waited:?}");
+        assert!(matches!(waited, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{waited:?}");
         other.delete(guard.path(), Version::Any).await?;
         TestResult::Ok(())
     };
     let (outcome, removed) = soon("the work is dropped", async { tokio::join!(work, removal) }).await?;
     removed?;
     assert_eq!(
-        outcome.err().map(|error| matches!(error, GuardedWorkError::Lost { loss: LossReason::NodeDeleted, .. })),
+        outcome.err().map(|error| matches!(error, GuardedWorkError::Lost { loss: GuardLossReason::NodeDeleted, .. })),
         Some(true)
     );
     let refused = guard.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{refused:?}");
     let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{released:?}");
+    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{released:?}");
     drop(soon("the next waiter acquires the lock", waiter).await???);
     Ok(())
 }
@@ -396,7 +399,7 @@ async fn fenced_writes_apply_only_while_held() -> TestResult {
     let fenced = guard.fenced().set_data(&state, "2", Version::Any);
     guard.release().await?;
     let late = fenced.commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
     assert_eq!(client.get_data(&state).await?.0, "1");
     Ok(())
 }
@@ -462,10 +465,10 @@ async fn custom_naming_with_a_slash_is_rejected() -> TestResult {
 async fn missing_parents_are_created_or_required() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/lock");
-    let refused = Lock::acquire(&path).on(&client).parents(ParentPolicy::Require).await;
+    let refused = Lock::acquire(&path).on(&client).parents(MissingParentPolicy::Require).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     drop(Lock::acquire(&path).on(&client).await?);
-    drop(Lock::acquire(service.path("plain/lock")).on(&client).parents(ParentPolicy::Persistent).await?);
+    drop(Lock::acquire(service.path("plain/lock")).on(&client).parents(MissingParentPolicy::Persistent).await?);
     let invalid = Lock::acquire("no-slash").on(&client).await;
     assert!(matches!(invalid, Err(Error::Path { .. })), "{invalid:?}");
     Ok(())

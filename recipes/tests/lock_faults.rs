@@ -10,7 +10,7 @@ use crate::support::{
 use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Ensemble;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::{Lock, LossPolicy, LossReason};
+use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock};
 
 /// The reply to the create is lost, and the client fails over to a server that does not have the znode yet. Without a
 /// `sync`, the client would miss the znode and queue a second one behind it. Exactly one znode must remain, or none if
@@ -40,7 +40,7 @@ async fn scenario_03_failover_to_a_lagging_follower_creates_no_duplicate_znode()
         soon("the follower is up to date", client.sync("/lock")).await??;
         to_ahead.inject_partition(ProxyFault::BeforeReply(OpCode::Create2));
         ensemble.mute(leader, behind);
-        let lock = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired);
+        let lock = Lock::acquire("/lock").on(&client).loss_policy(GuardLossPolicy::Expired);
         let acquisition = tokio::spawn(lock.into_future());
         let nodes = async || TestResult::Ok(observer.get_children("/lock").await?);
         eventually("the create is committed", nodes, |names| names.len() == 1).await?;
@@ -74,7 +74,7 @@ async fn scenario_03_failover_to_a_lagging_follower_creates_no_duplicate_znode()
 async fn scenario_11_retried_release_does_not_affect_a_new_acquisition() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    let lock = Lock::acquire(&path).on(&client).loss_policy(LossPolicy::Expired);
+    let lock = Lock::acquire(&path).on(&client).loss_policy(GuardLossPolicy::Expired);
     let old = lock.clone().await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Delete));
     let release = tokio::spawn(old.release());
@@ -106,7 +106,7 @@ async fn scenario_15_waiter_recreates_a_deleted_directory() -> TestResult {
     assert_ne!(next.path(), queued.path);
     assert_eq!(service.children(&path).await?.len(), 1);
     assert!(next.token() > guard.token(), "tokens must increase even though sequence numbers restart");
-    assert_eq!(soon("the first holder sees the loss", guard.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the first holder sees the loss", guard.lost()).await?, GuardLossReason::NodeDeleted);
     next.release().await?;
     Ok(())
 }

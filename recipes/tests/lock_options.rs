@@ -4,14 +4,16 @@
 use std::time::Duration;
 
 use crate::support::{
-    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    AMBIENT_CLIENT_LOCK, LONG_SESSION_TIMEOUT, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
     eventually, expire_while_partitioned, poll_times, soon, start_with_client, start_with_proxy, wait_for_children,
     wait_for_fault,
 };
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::{ContenderInfo, Error, Lock, LockNaming, LossPolicy, LossReason, ParentPolicy, with_client};
+use menagerie_recipes::{
+    ContenderInfo, Error, GuardLossPolicy, GuardLossReason, Lock, LockNaming, MissingParentPolicy, with_client,
+};
 
 #[tokio::test]
 async fn holder_receives_a_revocation_request() -> TestResult {
@@ -21,7 +23,7 @@ async fn holder_receives_a_revocation_request() -> TestResult {
     let lock = Lock::at(&path).on(&other);
     assert!(lock.request_revoke("no holder").await?.is_none());
     for (reason, bytes) in [("", "__REVOKE__"), ("maintenance", "__REVOKE__\nmaintenance")] {
-        let guard = Lock::acquire(&path).on(&client).payload("host-1").loss_policy(LossPolicy::Expired).await?;
+        let guard = Lock::acquire(&path).on(&client).payload("host-1").loss_policy(GuardLossPolicy::Expired).await?;
         let ticket = lock.enqueue().await?;
         // Send the request while the holder is disconnected and before it calls `revocation`.
         proxy.partition().await;
@@ -71,7 +73,7 @@ async fn waiting_for_a_revocation_request_reports_a_loss() -> TestResult {
     let (revocation, removed) =
         soon("`revocation` returns", async { tokio::join!(guard.revocation(), removal) }).await?;
     removed?;
-    assert!(matches!(revocation, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })));
+    assert!(matches!(revocation, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })));
     Ok(())
 }
 
@@ -83,11 +85,11 @@ async fn revoke_after_notifies_the_holder_and_releases_the_lock() -> TestResult 
     let guard = lock.acquire().revoke_after(Duration::from_millis(50)).await?;
     let next = tokio::spawn(lock.enqueue().await?.wait());
     lock.request_revoke("").await?.ok_or("no holder")?;
-    assert_eq!(soon("the holder is revoked", guard.lost()).await?, LossReason::Revoked);
+    assert_eq!(soon("the holder is revoked", guard.lost()).await?, GuardLossReason::Revoked);
     let next = soon("the next waiter acquires the lock", next).await???;
     assert!(!guard.is_valid() && next.token() > guard.token());
     let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: LossReason::Revoked, .. })), "{released:?}");
+    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{released:?}");
     next.release().await?;
 
     // Releasing within the grace period is a normal release.
@@ -106,11 +108,11 @@ async fn lease_expiry_notifies_the_holder_and_releases_the_lock() -> TestResult 
     let lock = Lock::at(service.path("lock")).on(&client);
     let guard = lock.acquire().lease(Duration::from_millis(50)).await?;
     let next = tokio::spawn(lock.enqueue().await?.wait());
-    assert_eq!(soon("the lease ends", guard.lost()).await?, LossReason::LeaseEnded);
+    assert_eq!(soon("the lease ends", guard.lost()).await?, GuardLossReason::LeaseEnded);
     let next = soon("the next waiter acquires the lock", next).await???;
     assert!(!guard.is_valid() && next.token() > guard.token());
     let released = guard.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: LossReason::LeaseEnded, .. })), "{released:?}");
+    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::LeaseEnded, .. })), "{released:?}");
     next.release().await?;
 
     // Releasing before the lease ends is a normal release.
@@ -122,7 +124,7 @@ async fn lease_expiry_notifies_the_holder_and_releases_the_lock() -> TestResult 
 async fn acquire_all_locks_in_sorted_order_and_releases_in_reverse() -> TestResult {
     let (service, client) = start_with_client().await?;
     let paths = ["c", "a", "b", "a"].map(|name| service.path(name));
-    let locks = Lock::acquire_all(paths).on(&client).parents(ParentPolicy::Persistent).await?;
+    let locks = Lock::acquire_all(paths).on(&client).parents(MissingParentPolicy::Persistent).await?;
     let sorted = ["a", "b", "c"].map(|name| service.path(name));
     assert!(locks.iter().zip(&sorted).all(|(guard, path)| guard.path().starts_with(&format!("{path}/"))));
     assert!(locks.len() == 3 && locks.is_valid());
@@ -156,10 +158,10 @@ async fn acquire_all_is_all_or_nothing() -> TestResult {
 
     let locks = all.clone().await?;
     client.delete(locks[1].path(), Version::Any).await?;
-    assert_eq!(soon("the holder sees the loss", locks.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the holder sees the loss", locks.lost()).await?, GuardLossReason::NodeDeleted);
     assert!(!locks.is_valid() && locks[0].is_valid());
     let late = locks.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
     drop(locks);
     eventually("the remaining lock is released", || service.children(&a), Vec::is_empty).await?;
     Ok(())
@@ -249,7 +251,7 @@ async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult 
     let queued = Lock::acquire(&path).on(&first).durable("host-8").enqueue().await?;
     let ticket = lock.enqueue().await?;
     expire_while_partitioned(&service, &first, &proxy).await?;
-    assert_eq!(soon("the holder sees the loss", old.lost()).await?, LossReason::Suspended);
+    assert_eq!(soon("the holder sees the loss", old.lost()).await?, GuardLossReason::Suspended);
     let ended = soon("the waiter stops", queued.wait()).await?;
     assert!(matches!(ended, Err(Error::SessionExpired)), "{ended:?}");
     drop(old);
@@ -266,9 +268,9 @@ async fn durable_lock_outlives_its_session_and_can_be_reclaimed() -> TestResult 
     assert_eq!((zombie.token(), ticket.position().await?), (token, 2));
     // Reclaim again, like a process that does not know that the previous owner is still running.
     let guard = lock.acquire().durable("host-7").payload("run 3").reclaim().await?.ok_or("nothing to reclaim")?;
-    assert_eq!(soon("the old guard sees the loss", zombie.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the old guard sees the loss", zombie.lost()).await?, GuardLossReason::NodeDeleted);
     let late = zombie.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
     drop(zombie);
     assert!(guard.is_valid() && guard.token() == token);
     // A revocation request must preserve the owner stored in the znode.
@@ -298,7 +300,7 @@ async fn a_durable_lock_survives_lost_replies() -> TestResult {
         (ProxyFault::BeforeRequest(OpCode::Create2), ProxyFault::BeforeRequest(OpCode::Multi)),
     ] {
         proxy.inject(at_create);
-        let acquire = lock.acquire().durable("host-7").loss_policy(LossPolicy::Expired);
+        let acquire = lock.acquire().durable("host-7").loss_policy(GuardLossPolicy::Expired);
         let first = soon("acquire survives a lost reply", acquire.clone().into_future()).await??;
         assert!(!proxy.is_armed(), "{at_create:?} did not fire");
         proxy.inject(at_reclaim);
@@ -342,9 +344,9 @@ async fn cancelled_reclaim_keeps_the_durable_lock() -> TestResult {
             let owners: Vec<_> = lock.contenders().await?.into_iter().filter_map(|one| one.owner).collect();
             assert_eq!(owners, ["host-7"], "after {times} polls");
             match reclaimed {
-                PollTimesOutcome::LimitReached => {}
-                PollTimesOutcome::Idle if is_held => break,
-                PollTimesOutcome::Ready(guard) if !is_held => {
+                LimitedPollOutcome::LimitReached => {}
+                LimitedPollOutcome::Idle if is_held => break,
+                LimitedPollOutcome::Ready(guard) if !is_held => {
                     guard?.ok_or("nothing to reclaim")?.release().await?;
                     break;
                 }
@@ -376,7 +378,7 @@ async fn durable_waiter_does_not_rejoin_after_its_position_is_reclaimed() -> Tes
     wait_for_children(&service, &path, 2).await?;
     let reclaiming = tokio::spawn(lock.acquire().durable("host-7").reclaim());
     let replaced = soon("the old process stops waiting", waiting).await??;
-    assert!(matches!(replaced, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{replaced:?}");
+    assert!(matches!(replaced, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{replaced:?}");
     holder.release().await?;
     let guard = soon("the new process acquires the lock", reclaiming).await???.ok_or("nothing to reclaim")?;
     guard.release().await?;
@@ -475,7 +477,7 @@ async fn abandoned_durable_lock_is_removed_when_the_last_client_is_dropped() -> 
         let mut guard = lock.clone().await?;
         if is_reclaimed {
             let old = std::mem::replace(&mut guard, lock.clone().reclaim().await?.ok_or("nothing to reclaim")?);
-            assert_eq!(soon("the old guard sees the loss", old.lost()).await?, LossReason::NodeDeleted);
+            assert_eq!(soon("the old guard sees the loss", old.lost()).await?, GuardLossReason::NodeDeleted);
         }
         drop((lock, guard, client));
         eventually("the lock is free", || service.children(&path), Vec::is_empty).await?;

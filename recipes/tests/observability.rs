@@ -12,7 +12,7 @@ use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::semaphore::SemaphoreLimit;
-use menagerie_recipes::{Barrier, DoubleBarrier, Election, Lock, LossReason, RwLock, Semaphore};
+use menagerie_recipes::{Barrier, DoubleBarrier, Election, GuardLossReason, Lock, RwLock, Semaphore};
 use tracing::field::{Field, Visit};
 use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
@@ -189,7 +189,7 @@ async fn metrics_are_labelled_with_the_recipe() -> TestResult {
     Barrier::hold(path("barrier")).on(&client).await?.lift().await?;
     let leadership = Election::campaign(path("leader"), "host-7").on(&client).await?;
     client.delete(leadership.path(), Version::Any).await?;
-    assert_eq!(soon("the leader sees the loss", leadership.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the leader sees the loss", leadership.lost()).await?, GuardLossReason::NodeDeleted);
     drop(leadership);
     DoubleBarrier::enter(path("double"), 1).on(&client).await?.leave().await?;
     let waited = ["lock", "exclusive_lock", "rw_lock", "semaphore", "barrier", "election"];
@@ -207,7 +207,7 @@ async fn losses_are_counted_once_by_their_kind() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let guard = Lock::acquire(service.path("lock")).on(&client).await?;
     proxy.partition().await;
-    assert_eq!(soon("the holder sees the loss", guard.lost()).await?, LossReason::Suspended);
+    assert_eq!(soon("the holder sees the loss", guard.lost()).await?, GuardLossReason::Suspended);
     drop(guard);
     assert_eq!(recorder.values(LOSSES), ["1 Suspended"]);
     Ok(())

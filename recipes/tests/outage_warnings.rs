@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use menagerie_core::client::{Client, ClientUnavailableReason};
 use menagerie_core::embedded::Server;
-use menagerie_recipes::{Election, Error, Lock, ParentPolicy, Queue};
+use menagerie_recipes::{Election, Error, Lock, MissingParentPolicy, Queue};
 
 use crate::log_capture::LogCapture;
 use crate::subscriber::set_subscriber;
@@ -110,7 +110,7 @@ async fn missing_chroot_is_named_in_the_error_and_the_log() -> TestResult {
     let _guard = set_subscriber(lines.clone());
     let server = start(0).await?;
     let client = connect(&format!("{}/app", server.connect_string())).await?;
-    let refused = Lock::acquire("/lock").on(&client).parents(ParentPolicy::Require).await;
+    let refused = Lock::acquire("/lock").on(&client).parents(MissingParentPolicy::Require).await;
     let error = refused.err().ok_or("acquired a lock under a missing chroot")?.to_string();
     assert!(error.ends_with("NONODE: the chroot /app does not exist"), "{error}");
     wait_for_log_line(&lines, &["chroot=\"/app\"", "does not exist"]).await?;

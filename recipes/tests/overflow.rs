@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::{Queue, QueueLayout};
 use menagerie_recipes::topic::{Topic, TopicStartPosition};
-use menagerie_recipes::{Counter, Error, Lock, RwLock, Sequence, SharedValue, TxnRunner};
+use menagerie_recipes::{Counter, Error, Lock, OptimisticTxnRunner, RwLock, Sequence, SharedValue};
 
 /// Data versions just before two boundaries: the overflow to negative numbers, and the wrap to -1, which means "any
 /// version" in a request.
@@ -72,7 +72,7 @@ async fn transaction_detects_a_conflict_on_a_read_at_version_minus_one() -> Test
             .await?;
     let client = preloaded.service.client().await?;
     let has_changed = AtomicBool::new(false);
-    let transactions = TxnRunner::new().on(&client);
+    let transactions = OptimisticTxnRunner::new().on(&client);
     let price = transactions.run(async |t| {
         let rate = t.get::<i64>("/rate").await?.unwrap_or(0);
         if !has_changed.swap(true, Ordering::Relaxed) {

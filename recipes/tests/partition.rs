@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use crate::support::{
-    PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
     lock_ignoring_poison, poll_times, soon, start_with_client, start_with_proxy,
 };
 use futures_util::StreamExt;
@@ -15,7 +15,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::partition::{
     MemberPartitionAssignment, PartitionJoinBuilder, PartitionShareGuard, PartitionShareStream,
 };
-use menagerie_recipes::{Error, FencingToken, LossReason, Partitioner};
+use menagerie_recipes::{Error, FencingToken, GuardLossReason, Partitioner};
 use tokio::sync::{oneshot, watch};
 use tokio::task::JoinHandle;
 
@@ -313,14 +313,14 @@ async fn share_is_revoked_after_the_release_deadline() -> TestResult {
     let mut slow = join_immediately(&client, &path, "slow", 1).release_within(Duration::from_millis(50)).await?;
     let share = next(&mut slow).await?;
     slow.set_items(["another"])?;
-    assert_eq!(soon("the share is revoked", share.lost()).await?, LossReason::Revoked);
+    assert_eq!(soon("the share is revoked", share.lost()).await?, GuardLossReason::Revoked);
     assert!(share.is_recalled() && !share.is_valid());
     let other = PartitionWorker::start(join_immediately(&client, &path, "other", 1).await?);
     slow.leave().await?;
     wait_for_distribution(&[&other], &[1]).await?;
     let late = share.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
-    assert!(matches!(share.release().await, Err(Error::Lost { loss: LossReason::Revoked, .. })));
+    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(share.release().await, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })));
     wait_for_distribution(&[&other], &[1]).await?;
     Ok(())
 }
@@ -355,7 +355,7 @@ async fn voluntarily_released_share_is_delivered_again() -> TestResult {
     let second = next(&mut shares).await?;
     assert!(second.token() > token);
     client.delete(second.path(), Version::Any).await?;
-    assert_eq!(soon("the share is lost", second.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the share is lost", second.lost()).await?, GuardLossReason::NodeDeleted);
     drop(second);
     assert!(next(&mut shares).await?.is_valid());
     Ok(())
@@ -420,9 +420,9 @@ async fn leave_waits_for_shares_and_drop_releases_them() -> TestResult {
     let mut shares = join_immediately(&client, &path, "a", 1).await?;
     let share = next(&mut shares).await?;
     drop(shares);
-    assert_eq!(soon("the share is released", share.lost()).await?, LossReason::Released);
+    assert_eq!(soon("the share is released", share.lost()).await?, GuardLossReason::Released);
     service.assert_no_orphans(&path).await?;
-    assert!(matches!(share.release().await, Err(Error::Lost { loss: LossReason::Released, .. })));
+    assert!(matches!(share.release().await, Err(Error::Lost { loss: GuardLossReason::Released, .. })));
     service.assert_no_watches().await
 }
 
@@ -447,7 +447,8 @@ async fn partition_is_cancel_safe_even_with_lost_replies() -> TestResult {
         let mut completed = false;
         for polls in 1..MAX_POLLS {
             proxy.inject_all(fault);
-            completed |= matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, PollTimesOutcome::Ready(Ok(())));
+            completed |=
+                matches!(poll_times(lifecycle(), polls, WAIT_TIMEOUT).await, LimitedPollOutcome::Ready(Ok(())));
             service.assert_no_orphans(&path).await?;
             service.assert_no_watches().await?;
             if completed {

@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::persistent_node::PersistentNodeKind;
-use menagerie_recipes::{Error, NodeConflictPolicy, ParentPolicy, PersistentNode, PersistentNodeStatus};
+use menagerie_recipes::{Error, MissingParentPolicy, NodeConflictPolicy, PersistentNode, PersistentNodeStatus};
 
 use crate::support::{
     FaultProxy, ProxyFault, TestResult, TestService, eventually, expire_and_wait, skip_time, soon, start_with_client,
@@ -334,7 +334,7 @@ async fn ended_ttl_handle_keeps_the_touch_child_of_the_next_owner() -> TestResul
     let (directory, path, touch) = (service.path("dir"), service.path("dir/kept"), service.path("dir/kept/touch"));
     let kind = PersistentNodeKind::Ttl(Duration::from_hours(1));
     service.create_znode(&directory).await?;
-    let first = PersistentNode::start(&path, kind, "here").on(&client).parents(ParentPolicy::Require).await?;
+    let first = PersistentNode::start(&path, kind, "here").on(&client).parents(MissingParentPolicy::Require).await?;
     let mut status = first.status();
     client.multi().delete(&touch, -1).delete(&path, -1).delete(&directory, -1).commit().await?;
     soon("the maintenance ends", status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_)))).await??;
@@ -418,7 +418,7 @@ async fn ttl_start_fails_if_the_znode_cannot_be_recreated() -> TestResult {
     service.create_znode(&directory).await?;
     proxy.inject_partition(ProxyFault::BeforeRequest(OpCode::SetData));
     let start = PersistentNode::start(&path, PersistentNodeKind::Ttl(Duration::from_hours(1)), "here");
-    let starting = tokio::spawn(start.on(&client).parents(ParentPolicy::Require).into_future());
+    let starting = tokio::spawn(start.on(&client).parents(MissingParentPolicy::Require).into_future());
     eventually("the client is partitioned", async || Ok(proxy.is_armed()), |is_armed| !is_armed).await?;
     other.multi().delete(&path, -1).delete(&directory, -1).commit().await?;
     proxy.heal();

@@ -5,20 +5,20 @@ use std::collections::BTreeMap;
 use std::time::{Duration, SystemTime};
 
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, eventually, expire_and_wait, poll_times, soon,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, eventually, expire_and_wait, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_children, wait_for_fault, wait_for_requests,
 };
 use bytes::Bytes;
 use futures_util::StreamExt;
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::codec::{Codec, CodecError, Text};
-use menagerie_recipes::queue::{DeadLetterReason, Delivery, Queue, QueueLayout};
+use menagerie_recipes::codec::{Codec, CodecError, TextCodec};
+use menagerie_recipes::queue::{DeadLetterReason, Queue, QueueDelivery, QueueLayout};
 use menagerie_recipes::testing::PausedClockGuard;
-use menagerie_recipes::{Error, LossPolicy};
+use menagerie_recipes::{Error, GuardLossPolicy};
 
 pub(crate) fn queue(client: &Client, path: &str, layout: QueueLayout) -> Queue<String> {
-    Queue::with_codec(Text, path).on(client).layout(layout)
+    Queue::with_codec(TextCodec, path).on(client).layout(layout)
 }
 
 pub(crate) async fn put(queue: &Queue<String>, items: &[&str]) -> TestResult {
@@ -28,7 +28,7 @@ pub(crate) async fn put(queue: &Queue<String>, items: &[&str]) -> TestResult {
     Ok(())
 }
 
-pub(crate) async fn take(queue: &Queue<String>) -> TestResult<Delivery<String>> {
+pub(crate) async fn take(queue: &Queue<String>) -> TestResult<QueueDelivery<String>> {
     Ok(soon("an item is delivered", queue.take()).await??)
 }
 
@@ -314,7 +314,7 @@ async fn remove_sees_items_put_through_another_member() -> TestResult {
     service.lag(follower).await?;
     other_queue.put(&"unwanted".to_owned()).id("x").await?;
     let removal = poll_times(own_queue.remove("x"), 1000, Duration::from_millis(200)).await;
-    assert!(matches!(removal, PollTimesOutcome::Idle), "a lagging member answered the removal: {removal:?}");
+    assert!(matches!(removal, LimitedPollOutcome::Idle), "a lagging member answered the removal: {removal:?}");
     service.catch_up();
     assert_eq!(soon("`remove` returns", own_queue.remove("x")).await??, 1);
     assert_eq!(drain(&own_queue).await?, ["kept"]);
@@ -378,7 +378,7 @@ async fn exhausted_and_undecodable_items_are_dead_lettered() -> TestResult {
         let path = service.path(&format!("{layout:?}"));
         let queue = Queue::<u32>::at(&path).on(&client).layout(layout).max_deliveries(2);
         queue.put(&1).await?;
-        let wrong = Queue::with_codec(Text, &path).on(&client).layout(layout);
+        let wrong = Queue::with_codec(TextCodec, &path).on(&client).layout(layout);
         wrong.put(&"not a number".to_owned()).await?;
         queue.put(&2).await?;
         for attempt in [1, 2] {
@@ -593,7 +593,7 @@ async fn scenario_18_nack_after_reject_and_put_back_apply_once_despite_lost_repl
     let other = service.client().await?;
     for fault in [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)] {
         let path = service.path(&format!("{fault:?}"));
-        let own_queue = queue(&client, &path, QueueLayout::Native).loss_policy(LossPolicy::Expired);
+        let own_queue = queue(&client, &path, QueueLayout::Native).loss_policy(GuardLossPolicy::Expired);
         put(&own_queue, &["work"]).await?;
         let delivery = take(&own_queue).await?;
         proxy.inject(fault);
@@ -685,11 +685,11 @@ struct FailingCodec;
 
 impl Codec<String> for FailingCodec {
     fn encode(&self, value: &String) -> Result<Bytes, CodecError> {
-        if value == "bad" { Err(CodecError::new("it is bad")) } else { Text.encode(value) }
+        if value == "bad" { Err(CodecError::new("it is bad")) } else { TextCodec.encode(value) }
     }
 
     fn decode(&self, bytes: &Bytes) -> Result<String, CodecError> {
-        Text.decode(bytes)
+        TextCodec.decode(bytes)
     }
 }
 

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures_util::{FutureExt, StreamExt};
 use menagerie_core::wire::{OpCode, Zxid};
 use menagerie_recipes::queue::{DeadLetterReason, Queue, QueueLayout};
-use menagerie_recipes::{HandlerError, LossPolicy};
+use menagerie_recipes::{GuardLossPolicy, HandlerError};
 use tokio::sync::{Semaphore, mpsc, oneshot};
 
 use crate::queue::{put, queue};
@@ -157,7 +157,7 @@ async fn last_delivery_is_not_used_up_while_other_handlers_run() -> TestResult {
 #[tokio::test]
 async fn session_expiry_cancels_the_handler_and_the_consumer_continues() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(LossPolicy::Expired);
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(GuardLossPolicy::Expired);
     put(&queue, &["a"]).await?;
     let (started, mut starts) = mpsc::unbounded_channel();
     let consumer = queue.consume(1, async move |_, context| {
@@ -209,7 +209,7 @@ async fn last_delivery_is_not_starved_by_prefetched_items() -> TestResult {
 #[tokio::test]
 async fn handler_does_not_resume_after_its_item_is_lost() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(LossPolicy::Expired);
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(GuardLossPolicy::Expired);
     put(&queue, &["a"]).await?;
     let (report, mut steps) = mpsc::unbounded_channel();
     let consumer = queue.consume(1, async move |_, _| {

@@ -6,11 +6,11 @@ use std::time::Duration;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::queue::{Queue, QueueLayout};
-use menagerie_recipes::{Error, LossPolicy, LossReason, ParentPolicy, with_client};
+use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, MissingParentPolicy, with_client};
 
 use crate::queue::{drain, drain_synced, put, queue, take, wait_for_child_watches};
 use crate::support::{
-    FaultProxy, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
+    FaultProxy, LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually,
     expire_while_partitioned, poll_times, soon, start_with_client, start_with_proxy, wait_for_fault, wait_for_requests,
 };
 
@@ -19,7 +19,7 @@ use crate::support::{
 #[tokio::test]
 async fn ack_is_indeterminate_if_the_session_expires_after_a_lost_reply() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(LossPolicy::Expired);
+    let queue = queue(&client, &service.path("queue"), QueueLayout::Native).loss_policy(GuardLossPolicy::Expired);
     put(&queue, &["work"]).await?;
     let delivery = take(&queue).await?;
     let failed_syncs = std::iter::repeat_n(ProxyFault::BeforeRequest(OpCode::Sync), 10_000);
@@ -47,7 +47,7 @@ async fn scenario_17_late_ack_after_session_expiry_is_rejected() -> TestResult {
         put(&fast_queue, &["work"]).await?;
         let late = take(&slow_queue).await?;
         proxy.partition().await;
-        assert_eq!(soon("the consumer sees the loss", late.lost()).await?, LossReason::Suspended);
+        assert_eq!(soon("the consumer sees the loss", late.lost()).await?, GuardLossReason::Suspended);
         let waiter = tokio::spawn(async move { fast_queue.take().await.map(|delivery| (fast_queue, delivery)) });
         service.expire(&slow).await?;
         let (fast_queue, current) = soon("the other consumer claims the item", waiter).await???;
@@ -75,11 +75,11 @@ async fn scenario_17_late_ack_after_claim_deletion_is_rejected() -> TestResult {
     put(&fast_queue, &["work"]).await?;
     let late = take(&slow_queue).await?;
     fast.delete(late.path(), Version::Any).await?;
-    assert_eq!(soon("the consumer sees the loss", late.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the consumer sees the loss", late.lost()).await?, GuardLossReason::NodeDeleted);
     let current = take(&fast_queue).await?;
     assert_eq!(late.path(), current.path());
     let refused = late.ack().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{refused:?}");
     // The cleanup after the failed `ack` checks the owner marker, so it does not delete the other consumer's claim.
     let unclaimed = fast_queue.try_take().await?;
     assert!(unclaimed.is_none(), "the item must still be claimed");
@@ -89,7 +89,7 @@ async fn scenario_17_late_ack_after_claim_deletion_is_rejected() -> TestResult {
     slow.delete(current.path(), Version::Any).await?;
     slow.create(current.path(), "java", CreateMode::Ephemeral).await?;
     let refused = current.ack().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{refused:?}");
     assert!(slow.exists(&item).await?.is_some());
     Ok(())
 }
@@ -102,7 +102,8 @@ async fn scenario_18_put_take_ack_and_remove_apply_once_despite_lost_replies() -
         [ProxyFault::BeforeReply(OpCode::Multi), ProxyFault::BeforeRequest(OpCode::Multi)].into_iter().enumerate()
     {
         let path = service.path(&format!("queue-{number}"));
-        let own_queue = queue(&client, &path, QueueLayout::Native).loss_policy(LossPolicy::Expired).max_deliveries(3);
+        let own_queue =
+            queue(&client, &path, QueueLayout::Native).loss_policy(GuardLossPolicy::Expired).max_deliveries(3);
         let other_queue = queue(&other, &path, QueueLayout::Native);
         let (locks, receipts) = (format!("{path}/locks"), format!("{path}/receipts"));
         // Create the directories first, so that the fault hits the operation under test.
@@ -240,20 +241,20 @@ async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
     let mut was_ready = false;
     for polls in 1..60 {
         match poll_times(queue.take(), polls, WAIT_TIMEOUT).await {
-            PollTimesOutcome::LimitReached => {}
-            PollTimesOutcome::Ready(delivery) => {
+            LimitedPollOutcome::LimitReached => {}
+            LimitedPollOutcome::Ready(delivery) => {
                 was_ready = true;
                 drop(delivery?);
                 break;
             }
-            PollTimesOutcome::Idle => return Err("`take` blocked although an item is available".into()),
+            LimitedPollOutcome::Idle => return Err("`take` blocked although an item is available".into()),
         }
         eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
     }
     assert!(was_ready);
     eventually("the claim is removed", || service.children(&locks), Vec::is_empty).await?;
     assert_eq!(drain(&queue).await?, ["work"]);
-    assert!(matches!(poll_times(queue.take(), 1000, Duration::from_millis(300)).await, PollTimesOutcome::Idle));
+    assert!(matches!(poll_times(queue.take(), 1000, Duration::from_millis(300)).await, LimitedPollOutcome::Idle));
     service.assert_no_watches().await?;
     Ok(())
 }
@@ -262,7 +263,8 @@ async fn cancelled_take_leaves_no_claim_or_watch() -> TestResult {
 async fn queue_honours_the_parents_option_and_uses_the_ambient_client() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("deep/queue");
-    let refused = queue(&client, &path, QueueLayout::Native).parents(ParentPolicy::Require).put(&"x".to_owned()).await;
+    let refused =
+        queue(&client, &path, QueueLayout::Native).parents(MissingParentPolicy::Require).put(&"x".to_owned()).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     let item = with_client(client.clone(), async {
         let numbers = Queue::<u32>::at(&path);
@@ -334,7 +336,7 @@ async fn stale_dead_letter_does_not_remove_a_newer_one_with_its_name() -> TestRe
 async fn delete_dead_letter_applies_once_and_only_to_its_own_queue() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let [own_queue, other_queue] = ["ours", "theirs"]
-        .map(|name| queue(&client, &service.path(name), QueueLayout::Native).parents(ParentPolicy::Persistent));
+        .map(|name| queue(&client, &service.path(name), QueueLayout::Native).parents(MissingParentPolicy::Persistent));
     put(&own_queue, &["first", "second"]).await?;
     take(&own_queue).await?.reject("never").await?;
     take(&own_queue).await?.reject("never").await?;
@@ -370,7 +372,7 @@ async fn item_too_large_to_claim_does_not_block_the_queue() -> TestResult {
     next.ack().await?;
     // A waiting consumer must not retry the oversized item in a loop.
     let waiting = poll_times(queue.take(), 1000, Duration::from_millis(200)).await;
-    assert!(matches!(waiting, PollTimesOutcome::Idle), "{waiting:?}");
+    assert!(matches!(waiting, LimitedPollOutcome::Idle), "{waiting:?}");
     assert_eq!(queue.len().await?, 1);
     Ok(())
 }
@@ -401,7 +403,7 @@ async fn new_item_with_the_name_of_an_oversized_one_is_delivered() -> TestResult
 async fn put_without_read_permission_succeeds_after_a_lost_reply() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("queue");
-    let queue = queue(&client, &path, QueueLayout::Curator).parents(ParentPolicy::Persistent);
+    let queue = queue(&client, &path, QueueLayout::Curator).parents(MissingParentPolicy::Persistent);
     // Create the directories first, so that the fault hits a put that is applied.
     put(&queue, &["first"]).await?;
     service.set_permissions(&path, "cda").await?;

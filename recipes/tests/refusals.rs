@@ -19,7 +19,8 @@ use menagerie_recipes::master_worker::{Master, TaskClient};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
-    Counter, Election, Error, Group, Lock, LossReason, Partitioner, PersistentNodeStatus, Queue, SharedValue, Topic,
+    Counter, Election, Error, Group, GuardLossReason, Lock, Partitioner, PersistentNodeStatus, Queue, SharedValue,
+    Topic,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -176,7 +177,7 @@ async fn leadership_is_not_regained_after_the_grace_period() -> TestResult {
     let deletes = || std::future::ready(Ok(proxy.request_count(OpCode::Delete)));
     eventually("the automatic release starts", deletes, |count| *count > 0).await?;
     let regained = soon("`regain` returns", leadership.regain()).await?;
-    assert!(matches!(regained, Err(Error::Lost { loss: LossReason::Revoked, .. })), "{regained:?}");
+    assert!(matches!(regained, Err(Error::Lost { loss: GuardLossReason::Revoked, .. })), "{regained:?}");
     assert!(!leadership.is_valid());
     Ok(())
 }

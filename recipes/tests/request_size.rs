@@ -9,7 +9,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_recipes::queue::QueueLayout;
-use menagerie_recipes::{Error, Group, Lock, Queue, TxnRunner};
+use menagerie_recipes::{Error, Group, Lock, OptimisticTxnRunner, Queue};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -65,7 +65,7 @@ fn is_rejected(error: &Error) -> bool {
 #[tokio::test]
 async fn commit_above_the_server_limit_fails() -> TestResult {
     let (_server, client) = start().await?;
-    let runner = TxnRunner::new().on(&client);
+    let runner = OptimisticTxnRunner::new().on(&client);
     let commit = Box::pin(runner.run(|t| async move { t.write("/a", large()) }));
     let outcome = soon("the commit returns", commit).await?;
     assert!(outcome.as_ref().is_err_and(is_rejected), "{outcome:?}");

@@ -5,12 +5,12 @@
 use crate::support::{LONG_SESSION_TIMEOUT, SHORT_SESSION_TIMEOUT, TestResult, TestService, eventually, soon};
 use menagerie_core::client::Client;
 use menagerie_recipes::cache::CacheBuilder;
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::queue::Queue;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{
-    Barrier, Election, Group, GuardedWorkError, Lock, LossReason, PersistentNodeStatus, RwLock, Semaphore,
+    Barrier, Election, Group, GuardLossReason, GuardedWorkError, Lock, PersistentNodeStatus, RwLock, Semaphore,
 };
 use tokio::runtime::Runtime;
 
@@ -52,10 +52,10 @@ fn promise_02_holder_is_notified_when_the_clients_runtime_shuts_down() -> TestRe
     runtime.block_on(async {
         for (kind, guard) in &guards {
             let held = guard.held();
-            assert_eq!(soon(kind, held.lost()).await?, LossReason::SessionClosed, "{kind}");
+            assert_eq!(soon(kind, held.lost()).await?, GuardLossReason::SessionClosed, "{kind}");
             assert!(!held.is_valid(), "{kind}");
             let work = soon(kind, held.run(std::future::pending::<TestResult>())).await?;
-            assert!(matches!(work, Err(GuardedWorkError::Lost { loss: LossReason::SessionClosed, .. })), "{kind}");
+            assert!(matches!(work, Err(GuardedWorkError::Lost { loss: GuardLossReason::SessionClosed, .. })), "{kind}");
         }
         Ok(())
     })
@@ -118,7 +118,7 @@ fn cache_is_not_current_after_the_clients_runtime_shuts_down() -> TestResult {
     let cache = short_lived.block_on(async {
         let client = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
         let client = client.dedicated_thread(false).connect().await?;
-        let cache = CacheBuilder::<String>::new(service.path("settings"), Text).on(&client).await?;
+        let cache = CacheBuilder::<String>::new(service.path("settings"), TextCodec).on(&client).await?;
         cache.ready().await?;
         TestResult::Ok(cache)
     })?;

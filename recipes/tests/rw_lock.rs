@@ -13,7 +13,7 @@ use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::rw_lock::{ReadGuard, RwLock, RwLockMode, RwLockNaming, WriteGuard};
 use menagerie_recipes::testing::PausedClockGuard;
-use menagerie_recipes::{Error, Lock, LossPolicy, LossReason, with_client};
+use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, Lock, with_client};
 
 /// Returns the ten-digit sequence number at the end of a znode path.
 fn sequence_number(path: &str) -> &str {
@@ -117,7 +117,7 @@ async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
         let path = service.path(&format!("lock-{fault:?}"));
         let lock = RwLock::at(&path).on(&client);
         let others = RwLock::at(&path).on(&other);
-        let writer = lock.write().payload("host-1").loss_policy(LossPolicy::Expired).await?;
+        let writer = lock.write().payload("host-1").loss_policy(GuardLossPolicy::Expired).await?;
         let (token, sequence) = (writer.token(), sequence_number(writer.path()).to_owned());
         let right_behind = others.read().enqueue().await?;
         let ticket = others.write().enqueue().await?;
@@ -136,7 +136,7 @@ async fn scenario_13_downgrade_does_not_admit_a_queued_writer() -> TestResult {
         }
         let reader = soon("the downgrade returns", writer.downgrade()).await??;
         assert!(!proxy.is_armed(), "{fault:?} did not fire");
-        assert_eq!(writer_lost.await, LossReason::Released);
+        assert_eq!(writer_lost.await, GuardLossReason::Released);
         assert_eq!((reader.token(), sequence_number(reader.path())), (token, sequence.as_str()));
         assert!(reader.is_valid() && reader.path().contains("-__READ__"));
         // The reader directly behind the downgraded guard now shares the lock. The reader behind the queued writer
@@ -166,7 +166,7 @@ async fn downgrade_of_a_lost_lock_fails() -> TestResult {
     let writer = RwLock::write(&path).on(&client).await?;
     service.client().await?.delete(writer.path(), Version::Any).await?;
     let refused = writer.downgrade().await;
-    assert!(matches!(refused, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{refused:?}");
+    assert!(matches!(refused, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{refused:?}");
     assert!(service.children(&path).await?.is_empty());
     Ok(())
 }
@@ -226,7 +226,7 @@ async fn an_upgrade_survives_lost_replies() -> TestResult {
         ProxyFault::BeforeReply(OpCode::Delete),
     ] {
         let reads = proxy.request_count(OpCode::GetData);
-        let reader = lock.read().loss_policy(LossPolicy::Expired).await?;
+        let reader = lock.read().loss_policy(GuardLossPolicy::Expired).await?;
         // The reader watches its znode in the background. Wait for that request, so that the fault hits the upgrade.
         wait_for_requests(&proxy, OpCode::GetData, reads + 1).await?;
         proxy.inject(fault);
@@ -247,7 +247,7 @@ async fn upgrade_yields_to_a_concurrent_contender() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let other = service.client().await?;
     let path = service.path("lock");
-    let reader = RwLock::read(&path).on(&client).loss_policy(LossPolicy::Expired).await?;
+    let reader = RwLock::read(&path).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let upgrade = tokio::spawn(reader.try_upgrade());
     wait_for_children(&service, &path, 2).await?;
@@ -271,14 +271,14 @@ async fn session_expiry_releases_holders_and_fails_waiters() -> TestResult {
     let path = service.path("lock");
     let (client, proxy) = service.client_with_proxy().await?;
     let client = client.bind_session();
-    let holder = RwLock::read(&path).on(&client).loss_policy(LossPolicy::Expired).await?;
+    let holder = RwLock::read(&path).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     let writer = tokio::spawn(RwLock::write(&path).on(&other).enqueue().await?.wait());
     let waiter = tokio::spawn(RwLock::read(&path).on(&client).enqueue().await?.wait());
     proxy.partition().await;
     service.expire(&client).await?;
     let writer = soon("the writer acquires the lock", writer).await???;
     proxy.heal();
-    assert_eq!(soon("the reader sees the loss", holder.lost()).await?, LossReason::SessionExpired);
+    assert_eq!(soon("the reader sees the loss", holder.lost()).await?, GuardLossReason::SessionExpired);
     let waited = soon("the waiter stops", waiter).await??;
     assert!(matches!(waited, Err(Error::SessionExpired)), "{waited:?}");
     let refused = holder.try_upgrade().await;
@@ -296,8 +296,8 @@ async fn fenced_write_is_rejected_after_the_lock_is_lost() -> TestResult {
     let writer = with_client(client.clone(), async { RwLock::write(&path).await }).await?;
     service.client().await?.delete(writer.path(), Version::Any).await?;
     let late = writer.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
-    assert_eq!(soon("the holder sees the loss", writer.lost()).await?, LossReason::NodeDeleted);
+    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
+    assert_eq!(soon("the holder sees the loss", writer.lost()).await?, GuardLossReason::NodeDeleted);
     Ok(())
 }
 
@@ -316,7 +316,7 @@ async fn upgrade_and_downgrade_do_not_restart_the_lease() -> TestResult {
     clock.advance(STEP).await;
     // One round trip lets the expired timers run.
     client.exists("/").await?;
-    assert_eq!(reader.lost().loss(), Some(LossReason::LeaseEnded));
+    assert_eq!(reader.lost().loss(), Some(GuardLossReason::LeaseEnded));
     Ok(())
 }
 
@@ -335,7 +335,7 @@ async fn slow_downgrade_does_not_extend_the_lease() -> TestResult {
     clock.advance(STEP).await;
     // One round trip lets the expired timers run.
     client.exists("/").await?;
-    assert_eq!(reader.lost().loss(), Some(LossReason::LeaseEnded));
+    assert_eq!(reader.lost().loss(), Some(GuardLossReason::LeaseEnded));
     Ok(())
 }
 
@@ -370,6 +370,6 @@ async fn try_upgrade_reports_a_deleted_znode_despite_other_contenders() -> TestR
     let (reader, _other_reader) = (lock.read().await?, lock.read().await?);
     client.delete(reader.path(), Version::Any).await?;
     let outcome = reader.try_upgrade().await;
-    assert!(matches!(outcome, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{outcome:?}");
+    assert!(matches!(outcome, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{outcome:?}");
     Ok(())
 }

@@ -17,7 +17,7 @@ use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::topic::{TopicRetentionPolicy, TopicStartPosition};
-use menagerie_recipes::{Cache, Election, Group, Lock, Queue, Semaphore, Topic, TwoPhaseCommit, TxnRunner};
+use menagerie_recipes::{Cache, Election, Group, Lock, OptimisticTxnRunner, Queue, Semaphore, Topic, TwoPhaseCommit};
 
 const SIZE: usize = 200;
 const EVENTS: usize = 20;
@@ -352,7 +352,7 @@ async fn unfinished_transactions_and_votes_are_read_in_a_pipeline() -> TestResul
 #[tokio::test]
 async fn blind_writes_are_checked_in_a_pipeline() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let (root, runner) = (&service.path("data"), TxnRunner::new().on(&client));
+    let (root, runner) = (&service.path("data"), OptimisticTxnRunner::new().on(&client));
     service.create_znode(root).await?;
     fill(&client, root, |_| String::new()).await?;
     // Half of these znodes do not exist.

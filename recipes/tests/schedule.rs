@@ -11,7 +11,7 @@ use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::schedule::{
     ScheduleOverlapPolicy, ScheduleStatus, ScheduleTick, ScheduleTickOutcome, TimeZone, Timestamp,
 };
-use menagerie_recipes::{Error, HandlerError, LossPolicy, Schedule};
+use menagerie_recipes::{Error, GuardLossPolicy, HandlerError, Schedule};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinSet;
 
@@ -35,13 +35,13 @@ fn at(seconds: i64) -> Timestamp {
 type ScheduleRunnerTasks = JoinSet<Result<(), Error>>;
 
 /// A run that ends when the test sends its result.
-type TickAndResultSender = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
+type TestControlledScheduleRun = (ScheduleTick, oneshot::Sender<Result<(), HandlerError>>);
 
 /// A schedule that ticks at the start of every hour of a manual clock.
 struct HourlyScheduleFixture {
     schedule: Schedule,
     clock: watch::Sender<Timestamp>,
-    started: (mpsc::Sender<TickAndResultSender>, mpsc::Receiver<TickAndResultSender>),
+    started: (mpsc::Sender<TestControlledScheduleRun>, mpsc::Receiver<TestControlledScheduleRun>),
     runners: ScheduleRunnerTasks,
 }
 
@@ -65,11 +65,11 @@ impl HourlyScheduleFixture {
         self.runners.spawn(async move { schedule.run_until(shutdown, handler).await });
     }
 
-    async fn next_run(&mut self) -> TestResult<TickAndResultSender> {
+    async fn next_run(&mut self) -> TestResult<TestControlledScheduleRun> {
         Ok(soon("a run starts", self.started.1.recv()).await?.ok_or("the channel is closed")?)
     }
 
-    async fn run_at(&mut self, seconds: i64) -> TestResult<TickAndResultSender> {
+    async fn run_at(&mut self, seconds: i64) -> TestResult<TestControlledScheduleRun> {
         self.clock.send_replace(at(seconds));
         self.next_run().await
     }
@@ -261,7 +261,8 @@ async fn lost_reply_starts_the_tick_once() -> TestResult {
 async fn runner_fails_if_it_cannot_release_a_lost_leadership() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let mut hourly =
-        HourlyScheduleFixture::start(&service, &client, |schedule| schedule.loss_policy(LossPolicy::Suspended)).await?;
+        HourlyScheduleFixture::start(&service, &client, |schedule| schedule.loss_policy(GuardLossPolicy::Suspended))
+            .await?;
     service.set_permissions(&service.path("hourly/runners"), "crwa").await?;
     proxy.cut();
     let ended = soon("the runner returns", hourly.runners.join_next()).await?.ok_or("no runner")??;

@@ -3,7 +3,7 @@
 use crate::support::{TestResult, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
 use menagerie_recipes::{Error, Schema as ReexportedSchema};
 
@@ -26,7 +26,7 @@ async fn violations_are_rejected_before_any_request() -> TestResult {
             rule.ephemeral(CreateFlagRequirement::MustNot).sequential(CreateFlagRequirement::MustNot).deletable(false)
         })?
         .rule(&format!("{root}/texts"), |rule| rule)?
-        .rule(&text, |rule| rule.decodes::<String>(Text))?;
+        .rule(&text, |rule| rule.decodes::<String>(TextCodec))?;
     let checked = schema.on(&client);
 
     let at = |name: &str| format!("{root}/{name}");
@@ -67,7 +67,7 @@ async fn conforming_writes_are_applied() -> TestResult {
         .rule(&at("lock-*"), |rule| {
             rule.ephemeral(CreateFlagRequirement::Must).sequential(CreateFlagRequirement::Must)
         })?
-        .rule(&at("*"), |rule| rule.ephemeral(CreateFlagRequirement::MustNot).decodes::<String>(Text))?;
+        .rule(&at("*"), |rule| rule.ephemeral(CreateFlagRequirement::MustNot).decodes::<String>(TextCodec))?;
     let checked = schema.on(&client);
     let lock = checked.create(&at("lock-"), &[0xff_u8][..], CreateMode::EphemeralSequential).await?;
     assert_eq!(lock.path, at("lock-0000000000"));

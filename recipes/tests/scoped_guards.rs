@@ -6,7 +6,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{
-    Barrier, Election, Error, Group, GuardedWorkError, Lock, LossReason, RwLock, Semaphore, with_client,
+    Barrier, Election, Error, Group, GuardLossReason, GuardedWorkError, Lock, RwLock, Semaphore, with_client,
 };
 
 /// Returns the number of ephemeral znodes that the client's session owns.
@@ -55,7 +55,7 @@ async fn with_releases_the_guard_on_error_and_reports_a_loss() -> TestResult {
             std::future::pending::<Result<(), Error>>().await
         })
         .await;
-    assert!(matches!(&lost, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{lost:?}");
+    assert!(matches!(&lost, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{lost:?}");
     Ok(())
 }
 
@@ -74,7 +74,10 @@ async fn work_is_not_polled_after_the_deadline() -> TestResult {
     };
     let outcome = guard.run(work).await;
     assert!(!was_polled);
-    assert!(matches!(outcome, Err(GuardedWorkError::Lost { loss: LossReason::DeadlinePassed, .. })), "{outcome:?}");
-    assert_eq!(guard.lost().loss(), Some(LossReason::DeadlinePassed));
+    assert!(
+        matches!(outcome, Err(GuardedWorkError::Lost { loss: GuardLossReason::DeadlinePassed, .. })),
+        "{outcome:?}"
+    );
+    assert_eq!(guard.lost().loss(), Some(GuardLossReason::DeadlinePassed));
     Ok(())
 }

@@ -12,7 +12,7 @@ use crate::support::{
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::semaphore::{Semaphore, SemaphoreLimit};
-use menagerie_recipes::{Error, Lock, LossPolicy, LossReason, ParentPolicy, with_client};
+use menagerie_recipes::{Error, GuardLossPolicy, GuardLossReason, Lock, MissingParentPolicy, with_client};
 
 #[tokio::test]
 async fn permits_are_granted_in_fifo_order() -> TestResult {
@@ -233,7 +233,7 @@ async fn invalid_requests_are_rejected() -> TestResult {
         assert!(matches!(refused, Err(Error::Invalid(_))), "{refused:?}");
     }
     assert!(matches!(pool.resize(3).await, Err(Error::Invalid(_))));
-    let refused = pool.acquire().parents(ParentPolicy::Require).await;
+    let refused = pool.acquire().parents(MissingParentPolicy::Require).await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     let refused = Semaphore::at("no-slash", SemaphoreLimit::Fixed(1)).on(&client).acquire().await;
     assert!(matches!(refused, Err(Error::Path { .. })), "{refused:?}");
@@ -274,7 +274,7 @@ async fn lost_reply_does_not_acquire_a_permit_twice() -> TestResult {
         ProxyFault::BeforeReply(OpCode::GetData),
     ] {
         proxy.inject(fault);
-        let acquire = pool.acquire_many(2).loss_policy(LossPolicy::Expired).into_future();
+        let acquire = pool.acquire_many(2).loss_policy(GuardLossPolicy::Expired).into_future();
         let both = soon("acquire succeeds despite a lost reply", acquire).await??;
         assert!(!proxy.is_armed(), "{fault:?} did not fire");
         assert_eq!(service.children(&format!("{path}/leases")).await?.len(), 2);
@@ -292,7 +292,7 @@ async fn session_expiry_releases_permits_and_fails_waiters() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("pool");
     let pool = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client.bind_session());
-    let both = pool.acquire_many(2).loss_policy(LossPolicy::Expired).await?;
+    let both = pool.acquire_many(2).loss_policy(GuardLossPolicy::Expired).await?;
     let head = tokio::spawn(pool.acquire().into_future());
     eventually("the waiter is queued", || waiters(&pool), |count| *count == 1).await?;
     let others = Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&service.client().await?);
@@ -302,7 +302,7 @@ async fn session_expiry_releases_permits_and_fails_waiters() -> TestResult {
     service.expire(&client).await?;
     let next = soon("the other client acquires the permits", next).await???;
     proxy.heal();
-    assert_eq!(soon("the holder sees the loss", both.lost()).await?, LossReason::SessionExpired);
+    assert_eq!(soon("the holder sees the loss", both.lost()).await?, GuardLossReason::SessionExpired);
     let waited = soon("the first waiter stops", head).await??;
     assert!(matches!(waited, Err(Error::SessionExpired)), "{waited:?}");
     let released = both.release().await;
@@ -321,11 +321,11 @@ async fn losing_one_permit_loses_the_whole_guard() -> TestResult {
     three.fenced().create(&state, "1", CreateMode::Persistent).commit().await?;
     let last = Semaphore::at(&path, SemaphoreLimit::Fixed(3)).on(&client).holders().await?.pop().ok_or("no holder")?;
     client.delete(&last.path, Version::Any).await?;
-    assert_eq!(soon("the holder sees the loss", three.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the holder sees the loss", three.lost()).await?, GuardLossReason::NodeDeleted);
     let late = three.fenced().set_data(&state, "2", Version::Any).commit().await;
-    assert!(matches!(late, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{late:?}");
+    assert!(matches!(late, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{late:?}");
     let released = three.release().await;
-    assert!(matches!(released, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{released:?}");
+    assert!(matches!(released, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{released:?}");
     assert!(service.children(&format!("{path}/leases")).await?.is_empty());
     Ok(())
 }
@@ -346,7 +346,7 @@ async fn scenario_15_waiter_recreates_deleted_directories() -> TestResult {
     clear.delete(&path, Version::Any).commit().await?;
     let two = soon("the waiter gets the permit", waiter).await???;
     assert_eq!(pool.holders().await?.len(), 1);
-    assert_eq!(soon("the first holder sees the loss", one.lost()).await?, LossReason::NodeDeleted);
+    assert_eq!(soon("the first holder sees the loss", one.lost()).await?, GuardLossReason::NodeDeleted);
     two.release().await?;
     Ok(())
 }
@@ -426,7 +426,7 @@ async fn storing_the_fixed_count_survives_a_lost_reply() -> TestResult {
         let path = service.path(&format!("pool-{number}"));
         proxy.inject(fault);
         let acquire =
-            Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client).acquire().loss_policy(LossPolicy::Expired);
+            Semaphore::at(&path, SemaphoreLimit::Fixed(2)).on(&client).acquire().loss_policy(GuardLossPolicy::Expired);
         let permit = soon("acquire succeeds despite a lost reply", acquire.into_future()).await??;
         assert!(!proxy.is_armed(), "{fault:?} did not fire");
         assert_eq!(client.get_data(&path).await?.0, "2");
@@ -460,7 +460,7 @@ async fn ticket_reports_its_queue_position() -> TestResult {
     let ticket = pool.acquire().enqueue().await?;
     client.delete(ticket.path(), Version::Any).await?;
     let lost = soon("the waiter sees the loss", ticket.wait()).await?;
-    assert!(matches!(lost, Err(Error::Lost { loss: LossReason::NodeDeleted, .. })), "{lost:?}");
+    assert!(matches!(lost, Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. })), "{lost:?}");
     assert!(pool.holders().await?.is_empty());
     Ok(())
 }

@@ -19,9 +19,9 @@ use menagerie_recipes::shared::ValueChange;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::two_phase::TwoPhaseVote;
 use menagerie_recipes::{
-    Barrier, Cache, Counter, CreateMode, DoubleBarrier, Election, Error, Group, HeldResource, Latch, Lock, LossPolicy,
-    LossReason, Migration, Partitioner, PersistentNode, PersistentNodeStatus, Queue, RateLimit, RwLock, Schema,
-    Semaphore, Sequence, SharedValue, Topic, TwoPhaseCommit, TxnRunner, init,
+    Barrier, Cache, Counter, CreateMode, DoubleBarrier, Election, Error, Group, GuardLossPolicy, GuardLossReason,
+    HeldResource, Latch, Lock, Migration, OptimisticTxnRunner, Partitioner, PersistentNode, PersistentNodeStatus,
+    Queue, RateLimit, RwLock, Schema, Semaphore, Sequence, SharedValue, Topic, TwoPhaseCommit, init,
 };
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::watch;
@@ -174,17 +174,20 @@ async fn every_recipe_continues_or_reports_its_loss_with_the_ambient_client() ->
 /// Checks that a guard reports its loss, and that its client handle cannot act in the new session.
 async fn assert_lost(held: &HeldResource) {
     let loss = held.lost().await;
-    assert!(matches!(loss, LossReason::Suspended | LossReason::SessionExpired) && !held.is_valid(), "{loss:?}");
+    assert!(
+        matches!(loss, GuardLossReason::Suspended | GuardLossReason::SessionExpired) && !held.is_valid(),
+        "{loss:?}"
+    );
     assert!(held.client().exists("/").await.is_err_and(|error| error.is_session_expired()));
 }
 
 async fn lock(f: &SessionExpiryFixture) -> TestResult {
     let lock = on!(f, Lock::at("/lock"));
-    let (guard, ticket) = (lock.acquire().loss_policy(LossPolicy::Expired).await?, lock.enqueue().await?);
+    let (guard, ticket) = (lock.acquire().loss_policy(GuardLossPolicy::Expired).await?, lock.enqueue().await?);
     let mut contenders = lock.watch_contenders().await?;
     assert_eq!(contenders.next().await.ok_or("ended")??.len(), 2);
     let next = f.expire_during(lock.acquire(), ("/lock", 3), async || Ok(())).await?;
-    assert_eq!(guard.lost().await, LossReason::SessionExpired);
+    assert_eq!(guard.lost().await, GuardLossReason::SessionExpired);
     assert!(matches!(guard.fenced().commit().await, Err(Error::SessionExpired)));
     assert!(matches!(ticket.wait().await, Err(Error::SessionExpired)));
     assert_eq!(contenders.next().await.ok_or("ended")??[0].path, next.path());
@@ -497,7 +500,7 @@ async fn sequence(f: &SessionExpiryFixture) -> TestResult {
 }
 
 async fn txn(f: &SessionExpiryFixture) -> TestResult {
-    let runner = on!(f, TxnRunner::new());
+    let runner = on!(f, OptimisticTxnRunner::new());
     for expected in ["1", "2"] {
         let increment = runner.run(|t| async move {
             let count = t.get::<u32>("/count").await?.unwrap_or(0);

@@ -9,9 +9,9 @@ use crate::support::{
 use futures_util::StreamExt;
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
-use menagerie_recipes::codec::Raw;
+use menagerie_recipes::codec::RawCodec;
 use menagerie_recipes::shared::{SharedValue, ValueChange, ValueChangeStream, VersionedValue};
-use menagerie_recipes::{Error, ParentPolicy, with_client};
+use menagerie_recipes::{Error, MissingParentPolicy, with_client};
 use tokio::sync::watch;
 
 async fn next(changes: &mut ValueChangeStream<i32>) -> TestResult<Result<ValueChange<i32>, Error>> {
@@ -34,13 +34,13 @@ async fn wait_for_value(receiver: &mut watch::Receiver<Arc<VersionedValue<i32>>>
 async fn initial_value_is_written_once_as_the_znode_data() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("deep/down/value");
-    let required = SharedValue::open(&path, 1).on(&client).parents(ParentPolicy::Require).await;
+    let required = SharedValue::open(&path, 1).on(&client).parents(MissingParentPolicy::Require).await;
     assert!(matches!(&required, Err(Error::Client(error)) if error.is_no_node()), "{required:?}");
     let first = SharedValue::open(&path, 1).on(&client).await?;
     let second = with_client(client.clone(), async { SharedValue::open(&path, 2).await }).await?;
     assert_eq!((first.get().await?.value, second.get().await?.value), (1, 1));
     assert_eq!(client.get_data(&path).await?.0, "1");
-    let raw = SharedValue::open_as(Raw, &path, bytes::Bytes::new()).on(&client).await?;
+    let raw = SharedValue::open_as(RawCodec, &path, bytes::Bytes::new()).on(&client).await?;
     raw.set(&bytes::Bytes::from_static(b"7")).await?;
     assert_eq!(first.get().await?.value, 7);
     Ok(())

@@ -17,7 +17,9 @@ use menagerie_recipes::election::CandidateRole;
 use menagerie_recipes::master_worker::Worker;
 use menagerie_recipes::partition::PartitionShareGuard;
 use menagerie_recipes::persistent_node::PersistentNodeKind;
-use menagerie_recipes::{DoubleBarrier, Election, Error, Group, Lock, LossPolicy, Partitioner, PersistentNode, Queue};
+use menagerie_recipes::{
+    DoubleBarrier, Election, Error, Group, GuardLossPolicy, Lock, Partitioner, PersistentNode, Queue,
+};
 use tokio::sync::{mpsc, watch};
 
 /// The time that the simulated work takes to finish after it is recalled.
@@ -150,12 +152,12 @@ async fn shutdown_without_a_server_is_bounded_by_the_session_timeout() -> TestRe
         registered.send(()).ok();
     });
     let shares = Partitioner::join(service.path("shards"), "host-1", ["red"]).on(&client);
-    let shares = shares.loss_policy(LossPolicy::Expired).await?;
+    let shares = shares.loss_policy(GuardLossPolicy::Expired).await?;
     let member = shares.run_until(stopped(), async |share: PartitionShareGuard| {
         begin.send(()).ok();
         share.recalled().await;
     });
-    let election = election.loss_policy(LossPolicy::Expired).until(stopped());
+    let election = election.loss_policy(GuardLossPolicy::Expired).until(stopped());
     let mut all = pin!(async { tokio::join!(election, worker.run_until(stopped()), member) });
     let disruption = async {
         for _ in 0..3 {

@@ -5,7 +5,7 @@ use std::pin::pin;
 use crate::support::{TestResult, soon, start_with_client};
 use futures_util::{Stream, StreamExt};
 use menagerie_recipes::cache::Cache;
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::topic::{Topic, TopicStartPosition};
 use menagerie_recipes::{Group, Queue, SharedValue};
@@ -26,7 +26,7 @@ async fn finished_streams_can_be_polled_again() -> TestResult {
     let root = service.path("streams");
     let cache = Cache::<String>::at(&root).on(&client).await?;
     cache.ready().await?;
-    let shared = SharedValue::open_as(Text, format!("{root}/shared"), String::new()).on(&client).await?;
+    let shared = SharedValue::open_as(TextCodec, format!("{root}/shared"), String::new()).on(&client).await?;
     let topic = Topic::<String>::at(format!("{root}/topic")).on(&client).subscribe(TopicStartPosition::Now).await?;
     let group = Group::at(format!("{root}/group")).on(&client).members().await?;
     let queue = Queue::<String>::at(format!("{root}/queue")).on(&client);

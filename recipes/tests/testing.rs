@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use crate::support::{
-    LONG_SESSION_TIMEOUT, PausedClockGuard, PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
+    LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestResult, TestService, WAIT_TIMEOUT,
     eventually, poll_times, soon, start_with_client, start_with_proxy,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{CreateMode, OpCode};
-use menagerie_recipes::{Lock, LossPolicy, LossReason};
+use menagerie_recipes::{GuardLossPolicy, GuardLossReason, Lock};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 
@@ -58,14 +58,14 @@ async fn proxy_forwards_four_letter_words() -> TestResult {
 async fn expire_ends_the_session_on_server_and_client() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("lock");
-    let guard = Lock::acquire(&path).on(&client).loss_policy(LossPolicy::Expired).await?;
+    let guard = Lock::acquire(&path).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     proxy.partition().await;
     service.expire(&client).await?;
     assert!(service.children(&path).await?.is_empty());
     // The client is partitioned and has not learned of the expiry yet.
     assert_eq!(guard.lost().loss(), None);
     proxy.heal();
-    assert_eq!(soon("the holder sees the loss", guard.lost()).await?, LossReason::SessionExpired);
+    assert_eq!(soon("the holder sees the loss", guard.lost()).await?, GuardLossReason::SessionExpired);
     let again = service.expire(guard.client()).await;
     assert!(again.is_err(), "expiring an expired session must fail");
     Ok(())
@@ -196,7 +196,7 @@ async fn external_service_may_have_a_chroot() -> TestResult {
 async fn advancing_the_clock_fires_long_timeouts() -> TestResult {
     let (service, client) = start_with_client().await?;
     let lock = Lock::at(service.path("lock")).on(&client);
-    let _guard = lock.acquire().loss_policy(LossPolicy::Expired).await?;
+    let _guard = lock.acquire().loss_policy(GuardLossPolicy::Expired).await?;
     let ticket = lock.enqueue().await?;
     let hour = Duration::from_hours(1);
     let mut wait = Box::pin(tokio::time::timeout(hour, ticket.wait()));
@@ -236,13 +236,13 @@ async fn stopped_clock_does_not_auto_advance() -> TestResult {
 #[tokio::test]
 async fn partitioned_holder_loses_the_lock_at_its_deadline() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let guard = Lock::acquire(service.path("lock")).on(&client).loss_policy(LossPolicy::Expired).await?;
+    let guard = Lock::acquire(service.path("lock")).on(&client).loss_policy(GuardLossPolicy::Expired).await?;
     proxy.partition().await;
     let clock = PausedClockGuard::stop()?;
     assert!(guard.is_valid());
     clock.advance(LONG_SESSION_TIMEOUT).await;
     assert!(!guard.is_valid());
-    assert_eq!(guard.lost().await, LossReason::DeadlinePassed);
+    assert_eq!(guard.lost().await, GuardLossReason::DeadlinePassed);
     Ok(())
 }
 
@@ -258,13 +258,13 @@ async fn clock_cannot_be_stopped_on_a_multi_thread_runtime() -> TestResult {
 #[tokio::test]
 async fn poll_times_does_not_count_its_own_timer() {
     let polled = poll_times(std::future::pending::<()>(), 2, Duration::from_millis(10)).await;
-    assert_eq!(polled, PollTimesOutcome::Idle);
+    assert_eq!(polled, LimitedPollOutcome::Idle);
 }
 
 /// Regression test: `poll_times` polled the future once when the limit was zero.
 #[tokio::test]
 async fn poll_times_with_a_limit_of_zero_does_not_poll() {
-    assert_eq!(poll_times(std::future::ready(()), 0, WAIT_TIMEOUT).await, PollTimesOutcome::LimitReached);
+    assert_eq!(poll_times(std::future::ready(()), 0, WAIT_TIMEOUT).await, LimitedPollOutcome::LimitReached);
 }
 
 /// Regression test: the check waited forever for a server that accepts connections but does not answer, such as a

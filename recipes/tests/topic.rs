@@ -13,7 +13,7 @@ use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::topic::{
     Topic, TopicMessage, TopicResumeToken, TopicRetentionPolicy, TopicStartPosition, TopicSubscription,
 };
-use menagerie_recipes::{Error, ParentPolicy, with_client};
+use menagerie_recipes::{Error, MissingParentPolicy, with_client};
 
 pub(crate) async fn next(subscription: &mut TopicSubscription<i32>) -> TestResult<TopicMessage<i32>> {
     Ok(soon("a message arrives", subscription.next()).await?.ok_or("the topic ended")??)
@@ -181,8 +181,11 @@ async fn undecodable_message_yields_an_error_in_order() -> TestResult {
 async fn subscription_honours_the_parents_option_and_leaves_no_watch() -> TestResult {
     let (service, client) = start_with_client().await?;
     let path = service.path("topic");
-    let refused =
-        Topic::<i32>::at(&path).on(&client).parents(ParentPolicy::Require).subscribe(TopicStartPosition::Now).await;
+    let refused = Topic::<i32>::at(&path)
+        .on(&client)
+        .parents(MissingParentPolicy::Require)
+        .subscribe(TopicStartPosition::Now)
+        .await;
     assert!(matches!(&refused, Err(Error::Client(error)) if error.is_no_node()), "{refused:?}");
     let subscription =
         with_client(client.clone(), async { Topic::<i32>::at(&path).subscribe(TopicStartPosition::Now).await }).await?;

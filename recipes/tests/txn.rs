@@ -1,17 +1,17 @@
-//! Tests for the guarantees of optimistic transactions (`TxnRunner`).
+//! Tests for the guarantees of optimistic transactions (`OptimisticTxnRunner`).
 #![allow(clippy::disallowed_methods, reason = "a test starts tasks and threads as an application does")]
 
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use crate::support::{
-    PollTimesOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
+    LimitedPollOutcome, ProxyFault, TestResult, TestService, WAIT_TIMEOUT, eventually, poll_times, soon,
     start_with_client, start_with_proxy, wait_for_fault,
 };
 use menagerie_core::client::{Client, Version};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
-use menagerie_recipes::codec::Text;
-use menagerie_recipes::txn::{OptimisticTxnContext, TxnRunner};
+use menagerie_recipes::codec::TextCodec;
+use menagerie_recipes::txn::{OptimisticTxnContext, OptimisticTxnRunner};
 use menagerie_recipes::{Error, with_client};
 
 /// Starts a service with the znodes `a` and `b`, both set to 0. Returns the service, a client and the two paths.
@@ -36,8 +36,8 @@ async fn number(client: &Client, path: &str) -> TestResult<i64> {
     Ok(std::str::from_utf8(&client.get_data(path).await?.0)?.parse()?)
 }
 
-fn transactions(service: &TestService, client: &Client) -> TxnRunner {
-    TxnRunner::new().on(client).witnesses(service.path("witnesses"))
+fn transactions(service: &TestService, client: &Client) -> OptimisticTxnRunner {
+    OptimisticTxnRunner::new().on(client).witnesses(service.path("witnesses"))
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
@@ -79,7 +79,7 @@ async fn scenario_19_transaction_commits_once_despite_a_lost_reply() -> TestResu
     let (service, other, a, _) = setup().await?;
     let (client, proxy) = service.client_with_proxy().await?;
     let transactions = transactions(&service, &client);
-    let add_one = |transactions: TxnRunner| {
+    let add_one = |transactions: OptimisticTxnRunner| {
         let a = a.clone();
         async move {
             transactions
@@ -253,13 +253,13 @@ async fn transaction_reads_its_own_writes_and_is_unusable_after_commit() -> Test
     let (client, a, b) = (&client, &a, &b);
     let child = &format!("{b}/child");
     let kept = with_client(client.clone(), async {
-        TxnRunner::new()
+        OptimisticTxnRunner::new()
             .witnesses(service.path("witnesses"))
             .run(|t| async move {
                 t.write(a, "written")?;
-                t.set_as(&Text, child, &"new".to_owned())?;
+                t.set_as(&TextCodec, child, &"new".to_owned())?;
                 assert_eq!(t.read(a).await?.as_deref(), Some(&b"written"[..]));
-                assert_eq!(t.get_as::<String>(&Text, child).await?.as_deref(), Some("new"));
+                assert_eq!(t.get_as::<String>(&TextCodec, child).await?.as_deref(), Some("new"));
                 t.delete(a)?;
                 assert_eq!(t.read(a).await?, None);
                 Ok::<_, Error>(t)
@@ -314,7 +314,7 @@ async fn transaction_fails_after_the_maximum_attempts() -> TestResult {
 async fn missing_chroot_reads_as_missing_znodes() -> TestResult {
     let (service, client, a, _) = setup().await?;
     let chrooted = client.chroot(&format!("{a}/app"))?;
-    let transactions = TxnRunner::new().on(&chrooted).witnesses("/witnesses");
+    let transactions = OptimisticTxnRunner::new().on(&chrooted).witnesses("/witnesses");
     let read =
         soon("the transaction returns", transactions.run(|t| async move { t.get::<i64>("/x/y").await })).await??;
     assert_eq!(read, None);
@@ -351,17 +351,17 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
         let run = transactions(&service, &client);
         let adding = run.run(|t| async move { add(&t, a, 1).await });
         let polled = poll_times(Box::pin(adding), polls, WAIT_TIMEOUT).await;
-        if matches!(polled, PollTimesOutcome::Ready(_)) {
+        if matches!(polled, LimitedPollOutcome::Ready(_)) {
             break;
         }
-        assert!(polls < 60 && matches!(polled, PollTimesOutcome::LimitReached), "{polls}");
+        assert!(polls < 60 && matches!(polled, LimitedPollOutcome::LimitReached), "{polls}");
         // An idle witness znode may remain, because the next commit reuses it.
         eventually("at most one witness remains", async || service.children(&witnesses).await, |left| left.len() <= 1)
             .await?;
     }
     // By default, a transaction uses the ambient client and the default witness directory.
     let a = &a;
-    with_client(client.clone(), TxnRunner::new().run(|t| async move { t.read(a).await.map(drop) })).await?;
+    with_client(client.clone(), OptimisticTxnRunner::new().run(|t| async move { t.read(a).await.map(drop) })).await?;
     Ok(())
 }
 
@@ -369,7 +369,7 @@ async fn cancelled_transaction_does_not_leak_witnesses() -> TestResult {
 #[tokio::test]
 async fn indeterminate_commit_reports_the_end_of_the_session() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let runner = TxnRunner::new().on(&client);
+    let runner = OptimisticTxnRunner::new().on(&client);
     proxy.inject_partition(ProxyFault::BeforeReply(OpCode::Multi));
     let expire = async {
         wait_for_fault(&proxy).await?;
@@ -427,7 +427,7 @@ async fn stale_read_causes_a_retry_although_an_earlier_operation_is_rejected() -
 #[tokio::test]
 async fn retry_waits_for_a_retry_that_is_already_running() -> TestResult {
     let (service, client, path, _) = setup().await?;
-    let runner = TxnRunner::new().on(&client).witnesses(service.path("witnesses"));
+    let runner = OptimisticTxnRunner::new().on(&client).witnesses(service.path("witnesses"));
     let retries = tokio::sync::watch::Sender::new(0_usize);
     let (runner, client, path, retries) = (&runner, &client, path.as_str(), &retries);
     // Conflicts once `earlier` retries have started. Its own retry then runs until both retries have started.

@@ -47,11 +47,11 @@ enum CliCommand {
         from_env: bool,
     },
     /// Show the load of an ensemble live, and explain why it is slow
-    Top(top::TopOptions),
+    Top(top::TopCommandOptions),
     /// Print a table of all members of an ensemble
-    Status(status::StatusOptions),
+    Status(status::StatusCliOptions),
     /// Check that servers accept reads and writes; the exit code gives the result
-    Health(status::HealthOptions),
+    Health(status::HealthCheckCliOptions),
     /// Open a shell, or run one command
     Cli(shell::ShellOptions),
     /// Measure a server's throughput and latency

@@ -25,7 +25,7 @@ with 1, but the exit code of `health` is unaffected.";
 /// The arguments of `menagerie status`.
 #[derive(Debug, Clone, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
-pub(crate) struct StatusOptions {
+pub(crate) struct StatusCliOptions {
     #[command(flatten)]
     pub(crate) ensemble: EnsembleConnectOptions,
 
@@ -40,7 +40,7 @@ pub(crate) struct StatusOptions {
 /// The arguments of `menagerie health`.
 #[derive(Debug, Clone, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
-pub(crate) struct HealthOptions {
+pub(crate) struct HealthCheckCliOptions {
     #[command(flatten)]
     servers: ServersToQueryOptions,
 
@@ -77,7 +77,7 @@ impl StatusTimeoutOptions {
 /// otherwise. The other members need not serve, so that a script can check one member during a rolling restart. A named
 /// server also fails if it is in read-only mode, or not in the same ensemble as another one. The exit code is
 /// also 1 if the output cannot be written.
-pub(crate) async fn status(options: &StatusOptions) -> u8 {
+pub(crate) async fn status(options: &StatusCliOptions) -> u8 {
     let passes = |members: &Vec<MemberStatus>| {
         members.iter().filter(|it| it.is_named).all(|it| it.has_quorum() && it.conflict.is_none())
     };
@@ -111,7 +111,7 @@ pub(crate) async fn status(options: &StatusOptions) -> u8 {
 
 /// Prints one line per server. Returns the exit code that Docker health checks expect: 0 if all servers accept reads
 /// and writes, and 1 otherwise. Uses only `srvr`, which every ZooKeeper server answers without a session.
-pub(crate) async fn health(options: &HealthOptions) -> u8 {
+pub(crate) async fn health(options: &HealthCheckCliOptions) -> u8 {
     let attempt = async |timeout: Duration| check_health(&options.servers.client()?.0, timeout).await;
     let passes = |results: &HealthResults| results.iter().all(Result::is_ok);
     match options.limits.retry(attempt, |result| result.as_ref().is_ok_and(passes)).await {

@@ -20,8 +20,8 @@ use menagerie_core::wire::jute::Encode;
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, ConnectResponse, CreateRequest,
     CreateTtlRequest, GetDataResponse, IdentityRateLimit, MultiOp, MultiRequest, MultiResponse, MultiResult,
-    OperatorAction, OperatorActionResponse, PathOnlyMessage, PathVersionRequest, PathWatchRequest, ReconfigRequest,
-    ReplyHeader, RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatcherEvent,
+    OperatorAction, OperatorActionResponse, PathOnlyMessage, PathVersionRequest, ReconfigRequest, ReplyHeader,
+    RequestHeader, SetAclRequest, SetDataRequest, SetWatches2, WatchableReadRequest, WatcherEvent,
 };
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Stat, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -269,14 +269,15 @@ fn requests(with_connect: bool) -> Vec<u8> {
         SetAclRequest { path: path.clone(), acl: Acl::read_only(), version: 0 }.encode(out);
     });
     for op in [OpCode::Exists, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2] {
-        add_request(op, &|out| PathWatchRequest { path: path.clone(), watch: true }.encode(out));
+        add_request(op, &|out| WatchableReadRequest { path: path.clone(), watch: true }.encode(out));
     }
     for op in [OpCode::GetAcl, OpCode::Sync, OpCode::GetAllChildrenNumber, OpCode::GetEphemerals] {
         add_request(op, &|out| PathOnlyMessage { path: path.clone() }.encode(out));
     }
     add_request(OpCode::Multi, &|out| multi_request().encode(out));
     add_request(OpCode::MultiRead, &|out| {
-        MultiRequest { ops: vec![MultiOp::GetData(PathWatchRequest { path: path.clone(), watch: false })] }.encode(out);
+        MultiRequest { ops: vec![MultiOp::GetData(WatchableReadRequest { path: path.clone(), watch: false })] }
+            .encode(out);
     });
     add_request(OpCode::AddWatch, &|out| AddWatchRequest { path: path.clone(), mode: 1 }.encode(out));
     for op in [OpCode::CheckWatches, OpCode::RemoveWatches] {

@@ -22,13 +22,13 @@ const LISTENING: &str = "listening for clients";
 const SERVING: &str = "serving clients";
 
 /// A server process that has sent `READY=1`.
-struct NotifySocketServerProcess {
+struct SdNotifyServerProcess {
     process: Child,
     manager: UnixDatagram,
     home: TempDir,
 }
 
-impl NotifySocketServerProcess {
+impl SdNotifyServerProcess {
     fn start(settings: &str) -> Self {
         Self::start_as(1, settings, Stdio::piped())
     }
@@ -42,7 +42,7 @@ impl NotifySocketServerProcess {
         manager.set_read_timeout(Some(TIMEOUT)).unwrap();
         let mut command = menagerie();
         command.args(["server", "--from-env"]).env("ZOO_CONF_DIR", home.path()).env("NOTIFY_SOCKET", socket);
-        let service = NotifySocketServerProcess { process: command.stderr(stderr).spawn().unwrap(), manager, home };
+        let service = SdNotifyServerProcess { process: command.stderr(stderr).spawn().unwrap(), manager, home };
         assert_eq!(service.notification(), "READY=1");
         service
     }
@@ -107,7 +107,7 @@ impl NotifySocketServerProcess {
     }
 }
 
-impl Drop for NotifySocketServerProcess {
+impl Drop for SdNotifyServerProcess {
     fn drop(&mut self) {
         // The process may have exited already.
         let _ = self.process.kill();
@@ -127,7 +127,7 @@ fn member_line(id: u8, clients: u16) -> String {
 
 #[test]
 fn a_server_is_healthy_from_ready_until_it_stops() {
-    let mut service = NotifySocketServerProcess::start(&client_port(port::free().unwrap()));
+    let mut service = SdNotifyServerProcess::start(&client_port(port::free().unwrap()));
     service.assert_command("status", 0, "  standalone  Menagerie ");
     service.assert_command("health", 0, "healthy, standalone");
     assert!(service.home.path().join("autopurge").exists());
@@ -144,7 +144,7 @@ fn server_serves_and_stops_while_stderr_is_blocked() {
     while stderr.write_all(b"\n").is_ok() {}
     stderr.set_nonblocking(false).unwrap();
     let settings = client_port(port::free().unwrap()) + "audit.enable=true";
-    let mut service = NotifySocketServerProcess::start_as(1, &settings, OwnedFd::from(stderr));
+    let mut service = SdNotifyServerProcess::start_as(1, &settings, OwnedFd::from(stderr));
     service.assert_command("health", 0, "healthy, standalone");
     service.stop();
 }
@@ -153,7 +153,7 @@ fn server_serves_and_stops_while_stderr_is_blocked() {
 #[test]
 fn a_member_without_a_quorum_is_ready_and_not_healthy() {
     let [quorum, election, clients] = [(); 3].map(|()| port::free().unwrap());
-    let service = NotifySocketServerProcess::start(&format!(
+    let service = SdNotifyServerProcess::start(&format!(
         "initLimit=10\nsyncLimit=5\nserver.1=127.0.0.1:{quorum}:{election};127.0.0.1:{clients}\n\
          server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"
     ));
@@ -168,7 +168,7 @@ fn member_does_not_start_with_voters_that_ignore_its_reconfig() {
     let same = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
     let other = format!("{same}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
     let dynamic = format!("{same}reconfigEnabled=true\nskipACL=yes\n");
-    let mut service = NotifySocketServerProcess::start(&dynamic);
+    let mut service = SdNotifyServerProcess::start(&dynamic);
     let server = format!("127.0.0.1:{clients}");
     let observer = "server.2=127.0.0.1:1:2:observer";
     for args in [
@@ -205,7 +205,7 @@ fn outdated_list_in_the_data_does_not_replace_new_voters() {
     let keys = "initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\nreconfigEnabled=true\nskipACL=yes\n";
     let own = member_line(1, clients);
     let three = format!("{own}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
-    let mut service = NotifySocketServerProcess::start(&format!("{keys}{own}"));
+    let mut service = SdNotifyServerProcess::start(&format!("{keys}{own}"));
     let server = format!("127.0.0.1:{clients}");
     for args in [
         ["health", "--server", &server, "--wait", "60"].as_slice(),
@@ -239,7 +239,7 @@ fn member_does_not_start_without_the_other_voters() {
         (format!("{alone}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"), client_port(clients));
     let dynamic = format!("{alone}reconfigEnabled=true\n");
     // An ensemble of one has no other history, so it may become standalone.
-    let mut service = NotifySocketServerProcess::start(&alone);
+    let mut service = SdNotifyServerProcess::start(&alone);
     assert!(service.restart(&standalone).contains(SERVING));
     // The second file is absent from a copy of `version-2`.
     for file in ["version-2/ensembleMember", "myid"] {
@@ -261,7 +261,7 @@ fn deleted_myid_and_marker_files_are_recreated() {
     let clients = port::free().unwrap();
     let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
     let three = format!("{alone}server.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n");
-    let mut service = NotifySocketServerProcess::start(&format!("{alone}reconfigEnabled=true\n"));
+    let mut service = SdNotifyServerProcess::start(&format!("{alone}reconfigEnabled=true\n"));
     let server = format!("127.0.0.1:{clients}");
     for args in [["health", "--server", &server, "--wait", "60"], ["cli", "--server", &server, "create", "/a"]] {
         run_ok(menagerie().args(args));
@@ -286,7 +286,7 @@ fn deleted_myid_and_marker_files_are_recreated() {
 fn stop_saves_the_data_although_myid_cannot_be_recreated() {
     let line = member_line(1, port::free().unwrap());
     let mut service =
-        NotifySocketServerProcess::start(&format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{line}"));
+        SdNotifyServerProcess::start(&format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{line}"));
     let home = service.home.path().to_owned();
     run_ok(menagerie().args(["health", "--wait", "60"]).arg(home.join("zoo.cfg")));
     // A directory takes the name of the temporary file.
@@ -306,9 +306,9 @@ fn status_names_a_missing_reconfig_enabled() {
         let file = directory.path().join(format!("{id}.cfg.dynamic.100000005"));
         fs::write(&file, lines[1..].concat()).unwrap();
         let settings = format!("initLimit=10\nsyncLimit=5\nreconfigEnabled=true\ndynamicConfigFile={}", file.display());
-        NotifySocketServerProcess::start_as(id, &settings, Stdio::null())
+        SdNotifyServerProcess::start_as(id, &settings, Stdio::null())
     });
-    let mut service = NotifySocketServerProcess::start(&format!("initLimit=10\nsyncLimit=5\n{}", lines.concat()));
+    let mut service = SdNotifyServerProcess::start(&format!("initLimit=10\nsyncLimit=5\n{}", lines.concat()));
     let mut log = stderr_lines(&mut service.process);
     read_until(&mut log, "refusing a leader that has changed the membership");
     service.wait_until_unhealthy("reconfigEnabled=true");
@@ -320,7 +320,7 @@ fn status_names_a_missing_reconfig_enabled() {
 #[test]
 fn health_queries_a_server_that_its_member_list_omits() {
     let clients = client_port(port::free().unwrap());
-    let service = NotifySocketServerProcess::start(&clients);
+    let service = SdNotifyServerProcess::start(&clients);
     // Write the files that a removed member leaves behind.
     let home = service.home.path();
     let list = home.join("zoo.cfg.dynamic.100000005");
@@ -336,7 +336,7 @@ fn status_fails_for_a_read_only_member() {
     // Only a member that has served before enters read-only mode, so begin with an ensemble of one.
     let clients = port::free().unwrap();
     let alone = format!("initLimit=10\nsyncLimit=5\nstandaloneEnabled=false\n{}", member_line(1, clients));
-    let mut service = NotifySocketServerProcess::start(&alone);
+    let mut service = SdNotifyServerProcess::start(&alone);
     run_ok(menagerie().args(["health", "--wait", "60"]).arg(service.home.path().join("zoo.cfg")));
     service.restart(&format!("{alone}readonlymode.enabled=true\nserver.2=127.0.0.1:1:2\nserver.3=127.0.0.1:3:4\n"));
     service.wait_until_unhealthy("read-only mode");
@@ -346,7 +346,7 @@ fn status_fails_for_a_read_only_member() {
 #[tokio::test(flavor = "multi_thread")]
 async fn server_with_a_full_disk_is_unhealthy_and_can_be_stopped() {
     let port = port::free().unwrap();
-    let mut service = NotifySocketServerProcess::start(&format!("{}minFreeDiskInKb={}", client_port(port), i64::MAX));
+    let mut service = SdNotifyServerProcess::start(&format!("{}minFreeDiskInKb={}", client_port(port), i64::MAX));
     // Creating a session is a write, so it blocks on the full disk.
     let client = Client::builder().hosts(format!("127.0.0.1:{port}")).connect_lazily().unwrap();
     let mut log = stderr_lines(&mut service.process);
@@ -367,7 +367,7 @@ fn status_queries_a_member_that_only_a_discovered_member_lists() {
     let ports = [(); 3].map(|()| port::free().unwrap());
     let lines = [1_u8, 2, 3].map(|id| member_line(id, ports[usize::from(id - 1)]));
     let settings = |lines: &[String]| format!("initLimit=10\nsyncLimit=5\n{}", lines.concat());
-    let _running = [2, 3].map(|id| NotifySocketServerProcess::start_as(id, &settings(&lines), Stdio::null()));
+    let _running = [2, 3].map(|id| SdNotifyServerProcess::start_as(id, &settings(&lines), Stdio::null()));
     let second = format!("127.0.0.1:{}", ports[1]);
     run_ok(menagerie().args(["health", "--wait", "60", "--server", &second]));
     // Member 1 is stopped, and its file does not list member 3.
@@ -418,7 +418,7 @@ async fn console_reports_a_member_that_is_standalone() {
     let members = [member_line(1, own), member_line(2, standalone.address().port()), member_line(3, absent)].concat();
     let admin = format!("admin.enableServer=true\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}");
     let _service =
-        NotifySocketServerProcess::start_as(1, &format!("initLimit=10\nsyncLimit=5\n{members}{admin}"), Stdio::null());
+        SdNotifyServerProcess::start_as(1, &format!("initLimit=10\nsyncLimit=5\n{members}{admin}"), Stdio::null());
     // On a slow machine, the console's query of the other member may time out.
     let deadline = Instant::now() + TIMEOUT;
     loop {
@@ -470,7 +470,7 @@ fn broken_key_store_is_reported_without_a_connection() {
          ssl.clientAuth=none\nadmin.serverAddress=127.0.0.1\nadmin.serverPort={http}\nadmin.forceHttps=true",
         tls_member(&own, &own)
     );
-    let _service = NotifySocketServerProcess::start_as(1, &settings, log.reopen().unwrap());
+    let _service = SdNotifyServerProcess::start_as(1, &settings, log.reopen().unwrap());
     fs::remove_file(&own).unwrap();
     // The client port, the HTTP port, and both directions between members.
     wait_for_lines(&log, "cannot reload changed TLS certificates", 4);
@@ -481,7 +481,7 @@ fn broken_key_store_is_reported_without_a_connection() {
 fn member_warns_if_its_own_certificate_is_not_trusted() {
     let [own, trusted, replacement] = [(); 3].map(|()| self_signed(Vec::new()));
     let log = tempfile::NamedTempFile::new().unwrap();
-    let _service = NotifySocketServerProcess::start_as(1, &tls_member(&own, &trusted), log.reopen().unwrap());
+    let _service = SdNotifyServerProcess::start_as(1, &tls_member(&own, &trusted), log.reopen().unwrap());
     wait_for_lines(&log, "trust store rejects its own certificate", 1);
     fs::rename(&replacement, &own).unwrap();
     wait_for_lines(&log, "trust store rejects its own certificate", 2);
@@ -517,7 +517,7 @@ fn wait_for_lines(log: &tempfile::NamedTempFile, needle: &str, count: usize) {
 fn health_uses_the_secure_port_and_explains_a_failed_handshake() {
     let (own, other) = (self_signed(Vec::new()), self_signed(Vec::new()));
     let (secure, own_path) = (port::free().unwrap(), own.path().display());
-    let service = NotifySocketServerProcess::start(&format!(
+    let service = SdNotifyServerProcess::start(&format!(
         "{}secureClientPortAddress=127.0.0.1\nsecureClientPort={secure}\nssl.keyStore.location={own_path}\n\
          ssl.trustStore.location={own_path}\nssl.clientAuth=none",
         client_port(port::free().unwrap())
@@ -570,9 +570,9 @@ fn with_only_a_secure_port(
     own: &tempfile::NamedTempFile,
     trusted: &tempfile::NamedTempFile,
     auth: &str,
-) -> NotifySocketServerProcess {
+) -> SdNotifyServerProcess {
     let (port, own, trusted) = (port::free().unwrap(), own.path().display(), trusted.path().display());
-    NotifySocketServerProcess::start(&format!(
+    SdNotifyServerProcess::start(&format!(
         "secureClientPortAddress=127.0.0.1\nsecureClientPort={port}\nssl.keyStore.location={own}\n\
          ssl.trustStore.location={trusted}\nssl.clientAuth={auth}"
     ))

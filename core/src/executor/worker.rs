@@ -81,7 +81,7 @@ enum PoolThreadRole {
     Watchdog,
 }
 
-type WorkerPoolMutexGuard<'a> = MutexGuard<'a, ExecutorThreadPoolState>;
+type ThreadPoolStateGuard<'a> = MutexGuard<'a, ExecutorThreadPoolState>;
 
 impl ExecutorThreadPool {
     pub(super) fn start(max_client_threads: usize) -> io::Result<Arc<Self>> {
@@ -260,7 +260,7 @@ impl ExecutorThreadPool {
     }
 
     /// Sleeps until this thread is needed, as the watchdog if there is none.
-    fn sleep<'a>(self: &'a Arc<Self>, mut state: WorkerPoolMutexGuard<'a>) -> WorkerPoolMutexGuard<'a> {
+    fn sleep<'a>(self: &'a Arc<Self>, mut state: ThreadPoolStateGuard<'a>) -> ThreadPoolStateGuard<'a> {
         state.awake -= 1;
         while !state.is_stopped {
             if state.wakeups > 0 {
@@ -279,7 +279,7 @@ impl ExecutorThreadPool {
 
     /// Acts as the watchdog until the awake threads have stalled for `STALL_TIMEOUT` or the pool stops. After a stall,
     /// wakes or starts another thread as the next watchdog, so that this one can run tasks.
-    fn watch_for_stall<'a>(self: &'a Arc<Self>, mut state: WorkerPoolMutexGuard<'a>) -> WorkerPoolMutexGuard<'a> {
+    fn watch_for_stall<'a>(self: &'a Arc<Self>, mut state: ThreadPoolStateGuard<'a>) -> ThreadPoolStateGuard<'a> {
         state.watchdog = ExecutorWatchdogState::Checking;
         while !state.is_stopped {
             let (is_polling, waited) = (state.driver.is_none(), state.last_dispatch.elapsed());
@@ -304,7 +304,7 @@ impl ExecutorThreadPool {
         state
     }
 
-    fn lock(&self) -> WorkerPoolMutexGuard<'_> {
+    fn lock(&self) -> ThreadPoolStateGuard<'_> {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

@@ -18,7 +18,7 @@ use super::{
     MonotonicAndWallTime, PendingTxn, Replica, ReplicaClientRequest, ReplicaConfig, ReplicaOutput, SessionOwner,
     TxnOrigin, work,
 };
-use crate::state::tree::{DataTree, NodeKind, ReaperCursor};
+use crate::state::tree::{ContainerAndTtlScanCursor, DataTree, NodeKind};
 use crate::wire::ensemble::EnsembleConfig;
 use crate::wire::jute::{DecodeError, Encode, JuteReader};
 use crate::wire::proto::{PathOnlyMessage, ReconfigRequest};
@@ -385,7 +385,7 @@ const MAX_REAP_BATCH: usize = 10_000;
 pub(super) struct ContainerAndTtlReaper {
     found: VecDeque<String>,
     /// Progress of the current scan, which can span several event-loop iterations.
-    scan: ReaperScanProgress,
+    scan: ContainerAndTtlScanProgress,
     /// When the current round of deletions began, in monotonic milliseconds. Together with `deleted`, the number of
     /// deletions since then, it enforces the rate limit.
     since_ms: u64,
@@ -396,18 +396,18 @@ pub(super) struct ContainerAndTtlReaper {
 
 /// The progress of a scan for expired znodes.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-enum ReaperScanProgress {
+enum ContainerAndTtlScanProgress {
     /// No scan is in progress.
     Idle,
     /// The scan resumes after this cursor, or from the start if it is `None`.
-    After(Option<ReaperCursor>),
+    After(Option<ContainerAndTtlScanCursor>),
 }
 
 impl ContainerAndTtlReaper {
     pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig) -> Self {
         ContainerAndTtlReaper {
             found: VecDeque::new(),
-            scan: ReaperScanProgress::Idle,
+            scan: ContainerAndTtlScanProgress::Idle,
             since_ms: 0,
             deleted: 0,
             next_scan_ms: now.monotonic_ms + config.container_check_interval_ms,
@@ -418,9 +418,9 @@ impl ContainerAndTtlReaper {
     /// Returns when the reaper next has work to do, in monotonic milliseconds.
     pub(super) fn next_due_ms(&self) -> u64 {
         match self.scan {
-            ReaperScanProgress::After(_) => 0,
-            ReaperScanProgress::Idle if self.found.is_empty() => self.next_scan_ms,
-            ReaperScanProgress::Idle => self.next_deletion_ms(),
+            ContainerAndTtlScanProgress::After(_) => 0,
+            ContainerAndTtlScanProgress::Idle if self.found.is_empty() => self.next_scan_ms,
+            ContainerAndTtlScanProgress::Idle => self.next_deletion_ms(),
         }
     }
 
@@ -438,17 +438,17 @@ impl ContainerAndTtlReaper {
 impl Replica {
     /// Scans for expired znodes and proposes the deletions that are due, within one iteration's work budget.
     pub(super) fn reap(&mut self, now: MonotonicAndWallTime) {
-        if self.leading.reaper.scan == ReaperScanProgress::Idle
+        if self.leading.reaper.scan == ContainerAndTtlScanProgress::Idle
             && self.leading.reaper.found.is_empty()
             && now.monotonic_ms >= self.leading.reaper.next_scan_ms
         {
-            self.leading.reaper.scan = ReaperScanProgress::After(None);
+            self.leading.reaper.scan = ContainerAndTtlScanProgress::After(None);
         }
-        if let ReaperScanProgress::After(cursor) = self.leading.reaper.scan {
+        if let ContainerAndTtlScanProgress::After(cursor) = self.leading.reaper.scan {
             self.scan(now, cursor);
         }
         let until = self.work.total().saturating_add(self.config.work_per_iteration);
-        while self.leading.reaper.scan == ReaperScanProgress::Idle
+        while self.leading.reaper.scan == ContainerAndTtlScanProgress::Idle
             && self.work.total() < until
             && let Some(path) = self.leading.reaper.take_due(now)
         {
@@ -474,7 +474,7 @@ impl Replica {
 
     /// Continues the scan. Deletions begin once it has visited every candidate or found `MAX_REAP_BATCH` expired
     /// znodes.
-    fn scan(&mut self, now: MonotonicAndWallTime, after: Option<ReaperCursor>) {
+    fn scan(&mut self, now: MonotonicAndWallTime, after: Option<ContainerAndTtlScanCursor>) {
         let shared = std::sync::Arc::clone(&self.shared);
         let tree = shared.tree();
         let (mut left, mut last) = (self.config.work_per_iteration, after);
@@ -493,10 +493,10 @@ impl Replica {
         self.work.add(self.config.work_per_iteration - left);
         let is_full = self.leading.reaper.found.len() == MAX_REAP_BATCH;
         if left == 0 && !is_full {
-            self.leading.reaper.scan = ReaperScanProgress::After(last);
+            self.leading.reaper.scan = ContainerAndTtlScanProgress::After(last);
             return;
         }
-        self.leading.reaper.scan = ReaperScanProgress::Idle;
+        self.leading.reaper.scan = ContainerAndTtlScanProgress::Idle;
         self.leading.reaper.next_scan_ms =
             now.monotonic_ms + if is_full { 0 } else { self.config.container_check_interval_ms };
         // Start no earlier than the previous round's next deletion time, so that the rate limit holds across scans.

@@ -52,7 +52,7 @@ use std::collections::VecDeque;
 
 use crate::state::auth::AuthConfig;
 use crate::state::session::SessionIdGenerator;
-use crate::state::tree::PendingTree;
+use crate::state::tree::PendingTreeOverlay;
 use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Secret, Zxid};
 use crate::zab::{self, DiskWriteSeq, EpochError, LinkId, RecoveredZabState, ServerId, ZabPeer, ZabRole};
@@ -63,7 +63,7 @@ use freshness::ReplicaStalenessTracker;
 use learner::SessionTouchTimer;
 use reply::{DeferredReply, ReplyBatch};
 use role::{ReadOnlyModeState, ReplicaLeaderState, ReplicaLearnerState, SessionAndConnectionTables};
-use work::ReplicaCpuCostCounter;
+use work::ReplicaWorkUnitCounter;
 
 pub use io::{FatalTxnApplyError, ReplicaInput, ReplicaOutput};
 pub use reconfig::decode_reconfig;
@@ -242,7 +242,7 @@ pub struct Replica {
     digests: TreeDigestCheckState,
     /// Whether [`ReplicaOutput::FatalError`] has been emitted.
     failed: bool,
-    work: ReplicaCpuCostCounter,
+    work: ReplicaWorkUnitCounter,
     /// While the state is being reloaded, the sequence number of the disk write that the reload must reflect.
     pending_reload: Option<DiskWriteSeq>,
     /// Zab outputs that have not been processed yet.
@@ -308,7 +308,7 @@ impl Replica {
     ) -> Self {
         let (applied, pending) = {
             let tree = shared.tree();
-            (tree.last_zxid(), PendingTree::new(&tree))
+            (tree.last_zxid(), PendingTreeOverlay::new(&tree))
         };
         // A standalone server commits everything that it has logged.
         shared.set_committed(if role == ZabRole::Looking { peer.log().committed() } else { applied });
@@ -327,7 +327,7 @@ impl Replica {
             applied,
             digests: TreeDigestCheckState::default(),
             failed: false,
-            work: ReplicaCpuCostCounter::default(),
+            work: ReplicaWorkUnitCounter::default(),
             pending_reload: None,
             backlog: ZabOutputBacklog::default(),
             snapshot_pending: false,

@@ -3,7 +3,7 @@
 
 use bytes::Bytes;
 
-use crate::state::tree::{DataTree, PendingTree};
+use crate::state::tree::{DataTree, PendingTreeOverlay};
 use crate::wire::proto::{CreateRequest, IdentityRateLimit, MultiOp, MultiRequest, PathVersionRequest, SetDataRequest};
 use crate::wire::{Acl, CreateMode, ErrorCode, OpCode, path};
 
@@ -34,7 +34,7 @@ pub fn stored(tree: &DataTree) -> Vec<IdentityRateLimit> {
 /// always been read-only, and `QUOTAEXCEEDED` if there would be too many limits.
 pub(super) fn write(
     tree: &DataTree,
-    pending: &PendingTree,
+    pending: &PendingTreeOverlay,
     identity: &str,
     per_second: Option<u32>,
 ) -> Result<MultiRequest, ErrorCode> {

@@ -19,8 +19,8 @@ use super::{
     RequestRoute, SessionOwner, TxnOrigin, route,
 };
 use crate::state::session::{DeterministicIdMap, SessionPasswordTable, SessionTracker, derive_password};
-use crate::state::tree::PendingTree;
-use crate::wire::jute::BytesPacker;
+use crate::state::tree::PendingTreeOverlay;
+use crate::wire::jute::ChunkedJuteEncoder;
 use crate::wire::proto::ConnectRequest;
 use crate::wire::quorum::ServerState;
 use crate::wire::{ErrorCode, OpCode, Zxid};
@@ -59,7 +59,7 @@ impl Replica {
         *self.shared.local_passwords() = SessionPasswordTable::default();
         let learning = std::mem::replace(&mut self.learning, ReplicaLearnerState::new(self.now, &self.config));
         let close_queue = std::mem::take(&mut self.leading.close_queue);
-        self.leading = ReplicaLeaderState::new(self.now, &self.config, PendingTree::new(&self.shared.tree()));
+        self.leading = ReplicaLeaderState::new(self.now, &self.config, PendingTreeOverlay::new(&self.shared.tree()));
         let waiting = learning.revalidating.into_values().map(|waiting| waiting.conn);
         let waiting = waiting.chain(learning.catching_up.into_keys()).chain(close_queue.deferred_connections());
         let connections = clients.connections.sorted().map(|(conn, _)| conn).chain(waiting);
@@ -94,7 +94,7 @@ impl Replica {
     }
 
     fn reset_pending(&mut self) {
-        self.leading.pending = PendingTree::new(&self.shared.tree());
+        self.leading.pending = PendingTreeOverlay::new(&self.shared.tree());
     }
 
     /// Returns the local connection that owns `session`, if any.
@@ -147,9 +147,9 @@ pub(super) struct ReplicaLeaderState {
     pub(super) proposal_rejected: bool,
     /// The buffer that proposals are encoded into. They can share allocations because the in-memory log tail frees them
     /// in order.
-    pub(super) encode_buffer: BytesPacker,
+    pub(super) encode_buffer: ChunkedJuteEncoder,
     /// The tree as it will be once all proposals are applied.
-    pub(super) pending: PendingTree,
+    pub(super) pending: PendingTreeOverlay,
     pub(super) quota_warnings: QuotaWarningLimiter,
     /// The number of warnings about rejected reconfigs in the current second.
     pub(super) reconfig_warnings: u32,
@@ -168,12 +168,12 @@ pub(super) struct ReplicaLeaderState {
 
 impl ReplicaLeaderState {
     /// Creates the state for a new epoch, with `pending` based on the current tree.
-    pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig, pending: PendingTree) -> Self {
+    pub(super) fn new(now: MonotonicAndWallTime, config: &ReplicaConfig, pending: PendingTreeOverlay) -> Self {
         ReplicaLeaderState {
             proposals: VecDeque::new(),
             syncs: VecDeque::new(),
             proposal_rejected: false,
-            encode_buffer: BytesPacker::new(PROPOSAL_BUFFER_BYTES),
+            encode_buffer: ChunkedJuteEncoder::new(PROPOSAL_BUFFER_BYTES),
             pending,
             quota_warnings: QuotaWarningLimiter::default(),
             reconfig_warnings: 0,

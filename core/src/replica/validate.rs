@@ -12,7 +12,7 @@ use super::request::create_mode;
 use super::session_identity::RECORDS_PATH;
 use super::{MonotonicAndWallTime, ReplicaConfig};
 use crate::state::auth::{self, AclVerdictCache};
-use crate::state::tree::{DataTree, PendingNode, PendingTree, QuotaLimitsAndUsage};
+use crate::state::tree::{DataTree, PendingNode, PendingTreeOverlay, QuotaLimitsAndUsage};
 use crate::wire::proto::{CreateRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest, SetDataRequest};
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, CreateMode, EphemeralOwnerCodec, ErrorCode, Id, OpCode, Perms, Zxid, path, quota};
@@ -24,7 +24,7 @@ const RESERVED_PATHS: [&str; 2] = [RECORDS_PATH, LIMITS_PATH];
 pub(super) struct WriteValidator<'a> {
     pub(super) config: &'a ReplicaConfig,
     pub(super) tree: &'a DataTree,
-    pub(super) pending: &'a mut PendingTree,
+    pub(super) pending: &'a mut PendingTreeOverlay,
     pub(super) quota_warnings: &'a mut QuotaWarningLimiter,
     pub(super) session: i64,
     /// The error that an ephemeral create gets, or `None` if the session is global and may own ephemeral znodes.

@@ -10,9 +10,9 @@ const BYTES_PER_UNIT: usize = 4096;
 /// The total work done since startup: one unit for each input, each znode read, changed or removed, and each
 /// `BYTES_PER_UNIT` of data.
 #[derive(Debug, Default)]
-pub(super) struct ReplicaCpuCostCounter(u64);
+pub(super) struct ReplicaWorkUnitCounter(u64);
 
-impl ReplicaCpuCostCounter {
+impl ReplicaWorkUnitCounter {
     pub(super) fn total(&self) -> u64 {
         self.0
     }

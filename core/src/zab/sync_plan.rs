@@ -10,7 +10,7 @@ use crate::wire::Zxid;
 
 /// The way in which the leader syncs a learner.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(super) enum SyncPlan {
+pub(super) enum LearnerSyncPlan {
     /// The learner's log is a prefix of the leader's. Send the transactions after `from`.
     Diff {
         /// The last zxid in both logs.
@@ -26,17 +26,17 @@ pub(super) enum SyncPlan {
 }
 
 /// Chooses how to sync a learner whose log ends at `last` with the leader's `log`.
-pub(super) fn plan(log: &InMemoryTxnLogTail, last: Zxid) -> SyncPlan {
+pub(super) fn plan(log: &InMemoryTxnLogTail, last: Zxid) -> LearnerSyncPlan {
     if log.contains(last) {
-        return SyncPlan::Diff { from: last };
+        return LearnerSyncPlan::Diff { from: last };
     }
     match log.at_or_before(last) {
-        None => SyncPlan::Snap,
+        None => LearnerSyncPlan::Snap,
         // A zxid with counter 0 is not a transaction. The learner led that epoch or received a snapshot at its start,
         // so it has all earlier transactions.
-        Some(from) if last.counter() == 0 && last < log.last() => SyncPlan::Diff { from },
-        Some(_) if last.counter() == 0 => SyncPlan::Snap,
-        Some(to) => SyncPlan::Trunc { to },
+        Some(from) if last.counter() == 0 && last < log.last() => LearnerSyncPlan::Diff { from },
+        Some(_) if last.counter() == 0 => LearnerSyncPlan::Snap,
+        Some(to) => LearnerSyncPlan::Trunc { to },
     }
 }
 
@@ -54,44 +54,44 @@ mod tests {
         InMemoryTxnLogTail::new(Zxid::new(2, 5), entries.into(), 10, 1000)
     }
 
-    fn plan_for(epoch: u32, counter: u32) -> SyncPlan {
+    fn plan_for(epoch: u32, counter: u32) -> LearnerSyncPlan {
         plan(&log(), Zxid::new(epoch, counter))
     }
 
     #[test]
     fn learner_within_the_window_gets_diff() {
         for (epoch, counter) in [(2, 5), (2, 6), (4, 1), (4, 2)] {
-            assert_eq!(plan_for(epoch, counter), SyncPlan::Diff { from: Zxid::new(epoch, counter) });
+            assert_eq!(plan_for(epoch, counter), LearnerSyncPlan::Diff { from: Zxid::new(epoch, counter) });
         }
     }
 
     #[test]
     fn learner_ahead_of_the_leader_gets_trunc() {
-        assert_eq!(plan_for(4, 3), SyncPlan::Trunc { to: Zxid::new(4, 2) });
+        assert_eq!(plan_for(4, 3), LearnerSyncPlan::Trunc { to: Zxid::new(4, 2) });
     }
 
     #[test]
     fn uncommitted_proposals_of_an_old_leader_are_truncated() {
-        assert_eq!(plan_for(2, 9), SyncPlan::Trunc { to: Zxid::new(2, 7) });
+        assert_eq!(plan_for(2, 9), LearnerSyncPlan::Trunc { to: Zxid::new(2, 7) });
     }
 
     #[test]
     fn epoch_without_commits_is_truncated_entirely() {
-        assert_eq!(plan_for(3, 4), SyncPlan::Trunc { to: Zxid::new(2, 7) });
-        assert_eq!(plan_for(5, 1), SyncPlan::Trunc { to: Zxid::new(4, 2) });
+        assert_eq!(plan_for(3, 4), LearnerSyncPlan::Trunc { to: Zxid::new(2, 7) });
+        assert_eq!(plan_for(5, 1), LearnerSyncPlan::Trunc { to: Zxid::new(4, 2) });
     }
 
     #[test]
     fn a_learner_behind_the_window_gets_a_snapshot() {
-        assert_eq!(plan_for(2, 4), SyncPlan::Snap);
-        assert_eq!(plan_for(1, 9), SyncPlan::Snap);
-        assert_eq!(plan_for(0, 0), SyncPlan::Snap);
+        assert_eq!(plan_for(2, 4), LearnerSyncPlan::Snap);
+        assert_eq!(plan_for(1, 9), LearnerSyncPlan::Snap);
+        assert_eq!(plan_for(0, 0), LearnerSyncPlan::Snap);
     }
 
     #[test]
     fn learner_at_the_start_of_an_epoch_gets_diff() {
-        assert_eq!(plan_for(4, 0), SyncPlan::Diff { from: Zxid::new(2, 7) });
-        assert_eq!(plan_for(3, 0), SyncPlan::Diff { from: Zxid::new(2, 7) });
-        assert_eq!(plan_for(5, 0), SyncPlan::Snap, "matches ZooKeeper");
+        assert_eq!(plan_for(4, 0), LearnerSyncPlan::Diff { from: Zxid::new(2, 7) });
+        assert_eq!(plan_for(3, 0), LearnerSyncPlan::Diff { from: Zxid::new(2, 7) });
+        assert_eq!(plan_for(5, 0), LearnerSyncPlan::Snap, "matches ZooKeeper");
     }
 }

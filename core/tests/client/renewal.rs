@@ -11,7 +11,7 @@ use menagerie_core::client::{
     Client, Connect, ConnectFuture, Duplex, Error, SessionCredentials, SessionState, Version, WatchedEventKind,
 };
 use menagerie_core::wire::jute::Decode;
-use menagerie_core::wire::proto::{AuthPacket, MultiResponse, MultiResult, PathWatchRequest, WatcherEvent, xid};
+use menagerie_core::wire::proto::{AuthPacket, MultiResponse, MultiResult, WatchableReadRequest, WatcherEvent, xid};
 use menagerie_core::wire::{HostPort, OpCode, Zxid};
 use tokio::io::DuplexStream;
 use tokio::time::Instant;
@@ -40,7 +40,7 @@ async fn grant_new(server: &ScriptedServer, id: i64) -> ScriptedConnection {
 async fn assert_next_read(client: &Client, connection: &mut ScriptedConnection, path: &str) {
     let call = client.get_data(path);
     let request = connection.expect(OpCode::GetData).await;
-    assert_eq!(PathWatchRequest::from_bytes(&request.record).unwrap().path, client.complete_path(path));
+    assert_eq!(WatchableReadRequest::from_bytes(&request.record).unwrap().path, client.complete_path(path));
     connection.answer(&request, 5, &data("x")).await;
     call.await.unwrap();
 }

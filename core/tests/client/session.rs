@@ -11,7 +11,7 @@ use menagerie_core::client::{Client, SessionState, Version, WatchedEventKind};
 use menagerie_core::wire::jute::Decode;
 use menagerie_core::wire::proto::{
     CheckOrRemoveWatchesRequest, Create2Response, CreateRequest, GetChildrenResponse, GetEphemeralsRequest,
-    GetEphemeralsResponse, PathOnlyMessage, PathWatchRequest, SetWatches, StatResponse,
+    GetEphemeralsResponse, PathOnlyMessage, SetWatches, StatResponse, WatchableReadRequest,
 };
 use menagerie_core::wire::{AddWatchMode, CreateMode, OpCode, Stat, Zxid};
 
@@ -24,7 +24,7 @@ async fn requests_are_sent_in_call_order() {
     let calls: Vec<_> = (0..100).map(|n| client.get_data(&format!("/{n}"))).collect();
     for n in 0..100 {
         let request = connection.expect(OpCode::GetData).await;
-        assert_eq!(PathWatchRequest::from_bytes(&request.record).unwrap().path, format!("/{n}"));
+        assert_eq!(WatchableReadRequest::from_bytes(&request.record).unwrap().path, format!("/{n}"));
         connection.answer(&request, n, &data("x")).await;
     }
     // Await in reverse order: the order of awaiting must not matter.
@@ -110,7 +110,7 @@ async fn watch_survives_a_reconnect_and_fires_for_a_missed_change() {
     let app = client.chroot("/app").unwrap();
     let call = app.get_data_and_watch("/a");
     let request = connection.expect(OpCode::GetData).await;
-    let sent = PathWatchRequest::from_bytes(&request.record).unwrap();
+    let sent = WatchableReadRequest::from_bytes(&request.record).unwrap();
     assert_eq!((sent.path.as_str(), sent.watch), ("/app/a", true));
     connection.answer(&request, 5, &data("x")).await;
     let (_, _, watch) = call.await.unwrap();

@@ -8,7 +8,7 @@ use std::task::{Context, Waker};
 
 use menagerie_core::client::TreeWalk;
 use menagerie_core::wire::jute::Decode;
-use menagerie_core::wire::proto::{GetChildren2Response, MultiResponse, MultiResult, PathWatchRequest};
+use menagerie_core::wire::proto::{GetChildren2Response, MultiResponse, MultiResult, WatchableReadRequest};
 use menagerie_core::wire::{OpCode, Stat};
 
 use crate::scripted::{ScriptedConnection, ScriptedServer, TEST_TIMEOUT};
@@ -23,7 +23,7 @@ fn tree(nodes: &[(&str, &[&str])]) -> ChildrenByPath {
 /// Answers one `getChildren2` request and returns its path.
 async fn answer_one(connection: &mut ScriptedConnection, tree: &ChildrenByPath) -> String {
     let request = connection.expect(OpCode::GetChildren2).await;
-    let path = PathWatchRequest::from_bytes(&request.record).unwrap().path;
+    let path = WatchableReadRequest::from_bytes(&request.record).unwrap().path;
     match tree.get(&path) {
         Some(children) => {
             let stat = Stat { num_children: children.len() as i32, ..Stat::default() };

@@ -11,7 +11,7 @@ use menagerie_core::embedded::Server;
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, ConnectRequest, ConnectResponse, CreateRequest, GetDataResponse, PathVersionRequest,
-    PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest, SetWatches2, WatcherEvent, xid,
+    ReplyHeader, RequestHeader, SetDataRequest, SetWatches2, WatchableReadRequest, WatcherEvent, xid,
 };
 use menagerie_core::wire::{Acl, AddWatchMode, ErrorCode, OpCode, Perms, frame};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -85,7 +85,7 @@ fn set(xid: i32, path: &str, data: &'static [u8]) -> Bytes {
 }
 
 fn get(xid: i32, path: &str, watch: bool) -> Bytes {
-    request(xid, OpCode::GetData, &PathWatchRequest { path: path.into(), watch })
+    request(xid, OpCode::GetData, &WatchableReadRequest { path: path.into(), watch })
 }
 
 /// The connect response includes the `readOnly` byte only if the connect request did.

@@ -20,8 +20,8 @@ use menagerie_core::storage::{
 };
 use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
-    AuthPacket, ConnectRequest, GetAclResponse, GetDataResponse, PathOnlyMessage, PathWatchRequest, ReplyHeader,
-    RequestHeader,
+    AuthPacket, ConnectRequest, GetAclResponse, GetDataResponse, PathOnlyMessage, ReplyHeader, RequestHeader,
+    WatchableReadRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Stat};
 
@@ -143,7 +143,7 @@ impl RawSession {
     }
 
     fn read_node(&mut self, path: &str) -> (Option<Bytes>, Stat, Vec<Acl>) {
-        let get = PathWatchRequest { path: path.to_owned(), watch: false };
+        let get = WatchableReadRequest { path: path.to_owned(), watch: false };
         let (error, data) = self.call(OpCode::GetData, 1, &get.to_bytes());
         assert_eq!(error, 0, "getData {path}");
         let data = GetDataResponse::from_bytes(&data).unwrap();

@@ -69,7 +69,7 @@ pub struct CheckedHistoryOpCounts {
 
 /// The writes that a `sync` must cover.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum SyncOpConsistencyLevel {
+pub enum ExpectedSyncGuarantee {
     /// Everything that any client had seen when the `sync` was sent. This holds if the leader is a Menagerie server.
     Linearizable,
     /// A `sync` must cover the writes that were acknowledged before it was sent, but may miss the writes of a newer
@@ -82,7 +82,7 @@ pub enum SyncOpConsistencyLevel {
 /// # Errors
 /// Returns the first violation found.
 pub fn check(history: &ConsistencyCheckHistory) -> Result<CheckedHistoryOpCounts, HistoryViolation> {
-    check_with(history, SyncOpConsistencyLevel::Linearizable)
+    check_with(history, ExpectedSyncGuarantee::Linearizable)
 }
 
 /// Checks a complete history, in which `sync` has the given guarantee.
@@ -91,7 +91,7 @@ pub fn check(history: &ConsistencyCheckHistory) -> Result<CheckedHistoryOpCounts
 /// Returns the first violation found.
 pub fn check_with(
     history: &ConsistencyCheckHistory,
-    guarantee: SyncOpConsistencyLevel,
+    guarantee: ExpectedSyncGuarantee,
 ) -> Result<CheckedHistoryOpCounts, HistoryViolation> {
     let replayed = replay::replay(history)?;
     let mut summary = CheckedHistoryOpCounts::default();

@@ -8,8 +8,8 @@ use bytes::{Bytes, BytesMut};
 use menagerie_core::wire::jute::{Decode, DecodeError, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     ConnectRequest, ConnectResponse, Create2Response, CreateRequest, GetChildrenResponse, GetDataResponse, MultiOp,
-    MultiRequest, MultiResponse, MultiResult, PathOnlyMessage, PathVersionRequest, PathWatchRequest, ReplyHeader,
-    RequestHeader, SetDataRequest, SetWatches, StatResponse, WatcherEvent, xid,
+    MultiRequest, MultiResponse, MultiResult, PathOnlyMessage, PathVersionRequest, ReplyHeader, RequestHeader,
+    SetDataRequest, SetWatches, StatResponse, WatchableReadRequest, WatcherEvent, xid,
 };
 use menagerie_core::wire::{Acl, ErrorCode, OpCode, Stat, WatchEventType, Zxid};
 
@@ -305,7 +305,7 @@ fn encode_frame(xid: i32, request: &ModelRequest) -> Bytes {
 }
 
 fn encode_body(request: &ModelRequest) -> (OpCode, Bytes) {
-    let read = |path: &String, watch: &bool| PathWatchRequest { path: path.clone(), watch: *watch }.to_bytes();
+    let read = |path: &String, watch: &bool| WatchableReadRequest { path: path.clone(), watch: *watch }.to_bytes();
     match request {
         ModelRequest::Create { .. } => (OpCode::Create2, create(request).to_bytes()),
         ModelRequest::SetData { path, data, version } => (OpCode::SetData, set_data(path, data, *version).to_bytes()),

@@ -8,7 +8,7 @@ use menagerie_core::wire::Zxid;
 
 use super::history::{ClientHistoryEvent, ConsistencyCheckHistory, ModelRequest};
 use super::replay::ModelReplayResult;
-use super::{CheckedHistoryOpCounts, HistoryViolation, SyncOpConsistencyLevel, violation};
+use super::{CheckedHistoryOpCounts, ExpectedSyncGuarantee, HistoryViolation, violation};
 
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum RealTimeOrderEvent {
@@ -31,7 +31,7 @@ struct ZxidOrderedRequest<'a> {
 pub fn check(
     history: &ConsistencyCheckHistory,
     replay: &ModelReplayResult,
-    guarantee: SyncOpConsistencyLevel,
+    guarantee: ExpectedSyncGuarantee,
     summary: &mut CheckedHistoryOpCounts,
 ) -> Result<(), HistoryViolation> {
     let (mut timeline, mut requests) = (Vec::new(), Vec::new());
@@ -51,7 +51,7 @@ pub fn check(
                     }
                 }
                 ClientHistoryEvent::Response { xid, zxid, .. } => {
-                    if guarantee == SyncOpConsistencyLevel::Linearizable || replay.writes.contains_key(&(session, *xid))
+                    if guarantee == ExpectedSyncGuarantee::Linearizable || replay.writes.contains_key(&(session, *xid))
                     {
                         timeline.push((entry.at, RealTimeOrderEvent::Acknowledged(*zxid)));
                     }
@@ -80,14 +80,14 @@ pub fn check(
 fn check_order(
     ordered: &ZxidOrderedRequest<'_>,
     acknowledged: Zxid,
-    guarantee: SyncOpConsistencyLevel,
+    guarantee: ExpectedSyncGuarantee,
 ) -> Result<(), HistoryViolation> {
     let ZxidOrderedRequest { client, request, at } = ordered;
     let is_sync = matches!(request, ModelRequest::Sync { .. });
     if *at > acknowledged || (is_sync && *at == acknowledged) {
         return Ok(());
     }
-    if is_sync && guarantee == SyncOpConsistencyLevel::WithinEpoch && at.epoch() < acknowledged.epoch() {
+    if is_sync && guarantee == ExpectedSyncGuarantee::WithinEpoch && at.epoch() < acknowledged.epoch() {
         return Ok(());
     }
     let invariant = if is_sync { "sync covers acknowledged writes" } else { "writes are linearizable" };

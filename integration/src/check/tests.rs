@@ -211,7 +211,7 @@ fn detects_sync_that_misses_a_later_epoch_unless_zookeeper_leads() {
     let sync = request(13, 1, ModelRequest::Sync { path: "/a".into() });
     history.clients[1].entries.extend([sync, response(14, 1, 3, ModelResponse::Done)]);
     assert_eq!(check(&history).unwrap_err().invariant, "sync covers acknowledged writes");
-    check_with(&history, SyncOpConsistencyLevel::WithinEpoch).unwrap();
+    check_with(&history, ExpectedSyncGuarantee::WithinEpoch).unwrap();
 }
 
 #[test]

@@ -12,7 +12,7 @@ use menagerie_core::wire::jute::{Decode, DecodeError, Encode};
 use menagerie_core::wire::proto::{
     AuthPacket, Create2Response, ErrorResponse, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response,
     GetChildrenResponse, GetDataResponse, GetEphemeralsResponse, MultiResponse, MultiResult, PathOnlyMessage,
-    PathVersionRequest, PathWatchRequest, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatcherEvent,
+    PathVersionRequest, ReplyHeader, RequestHeader, SaslToken, StatResponse, WatchableReadRequest, WatcherEvent,
     WhoAmIResponse, xid,
 };
 use menagerie_core::wire::{ErrorCode, OpCode, Secret, Stat, WatchEventType};
@@ -256,7 +256,7 @@ impl ReplyComparisonScript {
 
     /// Sends `getData` without a watch.
     pub fn get(&mut self, path: &str) -> TestResult {
-        self.send(&format!("get {path}"), OpCode::GetData, &PathWatchRequest { path: path.into(), watch: false })
+        self.send(&format!("get {path}"), OpCode::GetData, &WatchableReadRequest { path: path.into(), watch: false })
     }
 
     /// Sends `getACL`.

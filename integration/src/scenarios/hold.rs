@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_recipes::election::LeaderContext;
-use menagerie_recipes::{HeldResource, LossReason, LossSignal};
+use menagerie_recipes::{GuardLossReason, GuardLossSignal, HeldResource};
 use tokio::time::Instant;
 
 use super::clock;
@@ -19,7 +19,7 @@ pub trait RecordableGuard: Sync {
     /// Returns the fencing token and the client of the owning session.
     fn owner(&self) -> (i64, &Client);
     /// Returns a future that resolves when the resource is lost.
-    fn loss(&self) -> LossSignal;
+    fn loss(&self) -> GuardLossSignal;
     /// Returns the time until which the hold is guaranteed, or `None` if the guard is not valid now.
     fn deadline(&self) -> Option<Instant>;
 }
@@ -29,7 +29,7 @@ impl RecordableGuard for HeldResource {
         (self.token().number(), self.client())
     }
 
-    fn loss(&self) -> LossSignal {
+    fn loss(&self) -> GuardLossSignal {
         self.lost()
     }
 
@@ -43,7 +43,7 @@ impl RecordableGuard for LeaderContext {
         (self.epoch().number(), self.client())
     }
 
-    fn loss(&self) -> LossSignal {
+    fn loss(&self) -> GuardLossSignal {
         self.lost()
     }
 
@@ -67,7 +67,7 @@ pub async fn record_hold<T>(
     guard: &dyn RecordableGuard,
     work: impl Future<Output = T>,
 ) -> Option<T> {
-    let mut hold = HoldRecordGuard { journal, resource, guard, id: journal.id(), last_valid: None };
+    let mut hold = RecordReleaseOnDrop { journal, resource, guard, id: journal.id(), last_valid: None };
     let (id, (token, client)) = (hold.id, guard.owner());
     if let Some(until) = hold.refresh().or(journal.is_simulated().then_some(0)) {
         journal.record(resource, RecipeHistoryEvent::Held { id, token, share, until });
@@ -92,7 +92,7 @@ pub async fn record_hold<T>(
 }
 
 /// A guard that records the end of a hold in the history when it is dropped.
-struct HoldRecordGuard<'a> {
+struct RecordReleaseOnDrop<'a> {
     journal: &'a RecipeHistoryRecorder,
     resource: &'a str,
     guard: &'a dyn RecordableGuard,
@@ -101,7 +101,7 @@ struct HoldRecordGuard<'a> {
     last_valid: Option<i64>,
 }
 
-impl HoldRecordGuard<'_> {
+impl RecordReleaseOnDrop<'_> {
     /// Returns the current deadline of the hold in nanoseconds, and updates `last_valid`. Returns `None` if the guard
     /// is not valid. In the simulation the deadline is `i64::MAX`.
     fn refresh(&mut self) -> Option<i64> {
@@ -112,12 +112,13 @@ impl HoldRecordGuard<'_> {
     }
 }
 
-impl Drop for HoldRecordGuard<'_> {
+impl Drop for RecordReleaseOnDrop<'_> {
     fn drop(&mut self) {
         let Some(last_valid) = self.last_valid else { return };
         let at = match self.guard.loss().loss() {
             // The holder's znode is only deleted after this point, so the resource was held until now.
-            None | Some(LossReason::Suspended | LossReason::DeadlinePassed | LossReason::SessionExpired) => {
+            None
+            | Some(GuardLossReason::Suspended | GuardLossReason::DeadlinePassed | GuardLossReason::SessionExpired) => {
                 self.journal.now()
             }
             // Virtual time does not advance between a loss and this drop.

@@ -2,7 +2,7 @@
 
 use async_trait::async_trait;
 
-use super::actor::RecipeActor;
+use super::actor::RecipeTestClient;
 use super::check::commits::CommittedLogAndTree;
 use super::check::{RecipeHistory, RecipeViolation};
 use super::failure::ScenarioResult;
@@ -11,24 +11,24 @@ use super::history::RecipeHistoryEvent;
 /// A workload for one recipe, and its invariants.
 ///
 /// In the multi-process storm test, each process has its own instance and can be killed at any time. State that several
-/// actors need therefore belongs in the history, and state of a single actor in [`RecipeActor::stash`].
+/// actors need therefore belongs in the history, and state of a single actor in [`RecipeTestClient::stash`].
 #[async_trait]
 pub trait RecipeScenario: Send + Sync {
     /// Returns the name that selects this scenario on the command line.
     fn name(&self) -> &'static str;
 
     /// Uses the recipe once while faults are injected. Only a violation fails the run.
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult;
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult;
 
     /// Checks liveness after the faults have stopped. All actors run this concurrently, and it must succeed.
     ///
     /// In the simulation a session can still expire from an earlier fault, and the runner then calls this again.
-    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
         self.act(actor).await
     }
 
     /// Completes leftover work and records the final state. One actor runs this after all have settled.
-    async fn finish(&self, _actor: &RecipeActor) -> ScenarioResult {
+    async fn finish(&self, _actor: &RecipeTestClient) -> ScenarioResult {
         Ok(())
     }
 

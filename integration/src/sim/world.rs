@@ -1,6 +1,7 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimWorldExtension`] and its own behaviour through [`SimWorldCallbacks`].
+//! A simulation adds its own state through [`SimulationSpecificState`] and its own behaviour through
+//! [`SimWorldCallbacks`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;
@@ -23,7 +24,7 @@ pub const TICK_MS: u64 = 100;
 pub const SYNC_LIMIT: u64 = 5;
 
 /// The state that is specific to one kind of simulation.
-pub trait SimWorldExtension: Sized {
+pub trait SimulationSpecificState: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;
     /// The events that only this kind of simulation has.
@@ -52,7 +53,7 @@ pub trait SimWorldExtension: Sized {
 }
 
 /// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
-pub trait SimWorldCallbacks<M: SimWorldExtension> {
+pub trait SimWorldCallbacks<M: SimulationSpecificState> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
@@ -148,7 +149,7 @@ pub enum SimEvent<E> {
 }
 
 /// One simulated server.
-pub struct SimMember<M: SimWorldExtension> {
+pub struct SimMember<M: SimulationSpecificState> {
     /// The server id.
     pub id: i64,
     /// The Zab configuration, with the membership that the member last activated.
@@ -171,7 +172,7 @@ pub struct SimMember<M: SimWorldExtension> {
     paused: Option<VecDeque<SimEvent<M::Event>>>,
 }
 
-impl<M: SimWorldExtension> SimMember<M> {
+impl<M: SimulationSpecificState> SimMember<M> {
     fn new(id: i64, ensemble: EnsembleConfig, options: &SimOptions<M::Bug>) -> Self {
         let mut config = ZabConfig {
             tick_ms: TICK_MS,
@@ -205,7 +206,7 @@ impl<M: SimWorldExtension> SimMember<M> {
 }
 
 /// The complete state of one simulation run.
-pub struct SimWorld<M: SimWorldExtension> {
+pub struct SimWorld<M: SimulationSpecificState> {
     /// The parameters of the run.
     pub options: SimOptions<M::Bug>,
     /// The seeded RNG that chooses the faults, the latencies and the workload.
@@ -233,7 +234,7 @@ pub struct SimWorld<M: SimWorldExtension> {
     trace: VecDeque<String>,
 }
 
-impl<M: SimWorldExtension> SimWorld<M>
+impl<M: SimulationSpecificState> SimWorld<M>
 where
     Self: SimWorldCallbacks<M>,
 {

@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use menagerie_recipes::election::LeadershipGuard;
 use menagerie_recipes::semaphore::SemaphoreLimit;
-use menagerie_recipes::{Client, Election, Error, HeldResource, Lock, LossPolicy, LossReason, RwLock, Semaphore};
+use menagerie_recipes::{
+    Client, Election, Error, GuardLossPolicy, GuardLossReason, HeldResource, Lock, RwLock, Semaphore,
+};
 
 use crate::error::{EXIT_NOT_ACQUIRED, MenagerieRunError, SubcommandResult, exit_code};
 use crate::job::{ChildCommandLine, ChildCommandOutcome, PATH_VARIABLE, RunningCommand, TOKEN_VARIABLE};
@@ -73,7 +75,7 @@ impl LockCliOptions {
         // The builders have the same methods, but no common trait.
         macro_rules! acquire {
             ($builder:expr) => {{
-                let builder = $builder.on(client).payload(values::process_name()).loss_policy(LossPolicy::Expired);
+                let builder = $builder.on(client).payload(values::process_name()).loss_policy(GuardLossPolicy::Expired);
                 let guard = match self.timeout {
                     _ if self.no_wait => builder.try_acquire().await?,
                     Some(limit) if limit.is_zero() => builder.try_acquire().await?,
@@ -129,7 +131,7 @@ pub(crate) async fn leader(
 ) -> SubcommandResult {
     let id = options.id.clone().unwrap_or_else(values::process_name);
     loop {
-        let campaign = Election::campaign(&options.path, &id).on(&session.client).loss_policy(LossPolicy::Expired);
+        let campaign = Election::campaign(&options.path, &id).on(&session.client).loss_policy(GuardLossPolicy::Expired);
         let guard = signals.unless_interrupted(campaign.into_future()).await??;
         match run_holding(&guard, &options.path, &options.command, session, signals).await? {
             ChildCommandOutcome::Exited(status) => return Ok(exit_code(status)),
@@ -148,7 +150,7 @@ pub(crate) async fn leader(
 /// session ends.
 async fn resign(guard: LeadershipGuard, session: &CommandRunnerSession) -> Result<(), Error> {
     // The server checks the ACL first, so it can refuse to delete a znode that no longer exists.
-    let may_exist = guard.lost().loss() != Some(LossReason::NodeDeleted);
+    let may_exist = guard.lost().loss() != Some(GuardLossReason::NodeDeleted);
     let resigned = guard.resign();
     // During a long outage, `resigned` would resolve without the server's reply.
     session.confirm().await;
@@ -182,7 +184,7 @@ async fn run_holding(
     Ok(match job.supervise(signals, session.doubt_or(held.lost())).await? {
         // After a pause of this process, the command's exit can be noticed before the loss.
         ChildCommandOutcome::Exited(_) if !held.is_valid() => {
-            let reason = held.lost().loss().unwrap_or(LossReason::DeadlinePassed).to_string();
+            let reason = held.lost().loss().unwrap_or(GuardLossReason::DeadlinePassed).to_string();
             ChildCommandOutcome::Stopped { reason, was_shutting_down: job.is_shutting_down() }
         }
         end => end,

@@ -15,7 +15,7 @@ use menagerie_core::client::credentials::SaslCredentials;
 use menagerie_core::client::{CONNECT_VARIABLE, Client, DEFAULT_HOSTS, WeakClient};
 use menagerie_core::security::kerberos::KerberosEnvVars;
 use menagerie_core::wire::{Acl, acl};
-use menagerie_recipes::{ErrorCode, LossSignal};
+use menagerie_recipes::{ErrorCode, GuardLossSignal};
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
@@ -191,7 +191,7 @@ impl CommandRunnerSession {
     }
 
     /// Resolves when the session may be about to expire, or a guard is `lost`.
-    pub(crate) async fn doubt_or(&self, lost: LossSignal) -> CommandStopDeadline {
+    pub(crate) async fn doubt_or(&self, lost: GuardLossSignal) -> CommandStopDeadline {
         tokio::select! {
             biased;
             // Another process may already hold the resource, so there is no time for a graceful shutdown.

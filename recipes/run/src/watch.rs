@@ -5,7 +5,7 @@ use std::process::Stdio;
 use futures_util::FutureExt;
 use menagerie_core::wire::ErrorCode;
 use menagerie_recipes::cache::{CacheBuilder, CacheEvent, CacheSnapshot};
-use menagerie_recipes::codec::Raw;
+use menagerie_recipes::codec::RawCodec;
 use menagerie_recipes::{Bytes, Error};
 
 use crate::error::{MenagerieRunError, SubcommandResult, exit_code};
@@ -34,7 +34,7 @@ pub(crate) async fn watch(
     session: &CommandRunnerSession,
     signals: &mut ForwardedSignals,
 ) -> SubcommandResult {
-    let builder = CacheBuilder::<Bytes>::new(&options.path, Raw).on(&session.client);
+    let builder = CacheBuilder::<Bytes>::new(&options.path, RawCodec).on(&session.client);
     let builder = if options.recursive { builder } else { builder.depth(0) };
     let cache = signals.unless_interrupted(builder.into_future()).await??;
     signals.unless_interrupted(cache.ready()).await??;

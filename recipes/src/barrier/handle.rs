@@ -6,7 +6,7 @@ use menagerie_core::wire::{CreateMode, Zxid, path};
 use super::{BarrierHoldBuilder, BarrierWaitBuilder};
 use crate::common::error::Error;
 use crate::common::retry::{self, until_answered};
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::session::ambient::{self, on_client};
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -71,11 +71,11 @@ impl Barrier {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Barrier, LossReason};
+/// use menagerie_recipes::{Barrier, GuardLossReason};
 /// let gate = Barrier::at("/gate").on(&client);
 /// let guard = gate.hold().await?;
 /// gate.lift().await?; // any client may lift the barrier
-/// assert_eq!(guard.lost().await, LossReason::NodeDeleted);
+/// assert_eq!(guard.lost().await, GuardLossReason::NodeDeleted);
 /// gate.wait().await?;
 /// # Ok(()) });
 /// ```
@@ -119,8 +119,13 @@ impl BarrierHandle {
         loop {
             match client.create(&self.path, "", CreateMode::Persistent).await {
                 Err(error) if !error.is_node_exists() => {
-                    parents::prepare_create_retry(&client, path::parent(&self.path), ParentPolicy::default(), error)
-                        .await?;
+                    parents::prepare_create_retry(
+                        &client,
+                        path::parent(&self.path),
+                        MissingParentPolicy::default(),
+                        error,
+                    )
+                    .await?;
                 }
                 // `NODEEXISTS` counts as success: an earlier attempt whose reply was lost may have created the znode.
                 _ => return Ok(()),

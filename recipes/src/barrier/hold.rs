@@ -10,7 +10,7 @@ use tracing::{Instrument, debug_span};
 
 use crate::common::error::Error;
 use crate::guard::held::{GuardLifetimeOptions, HeldResource, with};
-use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
+use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
 use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
@@ -31,7 +31,7 @@ pub struct BarrierHoldBuilder {
     client: Option<Client>,
     path: String,
     payload: Bytes,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     timeout: Option<Duration>,
 }
 
@@ -39,7 +39,13 @@ impl BarrierHoldBuilder {
     with!(BarrierGuard, BarrierGuard::lift);
 
     pub(super) fn new(client: Option<Client>, path: String) -> Self {
-        BarrierHoldBuilder { client, path, payload: Bytes::new(), parents: ParentPolicy::default(), timeout: None }
+        BarrierHoldBuilder {
+            client,
+            path,
+            payload: Bytes::new(),
+            parents: MissingParentPolicy::default(),
+            timeout: None,
+        }
     }
 
     /// Sets the data of the barrier znode, for example to show operators which process holds it.
@@ -95,12 +101,12 @@ impl IntoFuture for BarrierHoldBuilder {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Barrier, LossReason};
+/// use menagerie_recipes::{Barrier, GuardLossReason};
 /// let guard = Barrier::hold("/maintenance").on(&client).await?;
 /// assert!(client.exists(guard.path()).await?.is_some(), "the barrier is up");
 /// let lost = guard.lost(); // for work that must stop if the barrier goes down
 /// guard.lift().await?;
-/// assert_eq!(lost.await, LossReason::Released);
+/// assert_eq!(lost.await, GuardLossReason::Released);
 /// assert!(client.exists("/maintenance").await?.is_none());
 /// # Ok(()) });
 /// ```

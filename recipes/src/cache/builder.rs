@@ -44,11 +44,11 @@ impl<T> CacheBuilder<T> {
     ///
     /// ```
     /// use menagerie_recipes::cache::CacheBuilder;
-    /// use menagerie_recipes::codec::Text;
+    /// use menagerie_recipes::codec::TextCodec;
     /// # use menagerie_core::wire::CreateMode;
     /// # menagerie_recipes::testing::doc_example(async |client| {
     /// client.create("/motd", "be nice", CreateMode::Persistent).await?;
-    /// let motd = CacheBuilder::<String>::new("/motd", Text).on(&client).depth(0).await?;
+    /// let motd = CacheBuilder::<String>::new("/motd", TextCodec).on(&client).depth(0).await?;
     /// motd.ready().await?;
     /// assert_eq!(motd.get("/motd").ok_or("not cached")?.value, "be nice");
     /// # Ok(()) });

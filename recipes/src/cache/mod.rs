@@ -38,7 +38,7 @@
 //! # Fencing
 //!
 //! None: a cache always lags behind the server. If a write depends on a cached value, make it conditional on
-//! the version or use [`TxnRunner`](crate::TxnRunner).
+//! the version or use [`OptimisticTxnRunner`](crate::OptimisticTxnRunner).
 //!
 //! # Cost
 //!
@@ -102,7 +102,7 @@ impl<T: serde::Serialize + serde::de::DeserializeOwned> Cache<T> {
     ///
     /// Set any options, then await it. For other encodings, use [`CacheBuilder::new`].
     pub fn at(path: impl Into<String>) -> CacheBuilder<T> {
-        CacheBuilder::new(path, crate::common::codec::Json)
+        CacheBuilder::new(path, crate::common::codec::JsonCodec)
     }
 }
 

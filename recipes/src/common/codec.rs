@@ -67,15 +67,15 @@ pub(crate) type DynCodec<T> = Arc<dyn Codec<T> + Send + Sync>;
 ///
 /// ```
 /// use bytes::Bytes;
-/// use menagerie_recipes::codec::{Codec, Raw};
+/// use menagerie_recipes::codec::{Codec, RawCodec};
 /// let bytes = Bytes::from_static(&[0xff, 0]);
-/// assert_eq!(Raw.decode(&Raw.encode(&bytes)?)?, bytes);
+/// assert_eq!(RawCodec.decode(&RawCodec.encode(&bytes)?)?, bytes);
 /// # Ok::<(), menagerie_recipes::codec::CodecError>(())
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Raw;
+pub struct RawCodec;
 
-impl Codec<Bytes> for Raw {
+impl Codec<Bytes> for RawCodec {
     fn encode(&self, value: &Bytes) -> Result<Bytes, CodecError> {
         Ok(value.clone())
     }
@@ -88,15 +88,15 @@ impl Codec<Bytes> for Raw {
 /// A codec for UTF-8 strings. The data is readable as is in the command-line shell.
 ///
 /// ```
-/// use menagerie_recipes::codec::{Codec, Text};
-/// let bytes = Text.encode(&"42".to_owned())?;
-/// assert_eq!(Text.decode(&bytes)?, "42");
+/// use menagerie_recipes::codec::{Codec, TextCodec};
+/// let bytes = TextCodec.encode(&"42".to_owned())?;
+/// assert_eq!(TextCodec.decode(&bytes)?, "42");
 /// # Ok::<(), menagerie_recipes::codec::CodecError>(())
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Text;
+pub struct TextCodec;
 
-impl Codec<String> for Text {
+impl Codec<String> for TextCodec {
     fn encode(&self, value: &String) -> Result<Bytes, CodecError> {
         Ok(Bytes::copy_from_slice(value.as_bytes()))
     }
@@ -112,15 +112,15 @@ impl Codec<String> for Text {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{SharedValue, codec::Be32};
-/// let permits = SharedValue::open_as(Be32, "/pool/permits", 258).on(&client).await?;
+/// use menagerie_recipes::{SharedValue, codec::BigEndianI32Codec};
+/// let permits = SharedValue::open_as(BigEndianI32Codec, "/pool/permits", 258).on(&client).await?;
 /// assert_eq!(client.get_data(permits.path()).await?.0, &[0, 0, 1, 2][..]);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Be32;
+pub struct BigEndianI32Codec;
 
-impl Codec<i32> for Be32 {
+impl Codec<i32> for BigEndianI32Codec {
     fn encode(&self, value: &i32) -> Result<Bytes, CodecError> {
         Ok(Bytes::copy_from_slice(&value.to_be_bytes()))
     }
@@ -135,15 +135,15 @@ impl Codec<i32> for Be32 {
 /// This is the format of Apache Curator's `DistributedAtomicLong`.
 ///
 /// ```
-/// use menagerie_recipes::codec::{Be64, Codec};
-/// let bytes = Be64.encode(&-2)?;
-/// assert_eq!((bytes.len(), Be64.decode(&bytes)?), (8, -2));
+/// use menagerie_recipes::codec::{BigEndianI64Codec, Codec};
+/// let bytes = BigEndianI64Codec.encode(&-2)?;
+/// assert_eq!((bytes.len(), BigEndianI64Codec.decode(&bytes)?), (8, -2));
 /// # Ok::<(), menagerie_recipes::codec::CodecError>(())
 /// ```
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Be64;
+pub struct BigEndianI64Codec;
 
-impl Codec<i64> for Be64 {
+impl Codec<i64> for BigEndianI64Codec {
     fn encode(&self, value: &i64) -> Result<Bytes, CodecError> {
         Ok(Bytes::copy_from_slice(&value.to_be_bytes()))
     }
@@ -162,18 +162,18 @@ fn to_array<const N: usize>(bytes: &Bytes) -> Result<[u8; N], CodecError> {
 /// Requires the `json` feature, which is enabled by default.
 ///
 /// ```
-/// use menagerie_recipes::codec::{Codec, Json};
-/// let bytes = Json.encode(&vec![1, 2, 3])?;
+/// use menagerie_recipes::codec::{Codec, JsonCodec};
+/// let bytes = JsonCodec.encode(&vec![1, 2, 3])?;
 /// assert_eq!(&bytes[..], b"[1,2,3]");
-/// assert_eq!(Codec::<Vec<i32>>::decode(&Json, &bytes)?, [1, 2, 3]);
+/// assert_eq!(Codec::<Vec<i32>>::decode(&JsonCodec, &bytes)?, [1, 2, 3]);
 /// # Ok::<(), menagerie_recipes::codec::CodecError>(())
 /// ```
 #[cfg(feature = "json")]
 #[derive(Debug, Clone, Copy, Default)]
-pub struct Json;
+pub struct JsonCodec;
 
 #[cfg(feature = "json")]
-impl<T: serde::Serialize + serde::de::DeserializeOwned> Codec<T> for Json {
+impl<T: serde::Serialize + serde::de::DeserializeOwned> Codec<T> for JsonCodec {
     fn encode(&self, value: &T) -> Result<Bytes, CodecError> {
         serde_json::to_vec(value).map(Bytes::from).map_err(CodecError::new)
     }
@@ -190,21 +190,24 @@ mod tests {
 
     #[test]
     fn decode_error_includes_the_cause() {
-        let error = Text.decode(&Bytes::from_static(&[0xff])).unwrap_err();
+        let error = TextCodec.decode(&Bytes::from_static(&[0xff])).unwrap_err();
         assert!(error.to_string().starts_with("payload: invalid utf-8"), "{error}");
     }
     #[test]
     fn integer_codecs_are_big_endian_and_reject_other_lengths() {
         for number in [0, 258, -1, i32::MAX, i32::MIN] {
-            assert_eq!(Be32.decode(&Be32.encode(&number).unwrap()).unwrap(), number);
-            assert_eq!(Be64.decode(&Be64.encode(&number.into()).unwrap()).unwrap(), i64::from(number));
+            assert_eq!(BigEndianI32Codec.decode(&BigEndianI32Codec.encode(&number).unwrap()).unwrap(), number);
+            assert_eq!(
+                BigEndianI64Codec.decode(&BigEndianI64Codec.encode(&number.into()).unwrap()).unwrap(),
+                i64::from(number)
+            );
         }
-        assert_eq!(&Be32.encode(&258).unwrap()[..], [0, 0, 1, 2]);
-        assert_eq!(&Be64.encode(&i64::MIN).unwrap()[..], [0x80, 0, 0, 0, 0, 0, 0, 0]);
+        assert_eq!(&BigEndianI32Codec.encode(&258).unwrap()[..], [0, 0, 1, 2]);
+        assert_eq!(&BigEndianI64Codec.encode(&i64::MIN).unwrap()[..], [0x80, 0, 0, 0, 0, 0, 0, 0]);
         for (bytes, length) in [(&b""[..], 0), (b"1", 1), (&[0; 9], 9)] {
             let bytes = Bytes::from_static(bytes);
-            let errors =
-                [Be32.decode(&bytes).unwrap_err(), Be64.decode(&bytes).unwrap_err()].map(|error| error.to_string());
+            let errors = [BigEndianI32Codec.decode(&bytes).unwrap_err(), BigEndianI64Codec.decode(&bytes).unwrap_err()]
+                .map(|error| error.to_string());
             assert_eq!(errors, [4, 8].map(|wanted| format!("payload: expected {wanted} bytes, not {length}")));
         }
     }

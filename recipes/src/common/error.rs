@@ -72,7 +72,7 @@ pub enum Error {
         /// The path of the znode that was held or waited for.
         path: String,
         /// The reason for the loss.
-        loss: LossReason,
+        loss: GuardLossReason,
     },
     /// A write may or may not have been applied, and there is no way to find out.
     ///
@@ -232,7 +232,7 @@ impl Error {
     pub fn is_session_over(&self) -> bool {
         match self {
             Error::SessionExpired
-            | Error::Lost { loss: LossReason::SessionExpired | LossReason::SessionClosed, .. } => true,
+            | Error::Lost { loss: GuardLossReason::SessionExpired | GuardLossReason::SessionClosed, .. } => true,
             Error::Client(source) | Error::NoClient { source, .. } | Error::Indeterminate { source, .. } => {
                 is_session_over(source)
             }
@@ -246,9 +246,9 @@ impl Error {
     }
 
     /// Creates the error for a lost hold or wait queue entry at `path`. Session expiry maps to `Error::SessionExpired`.
-    pub(crate) fn lost(path: impl Into<String>, loss: LossReason) -> Self {
+    pub(crate) fn lost(path: impl Into<String>, loss: GuardLossReason) -> Self {
         match loss {
-            LossReason::SessionExpired => Error::SessionExpired,
+            GuardLossReason::SessionExpired => Error::SessionExpired,
             loss => Error::Lost { path: path.into(), loss },
         }
     }
@@ -299,7 +299,7 @@ impl<E: Into<Error>> From<GuardedWorkError<E>> for Error {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Lock, LossReason, GuardedWorkError};
+/// use menagerie_recipes::{Lock, GuardLossReason, GuardedWorkError};
 /// let guard = Lock::acquire("/lock").on(&client).await?;
 /// let failed = guard.run(async { "x".parse::<u32>() }).await;
 /// assert!(matches!(failed, Err(GuardedWorkError::Failed(_))));
@@ -307,7 +307,7 @@ impl<E: Into<Error>> From<GuardedWorkError<E>> for Error {
 ///     client.delete(guard.path(), -1).await?; // simulate a delete by another client
 ///     std::future::pending::<Result<(), menagerie_core::client::Error>>().await
 /// });
-/// assert!(matches!(interrupted.await, Err(GuardedWorkError::Lost { loss: LossReason::NodeDeleted, .. })));
+/// assert!(matches!(interrupted.await, Err(GuardedWorkError::Lost { loss: GuardLossReason::NodeDeleted, .. })));
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
@@ -318,7 +318,7 @@ pub enum GuardedWorkError<E> {
         /// The path of the guard's znode.
         path: String,
         /// The reason for the loss.
-        loss: LossReason,
+        loss: GuardLossReason,
     },
     /// The work returned an error.
     #[error("{0}")]
@@ -332,12 +332,12 @@ pub enum GuardedWorkError<E> {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// # use menagerie_recipes::{Lock, LossReason};
+/// # use menagerie_recipes::{Lock, GuardLossReason};
 /// # let guard = Lock::acquire("/lock").on(&client).await?;
 /// client.delete(guard.path(), -1).await?; // simulate a delete by another client
 /// let next = match guard.lost().await {
-///     LossReason::Released | LossReason::SessionClosed => "stop",
-///     LossReason::NodeDeleted | LossReason::Revoked | LossReason::LeaseEnded => "reacquire",
+///     GuardLossReason::Released | GuardLossReason::SessionClosed => "stop",
+///     GuardLossReason::NodeDeleted | GuardLossReason::Revoked | GuardLossReason::LeaseEnded => "reacquire",
 ///     _ => "reacquire after reconnecting",
 /// };
 /// assert_eq!(next, "reacquire");
@@ -345,7 +345,7 @@ pub enum GuardedWorkError<E> {
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum LossReason {
+pub enum GuardLossReason {
     /// The connection was lost. The session and the znode may still exist, but will expire unless the client
     /// reconnects.
     #[error("the connection was lost")]

@@ -9,7 +9,7 @@ use std::time::Duration;
 use tokio::time::Instant;
 use tracing::{Level, event};
 
-use super::error::LossReason;
+use super::error::GuardLossReason;
 
 /// The `tracing` target of all metric events.
 const TARGET: &str = "menagerie_recipes::metrics";
@@ -25,7 +25,7 @@ pub(crate) fn queue_length(recipe: &'static str, contenders: usize) {
 }
 
 /// Counts a lost guard.
-pub(crate) fn record_loss(recipe: &'static str, loss: LossReason) {
+pub(crate) fn record_loss(recipe: &'static str, loss: GuardLossReason) {
     event!(target: TARGET, Level::DEBUG, { monotonic_counter.menagerie_recipes.losses = 1_u64, loss = ?loss, recipe });
 }
 

@@ -3,11 +3,11 @@
 use bytes::Bytes;
 use menagerie_core::client::Client;
 
-use super::CounterLayout;
+use super::CounterByteLayout;
 use super::layout::overflow_error;
 use crate::common::error::Error;
 use crate::reliable_write::combined::BatchingCasRegister;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
 
@@ -31,9 +31,9 @@ use crate::session::ambient::{self, on_client};
 pub struct Counter {
     client: Option<Client>,
     path: String,
-    layout: CounterLayout,
+    layout: CounterByteLayout,
     without_receipts: bool,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
 }
 
 /// The values of a counter before and after a successful update.
@@ -58,17 +58,17 @@ impl Counter {
         Counter {
             client: None,
             path: path.into(),
-            layout: CounterLayout::default(),
+            layout: CounterByteLayout::default(),
             without_receipts: false,
-            parents: ParentPolicy::default(),
+            parents: MissingParentPolicy::default(),
         }
     }
 
     on_client!(client);
 
-    /// Sets the encoding of the value. The default is [`CounterLayout::Long`].
+    /// Sets the encoding of the value. The default is [`CounterByteLayout::Long`].
     #[must_use]
-    pub fn layout(mut self, layout: CounterLayout) -> Self {
+    pub fn layout(mut self, layout: CounterByteLayout) -> Self {
         self.layout = layout;
         self
     }
@@ -84,9 +84,9 @@ impl Counter {
         self
     }
 
-    /// Sets how missing parent znodes are handled. The default is [`ParentPolicy::Container`].
+    /// Sets how missing parent znodes are handled. The default is [`MissingParentPolicy::Container`].
     #[must_use]
-    pub fn parents(mut self, parents: ParentPolicy) -> Self {
+    pub fn parents(mut self, parents: MissingParentPolicy) -> Self {
         self.parents = parents;
         self
     }

@@ -10,14 +10,14 @@ use crate::common::error::Error;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::counter::{Counter, CounterLayout};
-/// Counter::at("/count").on(&client).layout(CounterLayout::Int).set(258).await?;
+/// use menagerie_recipes::counter::{Counter, CounterByteLayout};
+/// Counter::at("/count").on(&client).layout(CounterByteLayout::Int).set(258).await?;
 /// assert_eq!(client.get_data("/count").await?.0, &[0, 0, 1, 2][..]);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum CounterLayout {
+pub enum CounterByteLayout {
     /// 8 bytes, big-endian. Used by Curator's `DistributedAtomicLong`. An empty znode is rejected: it may be another
     /// recipe's container parent, which the server would delete together with the count.
     #[default]
@@ -27,12 +27,12 @@ pub enum CounterLayout {
     Int,
 }
 
-impl CounterLayout {
+impl CounterByteLayout {
     /// Encodes `number`, or returns [`Error::Invalid`] if it does not fit this layout.
     pub(super) fn encode(self, path: &str, number: i64) -> Result<Bytes, Error> {
         match self {
-            CounterLayout::Long => Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
-            CounterLayout::Int => match i32::try_from(number) {
+            CounterByteLayout::Long => Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
+            CounterByteLayout::Int => match i32::try_from(number) {
                 Ok(number) => Ok(Bytes::copy_from_slice(&number.to_be_bytes())),
                 Err(_) => Err(overflow_error(path)),
             },
@@ -41,13 +41,13 @@ impl CounterLayout {
 
     pub(super) fn decode(self, path: &str, data: &[u8]) -> Result<i64, Error> {
         let number = match self {
-            CounterLayout::Long => data.try_into().ok().map(i64::from_be_bytes),
-            CounterLayout::Int if data.is_empty() => Some(0),
-            CounterLayout::Int => data.try_into().ok().map(|bytes| i64::from(i32::from_be_bytes(bytes))),
+            CounterByteLayout::Long => data.try_into().ok().map(i64::from_be_bytes),
+            CounterByteLayout::Int if data.is_empty() => Some(0),
+            CounterByteLayout::Int => data.try_into().ok().map(|bytes| i64::from(i32::from_be_bytes(bytes))),
         };
         let detail = match self {
-            CounterLayout::Long => "expected 8 bytes",
-            CounterLayout::Int => "expected 4 bytes",
+            CounterByteLayout::Long => "expected 8 bytes",
+            CounterByteLayout::Int => "expected 4 bytes",
         };
         number.ok_or_else(|| Error::Malformed { path: path.to_owned(), detail })
     }
@@ -65,15 +65,15 @@ mod tests {
     #[test]
     fn values_round_trip_and_invalid_data_is_rejected() {
         for number in [0, 1, -1, i64::from(i32::MAX), i64::from(i32::MIN)] {
-            for layout in [CounterLayout::Long, CounterLayout::Int] {
+            for layout in [CounterByteLayout::Long, CounterByteLayout::Int] {
                 let bytes = layout.encode("/c", number).unwrap();
                 assert_eq!(layout.decode("/c", &bytes).unwrap(), number);
             }
         }
-        assert_eq!(CounterLayout::Long.decode("/c", &i64::MIN.to_be_bytes()).unwrap(), i64::MIN);
-        assert!(matches!(CounterLayout::Int.encode("/c", i64::from(i32::MAX) + 1), Err(Error::Invalid(_))));
+        assert_eq!(CounterByteLayout::Long.decode("/c", &i64::MIN.to_be_bytes()).unwrap(), i64::MIN);
+        assert!(matches!(CounterByteLayout::Int.encode("/c", i64::from(i32::MAX) + 1), Err(Error::Invalid(_))));
         for data in [&b""[..], b"1", &[0; 4], &[0; 9]] {
-            assert!(matches!(CounterLayout::Long.decode("/c", data), Err(Error::Malformed { .. })), "{data:?}");
+            assert!(matches!(CounterByteLayout::Long.decode("/c", data), Err(Error::Malformed { .. })), "{data:?}");
         }
     }
 }

@@ -52,4 +52,4 @@ mod layout;
 
 pub use handle::{Counter, CounterUpdate};
 pub use ids::IdAllocator;
-pub use layout::CounterLayout;
+pub use layout::CounterByteLayout;

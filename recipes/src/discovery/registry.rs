@@ -11,12 +11,12 @@ use tokio::sync::watch;
 use tracing::{Instrument, debug_span};
 
 use super::{ServiceInstance, ServiceType};
-use crate::common::codec::{Codec, Json};
+use crate::common::codec::{Codec, JsonCodec};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::session::ambient::{self, on_client};
 
 /// A handle for registering service instances whose payload has type `T`.
@@ -112,7 +112,7 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
             mode,
             ttl: None,
             data,
-            parents: ParentPolicy::default(),
+            parents: MissingParentPolicy::default(),
             on_conflict: self.on_conflict,
         };
         let span = debug_span!("discovery.register", path = spec.path);
@@ -221,7 +221,7 @@ impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
     fn lock_instance(&self) -> MutexGuard<'_, ServiceInstance<T>> {
         let mut instance = self.instance.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(data) = self.node.take_reverted()
-            && let Ok(previous) = Codec::<ServiceInstance<T>>::decode(&Json, &data)
+            && let Ok(previous) = Codec::<ServiceInstance<T>>::decode(&JsonCodec, &data)
         {
             *instance = previous;
         }
@@ -230,5 +230,5 @@ impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
 }
 
 fn encode<T: Serialize + DeserializeOwned>(path: &str, instance: &ServiceInstance<T>) -> Result<Bytes, Error> {
-    Json.encode(instance).map_err(|source| Error::payload(path, source))
+    JsonCodec.encode(instance).map_err(|source| Error::payload(path, source))
 }

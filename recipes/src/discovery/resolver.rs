@@ -14,7 +14,7 @@ use tokio::time::Instant;
 use super::candidates::PickableInstances;
 use super::down::DownInstanceTracker;
 use super::{DownInstancePolicy, InstancePicker, RoundRobinPicker, ServiceInstance};
-use crate::common::codec::{Codec, Json};
+use crate::common::codec::{Codec, JsonCodec};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::session::ambient::{self, on_client};
@@ -223,7 +223,7 @@ impl<T: Serialize + DeserializeOwned + Send + Sync + 'static> ServiceResolverBui
         let mirror = TreeMirror::start(
             &client,
             scope,
-            Arc::new(|bytes| Codec::<ServiceInstance<T>>::decode(&Json, bytes).map(Arc::new)),
+            Arc::new(|bytes| Codec::<ServiceInstance<T>>::decode(&JsonCodec, bytes).map(Arc::new)),
         );
         mirror.ready().await?;
         // The mirror records a refused read as an entry. Without the service's own znode, it finds no instances.

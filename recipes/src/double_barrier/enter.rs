@@ -11,13 +11,13 @@ use tracing::{Instrument, debug, debug_span};
 use super::DoubleBarrierGuard;
 use super::abandoned::{DoubleBarrierEntryDropGuard, delete_abandoned};
 use super::state::{DoubleBarrierSnapshot, created_before, ready_path, stats_created_before};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::random;
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
-use crate::reliable_write::parents::{self, ParentPolicy, parents_and_timeout};
+use crate::reliable_write::parents::{self, MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
 
@@ -110,8 +110,8 @@ impl DoubleBarrierHandle {
 /// ```
 /// # use menagerie_core::wire::CreateMode;
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{DoubleBarrier, ParentPolicy};
-/// let enter = DoubleBarrier::enter("/step-1", 1).on(&client).parents(ParentPolicy::Require);
+/// use menagerie_recipes::{DoubleBarrier, MissingParentPolicy};
+/// let enter = DoubleBarrier::enter("/step-1", 1).on(&client).parents(MissingParentPolicy::Require);
 /// assert!(enter.clone().await.is_err(), "/step-1 does not exist yet");
 /// client.create("/step-1", "", CreateMode::Persistent).await?;
 /// let guard = enter.await?;
@@ -124,7 +124,7 @@ pub struct DoubleBarrierBuilder {
     client: Option<Client>,
     path: String,
     size: usize,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     timeout: Option<Duration>,
 }
 
@@ -139,7 +139,7 @@ struct WaitingBarrierMember {
 
 impl DoubleBarrierBuilder {
     fn new(client: Option<Client>, path: String, size: usize) -> Self {
-        DoubleBarrierBuilder { client, path, size, parents: ParentPolicy::default(), timeout: None }
+        DoubleBarrierBuilder { client, path, size, parents: MissingParentPolicy::default(), timeout: None }
     }
 
     on_client!(client);
@@ -203,7 +203,7 @@ async fn join(
     client: &Client,
     directory: &str,
     member_path: String,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
 ) -> Result<CreatedZnodeId, Error> {
     loop {
         let error = match client.create(&member_path, "", CreateMode::Ephemeral).await {
@@ -226,7 +226,7 @@ impl WaitingBarrierMember {
     async fn wait(&mut self) -> Result<Zxid, Error> {
         let ready = ready_path(&self.directory);
         loop {
-            let deleted_error = || Error::lost(&self.node.path, LossReason::NodeDeleted);
+            let deleted_error = || Error::lost(&self.node.path, GuardLossReason::NodeDeleted);
             let (stat, watches) = self.watch(&ready).await?.ok_or_else(deleted_error)?;
             let state = DoubleBarrierSnapshot::read(&self.client, &self.directory).await?.ok_or_else(deleted_error)?;
             if let Some(opened) = self.admitted_at(&state, stat.as_ref()) {
@@ -363,7 +363,7 @@ mod tests {
         let server = Server::start().await?;
         let client = Client::connect(server.connect_string()).await?;
         let barrier = DoubleBarrier::at("/b").on(&client);
-        let enter = || barrier.enter(1).parents(ParentPolicy::Persistent).into_future();
+        let enter = || barrier.enter(1).parents(MissingParentPolicy::Persistent).into_future();
         let first = enter().await?;
         let stale = DoubleBarrierSnapshot::read(&client, "/b").await?.ok_or("no directory")?;
         first.leave().await?;

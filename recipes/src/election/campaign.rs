@@ -8,7 +8,7 @@ use tracing::Instrument;
 
 use super::LeadershipGuard;
 use super::candidate::{CandidateOptions, candidate_options};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::guard::held::with;
 use crate::session::binding::across_sessions;
 use crate::session::timeout::RecipeWaitTimeout;
@@ -18,9 +18,9 @@ use crate::session::timeout::RecipeWaitTimeout;
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use std::time::Duration;
-/// use menagerie_recipes::{Election, LossPolicy};
+/// use menagerie_recipes::{Election, GuardLossPolicy};
 /// let election = Election::at("/leader").on(&client);
-/// let leadership = election.campaign("host-7").loss_policy(LossPolicy::Expired).await?;
+/// let leadership = election.campaign("host-7").loss_policy(GuardLossPolicy::Expired).await?;
 /// let result = election.campaign("host-8").timeout(Duration::from_millis(10)).await;
 /// assert!(result.is_err_and(|error| error.is_timeout()));
 /// leadership.resign().await?;
@@ -61,7 +61,7 @@ impl CampaignBuilder {
                     return Ok(LeadershipGuard::new(entry.into_held(hold_options), path, id));
                 }
                 // Another client deleted this candidate's znode, or the whole election. Rejoin at the end of the queue.
-                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => {}
+                Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. }) => {}
                 Err(error) => return Err(error),
             }
         }

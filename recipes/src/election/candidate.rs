@@ -8,7 +8,7 @@ use tracing::{Span, debug_span};
 use super::CampaignJitter;
 use crate::common::error::Error;
 use crate::guard::held::GuardLifetimeOptions;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
 use crate::wait_queue::queue::{WaitQueue, WaitQueueEntry};
@@ -51,7 +51,7 @@ pub(super) struct CandidateOptions {
     pub(super) path: String,
     pub(super) id: String,
     pub(super) profile: ElectionNamingScheme,
-    pub(super) parents: ParentPolicy,
+    pub(super) parents: MissingParentPolicy,
     pub(super) hold_options: GuardLifetimeOptions,
     pub(super) jitter: Option<CampaignJitter>,
     pub(super) resume: bool,
@@ -60,7 +60,7 @@ pub(super) struct CandidateOptions {
 impl CandidateOptions {
     pub(super) fn new(client: Option<Client>, path: String, id: String) -> Self {
         let (profile, parents, hold_options) =
-            (ElectionNamingScheme::default(), ParentPolicy::default(), GuardLifetimeOptions::new("election"));
+            (ElectionNamingScheme::default(), MissingParentPolicy::default(), GuardLifetimeOptions::new("election"));
         CandidateOptions { client, path, id, profile, parents, hold_options, jitter: None, resume: false }
     }
 
@@ -105,8 +105,8 @@ macro_rules! candidate_options {
         crate::session::ambient::on_client!(candidate.client);
 
         /// Sets how missing parent znodes are created. Defaults to
-        /// [`ParentPolicy::Container`](crate::ParentPolicy::Container).
-        pub fn parents(mut self, parents: crate::reliable_write::parents::ParentPolicy) -> Self {
+        /// [`MissingParentPolicy::Container`](crate::MissingParentPolicy::Container).
+        pub fn parents(mut self, parents: crate::reliable_write::parents::MissingParentPolicy) -> Self {
             self.candidate.parents = parents;
             self
         }
@@ -119,8 +119,8 @@ macro_rules! candidate_options {
         }
 
         /// Sets when a disconnect counts as losing the leadership, which stops the leader's work. Defaults to
-        /// [`LossPolicy::Suspended`](crate::LossPolicy::Suspended).
-        pub fn loss_policy(mut self, policy: crate::guard::monitor::LossPolicy) -> Self {
+        /// [`GuardLossPolicy::Suspended`](crate::GuardLossPolicy::Suspended).
+        pub fn loss_policy(mut self, policy: crate::guard::monitor::GuardLossPolicy) -> Self {
             self.candidate.hold_options.loss_policy = policy;
             self
         }
@@ -128,8 +128,8 @@ macro_rules! candidate_options {
         /// Resigns automatically once `time` has passed since a [revocation request](crate::HeldResource::revocation)
         /// was received.
         ///
-        /// The leader is notified first, with [`LossReason::Revoked`](crate::LossReason::Revoked), and then its znode
-        /// is deleted. Without this option, revocation requests are only advisory.
+        /// The leader is notified first, with [`GuardLossReason::Revoked`](crate::GuardLossReason::Revoked), and then
+        /// its znode is deleted. Without this option, revocation requests are only advisory.
         pub fn revoke_after(mut self, time: std::time::Duration) -> Self {
             self.candidate.hold_options.revoke_after = Some(time);
             self

@@ -12,7 +12,7 @@ use crate::common::retry;
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::{FencedMulti, FencingToken};
 use crate::guard::held::HeldResource;
-use crate::guard::monitor::LossSignal;
+use crate::guard::monitor::GuardLossSignal;
 use crate::guard::revocation;
 use crate::guard::revocation_request::RevocationRequest;
 
@@ -141,12 +141,12 @@ impl Deref for LeadershipGuard {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Election, LossReason};
+/// use menagerie_recipes::{Election, GuardLossReason};
 /// let leadership = Election::campaign("/leader", "host-7").on(&client).await?;
 /// let context = leadership.context(); // can be moved to another task
 /// let work = tokio::spawn(async move { context.lost().await });
 /// leadership.resign().await?;
-/// assert_eq!(work.await?, LossReason::Released);
+/// assert_eq!(work.await?, GuardLossReason::Released);
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
@@ -156,7 +156,7 @@ pub struct LeaderContext {
     path: String,
     id: String,
     epoch: FencingToken,
-    lost: LossSignal,
+    lost: GuardLossSignal,
     shutdown: ShutdownSignal,
 }
 
@@ -178,7 +178,7 @@ impl LeaderContext {
     }
 
     /// Returns a future that resolves when the leadership is lost or the leader resigns.
-    pub fn lost(&self) -> LossSignal {
+    pub fn lost(&self) -> GuardLossSignal {
         self.lost.clone()
     }
 

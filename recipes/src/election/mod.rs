@@ -18,9 +18,9 @@
 //!   a higher epoch. Candidates lead in the order in which they joined, and each watches only its predecessor.
 //! * **Failures.** If the leader dies, the next candidate takes over when the leader's session expires. A disconnected
 //!   leader is notified immediately, or when its session may have expired, depending on its
-//!   [`LossPolicy`](crate::LossPolicy). If the session survives, the leader can continue with the same znode and epoch:
-//!   [`Election::run`] does this automatically, and [`LeadershipGuard::regain`] does it on request. After session
-//!   expiry, `run` campaigns again as a new candidate in a new session. A [`LeadershipGuard`] does not.
+//!   [`GuardLossPolicy`](crate::GuardLossPolicy). If the session survives, the leader can continue with the same znode
+//!   and epoch: [`Election::run`] does this automatically, and [`LeadershipGuard::regain`] does it on request. After
+//!   session expiry, `run` campaigns again as a new candidate in a new session. A [`LeadershipGuard`] does not.
 //! * **Fencing.** Use [`LeadershipGuard::fenced`] or [`LeaderContext::fenced`] for writes to znodes, and
 //!   [`LeadershipGuard::epoch`] for external resources.
 //! * **Cancel safety.** Dropping a future or guard at any point leaves no znode or watch behind. `run` cancels the work

@@ -12,7 +12,7 @@ use tracing::{Instrument, Span, debug, debug_span};
 
 use super::candidate::{CandidateOptions, candidate_options};
 use super::{LeaderContext, LeadershipGuard};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::ResettingBackoff;
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::FencingToken;
@@ -204,7 +204,7 @@ where
             Ok(ControlFlow::Break(value)) => return Ok(Some(value)),
             Ok(_) | Err(Error::SessionExpired | Error::Lost { .. }) if shutdown.is_requested() => return Ok(None),
             Ok(ControlFlow::Continue(())) => {}
-            Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
+            Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::SessionExpired, .. }) => {
                 session = next_session(&client)?;
             }
             Err(Error::Lost { loss, .. }) => {
@@ -267,7 +267,7 @@ where
                 match shutdown.run_until_requested(leadership.regain()).await {
                     Some(Ok(())) => continue,
                     // After a revocation, resigning shows whether the server has refused the automatic release.
-                    None | Some(Err(Error::Lost { loss: LossReason::Revoked, .. })) => ControlFlow::Continue(()),
+                    None | Some(Err(Error::Lost { loss: GuardLossReason::Revoked, .. })) => ControlFlow::Continue(()),
                     Some(Err(error)) => return Err(error),
                 }
             }

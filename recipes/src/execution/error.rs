@@ -82,11 +82,11 @@ mod tests {
 
     #[derive(Debug, thiserror::Error)]
     #[error("cannot resize")]
-    struct SampleHandlerError(#[source] std::fmt::Error);
+    struct TestHandlerError(#[source] std::fmt::Error);
 
     #[test]
     fn boxed_and_anyhow_errors_keep_their_sources() {
-        let error = || SampleHandlerError(std::fmt::Error);
+        let error = || TestHandlerError(std::fmt::Error);
         let converted = [
             HandlerError::from(Box::<dyn Error>::from(error())),
             HandlerError::from(Box::<dyn Error + Send + Sync>::from(error())),

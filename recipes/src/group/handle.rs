@@ -7,7 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 
 use super::{GroupJoinBuilder, GroupWatcher};
-use crate::common::codec::{Codec, DynCodec, Raw};
+use crate::common::codec::{Codec, DynCodec, RawCodec};
 use crate::common::error::Error;
 use crate::session::ambient::{self, on_client};
 
@@ -55,7 +55,7 @@ impl Group {
     /// # Ok(()) });
     /// ```
     pub fn at(path: impl Into<String>) -> GroupHandle {
-        GroupHandle { client: None, path: path.into(), codec: Arc::new(Raw) }
+        GroupHandle { client: None, path: path.into(), codec: Arc::new(RawCodec) }
     }
 }
 
@@ -87,14 +87,14 @@ impl<T> GroupHandle<T> {
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
-    /// use menagerie_recipes::{Group, codec::Json};
+    /// use menagerie_recipes::{Group, codec::JsonCodec};
     ///
     /// #[derive(serde::Serialize, serde::Deserialize)]
     /// struct Load {
     ///     tasks: u32,
     /// }
     ///
-    /// let group = Group::at("/workers").on(&client).with_codec::<Load>(Json);
+    /// let group = Group::at("/workers").on(&client).with_codec::<Load>(JsonCodec);
     /// let member = group.join("host-7").payload(Load { tasks: 3 }).await?;
     /// member.set(Load { tasks: 4 }).await?;
     /// let peers = group.members().await?.now();

@@ -16,7 +16,7 @@ use crate::common::paths::check_name;
 use crate::guard::held::combine_results;
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus};
-use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
+use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
 
@@ -47,7 +47,7 @@ pub struct GroupJoinBuilder<T = Bytes> {
     id: String,
     codec: DynCodec<T>,
     payload: Result<Bytes, CodecError>,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     on_conflict: NodeConflictPolicy,
     timeout: Option<Duration>,
 }
@@ -55,7 +55,7 @@ pub struct GroupJoinBuilder<T = Bytes> {
 impl<T> GroupJoinBuilder<T> {
     pub(super) fn new(client: Option<Client>, path: String, id: String, codec: DynCodec<T>) -> Self {
         let (payload, parents, on_conflict) =
-            (Ok(Bytes::new()), ParentPolicy::default(), NodeConflictPolicy::default());
+            (Ok(Bytes::new()), MissingParentPolicy::default(), NodeConflictPolicy::default());
         GroupJoinBuilder { client, path, id, codec, payload, parents, on_conflict, timeout: None }
     }
 

@@ -6,7 +6,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, CreateOptions, MultiBuilder, MultiOpOutcome, Version};
 use menagerie_core::wire::{ErrorCode, Zxid};
 
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 
 /// A number that increases with each new holder of a lock.
 ///
@@ -138,12 +138,12 @@ impl FencedMulti {
             let checked = version_check.as_ref().map(|(checked, _)| checked.as_str());
             let mut outcomes = sent.await.map_err(|error| match error.code() {
                 Some(ErrorCode::NoNode | ErrorCode::BadVersion) if checked.is_some() && error.path() == checked => {
-                    Error::lost(path, LossReason::NodeDeleted)
+                    Error::lost(path, GuardLossReason::NodeDeleted)
                 }
                 Some(ErrorCode::NoNode) if error.multi_failure().is_none() => {
-                    Error::lost(error.path().unwrap_or(&path), LossReason::NodeDeleted)
+                    Error::lost(error.path().unwrap_or(&path), GuardLossReason::NodeDeleted)
                 }
-                _ if error.is_closed() => Error::lost(path, LossReason::SessionClosed),
+                _ if error.is_closed() => Error::lost(path, GuardLossReason::SessionClosed),
                 _ => error.into(),
             })?;
             if checked.is_some() {

@@ -16,12 +16,12 @@ use tracing::{Span, debug, debug_span};
 
 use super::fence::{FencedMulti, FencingToken};
 use super::monitor::{
-    CreatedZnodeId, GuardLossMonitor, LossPolicy, LossSignal, NodeLossFuture, valid_until, watch_node,
+    CreatedZnodeId, GuardLossMonitor, GuardLossPolicy, GuardLossSignal, NodeLossFuture, valid_until, watch_node,
 };
 use super::reentry;
 use super::revocation::{self, AutoReleaseTaskHandle};
 use super::revocation_request::RevocationRequest;
-use crate::common::error::{Error, GuardedWorkError, LossReason};
+use crate::common::error::{Error, GuardLossReason, GuardedWorkError};
 use crate::common::metrics::HoldDurationRecorder;
 use crate::common::retry::until_answered;
 use crate::reliable_write::cleanup::{
@@ -32,7 +32,7 @@ use crate::session::outage::ShutdownOutageTimeout;
 /// Options that decide when a hold ends without being released.
 #[derive(Debug, Clone, Copy)]
 pub(crate) struct GuardLifetimeOptions {
-    pub(crate) loss_policy: LossPolicy,
+    pub(crate) loss_policy: GuardLossPolicy,
     /// The grace period between a revocation request and the automatic release. `None` disables the automatic release.
     pub(crate) revoke_after: Option<Duration>,
     /// The start of the grace period, if it began under a hold that this one replaces.
@@ -47,7 +47,7 @@ impl GuardLifetimeOptions {
     /// Returns the default options for `recipe`.
     pub(crate) fn new(recipe: &'static str) -> Self {
         GuardLifetimeOptions {
-            loss_policy: LossPolicy::default(),
+            loss_policy: GuardLossPolicy::default(),
             revoke_after: None,
             revocation_requested_at: None,
             lease: None,
@@ -57,7 +57,7 @@ impl GuardLifetimeOptions {
 
     /// Returns options for a hold that survives a disconnect and is lost only when the session may have expired.
     pub(crate) fn until_expiry(recipe: &'static str) -> Self {
-        GuardLifetimeOptions { loss_policy: LossPolicy::Expired, ..GuardLifetimeOptions::new(recipe) }
+        GuardLifetimeOptions { loss_policy: GuardLossPolicy::Expired, ..GuardLifetimeOptions::new(recipe) }
     }
 }
 
@@ -75,7 +75,7 @@ impl GuardLifetimeOptions {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{HeldResource, Lock, LossReason};
+/// use menagerie_recipes::{HeldResource, Lock, GuardLossReason};
 /// fn describe(held: &HeldResource) -> String {
 ///     format!("{} with token {}, valid: {}", held.path(), held.token(), held.is_valid())
 /// }
@@ -83,7 +83,7 @@ impl GuardLifetimeOptions {
 /// assert!(describe(&guard).ends_with("valid: true"));
 /// let lost = guard.lost();
 /// client.delete(guard.path(), -1).await?; // simulate a delete by another client
-/// assert_eq!(lost.await, LossReason::NodeDeleted);
+/// assert_eq!(lost.await, GuardLossReason::NodeDeleted);
 /// assert!(describe(&guard).ends_with("valid: false"));
 /// # Ok(()) });
 /// ```
@@ -217,14 +217,14 @@ impl HeldResource {
     /// - the session ends;
     /// - another client deletes the znode;
     /// - [`HeldResource::valid_until`] passes;
-    /// - the connection drops, depending on the [`LossPolicy`];
+    /// - the connection drops, depending on the [`GuardLossPolicy`];
     /// - the lease or the revocation grace period runs out;
     /// - the guard is released or dropped.
     ///
     /// A lost guard stays lost, even if the connection recovers. Only a `LeadershipGuard` can be regained. A
     /// read-write lock's `downgrade` and `try_upgrade` can return a new, valid guard if the lost one's znode still
     /// exists.
-    pub fn lost(&self) -> LossSignal {
+    pub fn lost(&self) -> GuardLossSignal {
         self.monitor.lost()
     }
 
@@ -307,7 +307,7 @@ impl HeldResource {
     pub(crate) async fn regain(&mut self) -> Result<(), Error> {
         match self.monitor.loss() {
             None => return Ok(()),
-            Some(LossReason::Suspended | LossReason::DeadlinePassed) => {}
+            Some(GuardLossReason::Suspended | GuardLossReason::DeadlinePassed) => {}
             Some(loss) => return Err(Error::lost(&self.path, loss)),
         }
         // Sync first: a lagging server may still show the znode although another client already holds the resource.
@@ -332,14 +332,14 @@ impl HeldResource {
                 // The previous release task may already be deleting the znode, and has notified only the old monitor.
                 // Check after cancelling that task, because the grace period can end at any time before then.
                 if self.has_grace_period_ended() {
-                    self.monitor.notifier().notify(LossReason::Revoked);
-                    return Err(Error::lost(&self.path, LossReason::Revoked));
+                    self.monitor.notifier().notify(GuardLossReason::Revoked);
+                    return Err(Error::lost(&self.path, GuardLossReason::Revoked));
                 }
                 span.in_scope(|| debug!("regained"));
                 Ok(())
             }
             Err(error) if !error.is_no_node() => Err(error.into()),
-            _ => Err(Error::lost(&self.path, LossReason::NodeDeleted)),
+            _ => Err(Error::lost(&self.path, GuardLossReason::NodeDeleted)),
         }
     }
 
@@ -361,8 +361,9 @@ impl HeldResource {
     pub(crate) fn release(self) -> impl Future<Output = Result<(), Error>> + Send + use<> {
         let HeldResource { client, path, cleanup, monitor, .. } = self;
         // The reason to report if the znode turns out to be missing.
-        let is_auto_release = |loss: &LossReason| matches!(loss, LossReason::Revoked | LossReason::LeaseEnded);
-        let reason_if_missing = monitor.loss().filter(is_auto_release).unwrap_or(LossReason::NodeDeleted);
+        let is_auto_release =
+            |loss: &GuardLossReason| matches!(loss, GuardLossReason::Revoked | GuardLossReason::LeaseEnded);
+        let reason_if_missing = monitor.loss().filter(is_auto_release).unwrap_or(GuardLossReason::NodeDeleted);
         drop(monitor);
         let is_ephemeral = cleanup.is_ephemeral();
         let removed = cleanup.finish_or_expire();
@@ -371,7 +372,9 @@ impl HeldResource {
             match removed.await? {
                 ZnodeCleanupOutcome::Removed => Ok(()),
                 ZnodeCleanupOutcome::Missing => Err(Error::lost(path, reason_if_missing)),
-                ZnodeCleanupOutcome::Unconfirmed if is_ephemeral => Err(Error::lost(path, LossReason::DeadlinePassed)),
+                ZnodeCleanupOutcome::Unconfirmed if is_ephemeral => {
+                    Err(Error::lost(path, GuardLossReason::DeadlinePassed))
+                }
                 ZnodeCleanupOutcome::Unconfirmed => {
                     Err(ShutdownOutageTimeout::new(&client).timeout_error(&path, began.elapsed()))
                 }
@@ -383,7 +386,7 @@ impl HeldResource {
     /// Both start when this method is called. The future returns the result of the delete.
     pub(crate) fn force_release(
         &self,
-        loss: LossReason,
+        loss: GuardLossReason,
     ) -> impl Future<Output = BackgroundDeleteResult> + Send + use<> {
         self.monitor.notifier().notify(loss);
         ZnodeCleanupGuard::arm(&self.client, ZnodeCleanupTarget::Unique(self.path.clone())).finish_or_expire()
@@ -404,7 +407,7 @@ fn hold_span(node: &CreatedZnodeId) -> Span {
 }
 
 /// Runs `work` until it completes or the guard is lost. `lost` creates a future that resolves on the loss.
-pub(crate) async fn until_lost<T, E, L: Future<Output = LossReason>>(
+pub(crate) async fn until_lost<T, E, L: Future<Output = GuardLossReason>>(
     path: impl Into<String>,
     lost: impl Fn() -> L,
     work: impl Future<Output = Result<T, E>>,

@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug};
 
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::metrics;
 use crate::common::retry::{self, until_answered};
 
@@ -21,14 +21,14 @@ use crate::common::retry::{self, until_answered};
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Lock, LossPolicy};
-/// let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
+/// use menagerie_recipes::{Lock, GuardLossPolicy};
+/// let guard = Lock::acquire("/lock").on(&client).loss_policy(GuardLossPolicy::Expired).await?;
 /// assert!(guard.is_valid());
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum LossPolicy {
+pub enum GuardLossPolicy {
     /// The guard is lost as soon as the connection drops. This is the safe default, but even a short outage stops the
     /// work.
     #[default]
@@ -56,7 +56,8 @@ pub(crate) fn valid_until(client: &Client) -> Option<Instant> {
 
 /// A future that resolves with the reason when a guard is lost.
 ///
-/// It also resolves when the guard is released, with [`LossReason::Released`]. All clones resolve with the same reason.
+/// It also resolves when the guard is released, with [`GuardLossReason::Released`]. All clones resolve with the same
+/// reason.
 ///
 /// Each poll checks whether the guard's [deadline](crate::HeldResource::valid_until) has passed. Put this future first
 /// in a `biased` `select!`, so that the other branches do not resume if the process was paused beyond the deadline.
@@ -65,31 +66,31 @@ pub(crate) fn valid_until(client: &Client) -> Option<Instant> {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Lock, LossReason};
+/// use menagerie_recipes::{Lock, GuardLossReason};
 /// let guard = Lock::acquire("/lock").on(&client).await?;
 /// let lost = guard.lost();
 /// assert_eq!(lost.loss(), None);
 /// guard.release().await?;
-/// assert_eq!(lost.await, LossReason::Released);
+/// assert_eq!(lost.await, GuardLossReason::Released);
 /// # Ok(()) });
 /// ```
 #[must_use = "a future does nothing unless it is awaited"]
-pub struct LossSignal {
+pub struct GuardLossSignal {
     notifier: GuardLossNotifier,
-    waiting: Pin<Box<dyn Future<Output = LossReason> + Send + Sync>>,
+    waiting: Pin<Box<dyn Future<Output = GuardLossReason> + Send + Sync>>,
 }
 
-impl LossSignal {
+impl GuardLossSignal {
     /// Returns the reason for the loss, or `None` if no loss has been detected.
-    pub fn loss(&self) -> Option<LossReason> {
+    pub fn loss(&self) -> Option<GuardLossReason> {
         self.notifier.loss()
     }
 }
 
-impl Future for LossSignal {
-    type Output = LossReason;
+impl Future for GuardLossSignal {
+    type Output = GuardLossReason;
 
-    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<LossReason> {
+    fn poll(mut self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<GuardLossReason> {
         match self.loss() {
             Some(loss) => Poll::Ready(loss),
             None => self.waiting.as_mut().poll(context),
@@ -97,15 +98,15 @@ impl Future for LossSignal {
     }
 }
 
-impl Clone for LossSignal {
+impl Clone for GuardLossSignal {
     fn clone(&self) -> Self {
         self.notifier.lost()
     }
 }
 
-impl std::fmt::Debug for LossSignal {
+impl std::fmt::Debug for GuardLossSignal {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("LossSignal").field("loss", &self.loss()).finish_non_exhaustive()
+        f.debug_struct("GuardLossSignal").field("loss", &self.loss()).finish_non_exhaustive()
     }
 }
 
@@ -124,7 +125,7 @@ pub(crate) async fn node_loss(
     client: WeakClient,
     node: CreatedZnodeId,
     read_call: OwnedZnodeGetDataCall,
-) -> LossReason {
+) -> GuardLossReason {
     let read = read_call.await;
     node_loss_after_read(client, node, read).await
 }
@@ -134,27 +135,27 @@ async fn node_loss_after_read(
     client: WeakClient,
     node: CreatedZnodeId,
     mut read: <OwnedZnodeGetDataCall as Future>::Output,
-) -> LossReason {
+) -> GuardLossReason {
     loop {
         match read {
             // A different czxid means that the znode was deleted and recreated while this client was disconnected.
-            Ok((_, stat, _)) if stat.czxid != node.czxid => return LossReason::NodeDeleted,
+            Ok((_, stat, _)) if stat.czxid != node.czxid => return GuardLossReason::NodeDeleted,
             Ok((_, _, watch)) => match watch.changed().await.kind {
-                WatchedEventKind::NodeDeleted => return LossReason::NodeDeleted,
-                WatchedEventKind::SessionExpired => return LossReason::SessionExpired,
-                kind if kind.is_final() => return LossReason::SessionClosed,
+                WatchedEventKind::NodeDeleted => return GuardLossReason::NodeDeleted,
+                WatchedEventKind::SessionExpired => return GuardLossReason::SessionExpired,
+                kind if kind.is_final() => return GuardLossReason::SessionClosed,
                 _ => {}
             },
-            Err(error) if error.is_no_node() => return LossReason::NodeDeleted,
-            Err(error) if error.is_session_expired() => return LossReason::SessionExpired,
+            Err(error) if error.is_no_node() => return GuardLossReason::NodeDeleted,
+            Err(error) if error.is_session_expired() => return GuardLossReason::SessionExpired,
             Err(error) if error.is_retryable() => retry::pause_after(&error).await,
             Err(error) => {
                 debug!(path = node.path, %error, "cannot watch the held znode");
-                return LossReason::SessionClosed;
+                return GuardLossReason::SessionClosed;
             }
         }
         let Some(read_call) = client.upgrade().map(|client| client.get_data_and_watch(&node.path)) else {
-            return LossReason::SessionClosed;
+            return GuardLossReason::SessionClosed;
         };
         read = read_call.await;
     }
@@ -173,7 +174,7 @@ pub(crate) fn watch_node_lazily(client: &Client, node: &CreatedZnodeId) -> NodeL
         let read_call = client.upgrade().map(|client| client.get_data_and_watch(&node.path));
         match read_call {
             Some(read_call) => node_loss(client, node, read_call).await,
-            None => LossReason::SessionClosed,
+            None => GuardLossReason::SessionClosed,
         }
     })
 }
@@ -188,7 +189,7 @@ pub(crate) async fn read_and_watch_node(
     path: String,
 ) -> Result<(CreatedZnodeId, NodeLossFuture), Error> {
     let read = match until_answered(|| client.get_data_and_watch(&path)).await {
-        Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
+        Err(error) if error.is_no_node() => return Err(Error::lost(path, GuardLossReason::NodeDeleted)),
         read => read?,
     };
     let node = CreatedZnodeId { path, czxid: read.1.czxid };
@@ -197,9 +198,9 @@ pub(crate) async fn read_and_watch_node(
 }
 
 /// A boxed [`node_loss`] future. A queue entry polls it while waiting, and then passes it to the `GuardLossMonitor`.
-pub(crate) type NodeLossFuture = Pin<Box<dyn Future<Output = LossReason> + Send + Sync>>;
+pub(crate) type NodeLossFuture = Pin<Box<dyn Future<Output = GuardLossReason> + Send + Sync>>;
 
-/// The guard's handle to the task that detects the loss of its hold. Dropping it reports `LossReason::Released`.
+/// The guard's handle to the task that detects the loss of its hold. Dropping it reports `GuardLossReason::Released`.
 #[derive(Debug)]
 pub(crate) struct GuardLossMonitor(GuardLossNotifier);
 
@@ -211,7 +212,7 @@ impl GuardLossMonitor {
     pub(crate) fn start<T: 'static>(
         client: &Client,
         node_loss: NodeLossFuture,
-        policy: LossPolicy,
+        policy: GuardLossPolicy,
         recipe: &'static str,
         removed: impl Future<Output = T> + Send + 'static,
         span: Span,
@@ -224,11 +225,11 @@ impl GuardLossMonitor {
         GuardLossMonitor(notifier)
     }
 
-    pub(crate) fn lost(&self) -> LossSignal {
+    pub(crate) fn lost(&self) -> GuardLossSignal {
         self.0.lost()
     }
 
-    pub(crate) fn loss(&self) -> Option<LossReason> {
+    pub(crate) fn loss(&self) -> Option<GuardLossReason> {
         self.0.loss()
     }
 
@@ -240,58 +241,60 @@ impl GuardLossMonitor {
 
 impl Drop for GuardLossMonitor {
     fn drop(&mut self) {
-        self.0.notify(LossReason::Released);
+        self.0.notify(GuardLossReason::Released);
     }
 }
 
 #[derive(Debug, Clone)]
 pub(crate) struct GuardLossNotifier {
-    reason: Arc<watch::Sender<Option<LossReason>>>,
+    reason: Arc<watch::Sender<Option<GuardLossReason>>>,
     client: WeakClient,
     recipe: &'static str,
 }
 
 impl GuardLossNotifier {
     /// Reports the loss to the holder. Only the first reason is kept.
-    pub(crate) fn notify(&self, loss: LossReason) {
+    pub(crate) fn notify(&self, loss: GuardLossReason) {
         let is_first = self.reason.send_if_modified(|reason| {
             let first = reason.is_none();
             reason.get_or_insert(loss);
             first
         });
-        if is_first && loss != LossReason::Released {
+        if is_first && loss != GuardLossReason::Released {
             metrics::record_loss(self.recipe, loss);
         }
     }
 
-    pub(crate) fn lost(&self) -> LossSignal {
-        LossSignal { notifier: self.clone(), waiting: Box::pin(self.reported()) }
+    pub(crate) fn lost(&self) -> GuardLossSignal {
+        GuardLossSignal { notifier: self.clone(), waiting: Box::pin(self.reported()) }
     }
 
     /// Returns the reason for the loss, if any. Checks the deadline too, because after a pause of the process or a
     /// suspend of the machine, the holder can run before the monitor task does.
-    fn loss(&self) -> Option<LossReason> {
+    fn loss(&self) -> Option<GuardLossReason> {
         let deadline = self.client.upgrade().and_then(|client| valid_until(&client));
         if deadline.is_some_and(|deadline| deadline <= Instant::now()) {
-            self.notify(LossReason::DeadlinePassed);
+            self.notify(GuardLossReason::DeadlinePassed);
         }
         *self.reason.borrow()
     }
 
     /// Resolves when a loss has been reported.
-    fn reported(&self) -> impl Future<Output = LossReason> + Send + Sync + use<> {
+    fn reported(&self) -> impl Future<Output = GuardLossReason> + Send + Sync + use<> {
         let mut reason = self.reason.subscribe();
-        async move { reason.wait_for(Option::is_some).await.ok().and_then(|loss| *loss).unwrap_or(LossReason::Released) }
+        async move {
+            reason.wait_for(Option::is_some).await.ok().and_then(|loss| *loss).unwrap_or(GuardLossReason::Released)
+        }
     }
 }
 
-/// Reports `LossReason::SessionClosed` if the monitor task is dropped before any loss was reported, which happens when
-/// the client's runtime shuts down.
+/// Reports `GuardLossReason::SessionClosed` if the monitor task is dropped before any loss was reported, which happens
+/// when the client's runtime shuts down.
 struct NotifyLossOnDrop(GuardLossNotifier);
 
 impl Drop for NotifyLossOnDrop {
     fn drop(&mut self) {
-        self.0.notify(LossReason::SessionClosed);
+        self.0.notify(GuardLossReason::SessionClosed);
     }
 }
 
@@ -299,7 +302,7 @@ async fn monitor<T>(
     client: WeakClient,
     mut states: SessionStateWatch,
     mut node_loss: NodeLossFuture,
-    policy: LossPolicy,
+    policy: GuardLossPolicy,
     on_drop: NotifyLossOnDrop,
     removed: impl Future<Output = T>,
 ) {
@@ -310,19 +313,19 @@ async fn monitor<T>(
         // If the guard was released or revoked, its znode is about to be deleted. Keep the watch until then: letting it
         // fire saves a `removeWatches` request, and the event arrives before the delete's reply. If the delete fails,
         // the watch is removed here. A passed deadline starts no delete, so the task ends at once in that case.
-        loss = reported => if loss != LossReason::DeadlinePassed { drop(removed.await) },
+        loss = reported => if loss != GuardLossReason::DeadlinePassed { drop(removed.await) },
         loss = &mut node_loss => notifier.notify(loss),
         loss = state_loss(&mut states, policy) => notifier.notify(loss),
         loss = deadline_loss(&client, changes) => notifier.notify(loss),
     }
 }
 
-async fn state_loss(states: &mut SessionStateWatch, policy: LossPolicy) -> LossReason {
-    let is_loss = |state: SessionState| policy == LossPolicy::Suspended && !state.is_connected();
+async fn state_loss(states: &mut SessionStateWatch, policy: GuardLossPolicy) -> GuardLossReason {
+    let is_loss = |state: SessionState| policy == GuardLossPolicy::Suspended && !state.is_connected();
     match states.wait_for(is_loss).await {
-        SessionState::Expired => LossReason::SessionExpired,
-        state if state.is_session_over() => LossReason::SessionClosed,
-        _ => LossReason::Suspended,
+        SessionState::Expired => GuardLossReason::SessionExpired,
+        state if state.is_session_over() => GuardLossReason::SessionClosed,
+        _ => GuardLossReason::Suspended,
     }
 }
 
@@ -330,13 +333,13 @@ async fn state_loss(states: &mut SessionStateWatch, policy: LossPolicy) -> LossR
 ///
 /// Rechecks at each deadline, because acknowledged pings extend it. Also rechecks on each connection state change,
 /// because the monotonic clock stops while the machine is suspended.
-async fn deadline_loss(client: &WeakClient, mut states: SessionStateWatch) -> LossReason {
+async fn deadline_loss(client: &WeakClient, mut states: SessionStateWatch) -> GuardLossReason {
     loop {
         let Some(deadline) = client.upgrade().and_then(|client| valid_until(&client)) else {
-            return LossReason::DeadlinePassed;
+            return GuardLossReason::DeadlinePassed;
         };
         if deadline <= Instant::now() {
-            return LossReason::DeadlinePassed;
+            return GuardLossReason::DeadlinePassed;
         }
         tokio::select! {
             () = tokio::time::sleep_until(deadline) => {}

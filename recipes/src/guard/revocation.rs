@@ -10,10 +10,10 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 use tracing::{debug, info};
 
-use super::monitor::{GuardLossNotifier, LossSignal};
+use super::monitor::{GuardLossNotifier, GuardLossSignal};
 use super::owner::DurableLockOwnerHeader;
 use super::revocation_request::{self, RevocationRequest};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry;
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::protected::call_weak;
@@ -25,7 +25,7 @@ use crate::reliable_write::protected::call_weak;
 pub(crate) async fn wait_for_request(
     client: WeakClient,
     paths: &[&str],
-    lost: LossSignal,
+    lost: GuardLossSignal,
 ) -> Result<RevocationRequest, Error> {
     let loss = tokio::select! {
         biased;
@@ -97,7 +97,7 @@ pub(crate) fn release_on_request(
         };
         tokio::time::sleep(after.saturating_sub(requested_at.get_or_init(Instant::now).elapsed())).await;
         info!(?paths, reason, "revocation grace period elapsed; releasing");
-        Some(LossReason::Revoked)
+        Some(GuardLossReason::Revoked)
     })
 }
 
@@ -110,7 +110,7 @@ pub(crate) fn release_at(
 ) -> AutoReleaseTaskHandle {
     release_when(client, paths, notifier, async move {
         tokio::time::sleep_until(end).await;
-        Some(LossReason::LeaseEnded)
+        Some(GuardLossReason::LeaseEnded)
     })
 }
 
@@ -119,7 +119,7 @@ fn release_when(
     client: &Client,
     paths: Vec<String>,
     notifier: GuardLossNotifier,
-    due: impl Future<Output = Option<LossReason>> + Send + 'static,
+    due: impl Future<Output = Option<GuardLossReason>> + Send + 'static,
 ) -> AutoReleaseTaskHandle {
     let weak = client.downgrade();
     let (cancel, cancelled) = oneshot::channel::<()>();

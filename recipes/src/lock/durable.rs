@@ -5,7 +5,7 @@ use menagerie_core::wire::{CreateMode, Zxid, path};
 use tracing::debug;
 
 use super::{LockBuilder, LockGuard};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::until_answered;
 use crate::common::{number, random};
 use crate::guard::owner::DurableLockOwnerHeader;
@@ -103,7 +103,7 @@ impl LockBuilder {
             let swap = || replacement.create(client.multi(), &data).delete(&old.path, Version::Is(old.version));
             match replacement.apply(0, swap).await {
                 // Another process with the same owner reclaimed or released the lock first.
-                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => continue,
+                Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. }) => continue,
                 // A revocation request was written after the listing, and must be copied to the replacement.
                 Err(Error::Client(error)) if error.is_bad_version() => continue,
                 outcome => outcome?,

@@ -9,7 +9,7 @@ use menagerie_core::client::Client;
 
 use crate::common::error::Error;
 use crate::guard::held::{GuardLifetimeOptions, HeldResource, with};
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
 use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
@@ -95,8 +95,13 @@ impl ExclusiveLockBuilder {
     async fn wait(self) -> Result<ExclusiveLockGuard, Error> {
         let ExclusiveLockBuilder { lock: ExclusiveLock { client, path }, payload, .. } = self;
         let client = ambient::select(client, &path).await?;
-        let claim =
-            EphemeralNodeClaimParams { client, path, payload, parents: ParentPolicy::default(), counter_path: None };
+        let claim = EphemeralNodeClaimParams {
+            client,
+            path,
+            payload,
+            parents: MissingParentPolicy::default(),
+            counter_path: None,
+        };
         let acquired = claim.acquire_across_sessions(GuardLifetimeOptions::new("exclusive_lock")).await?;
         Ok(ExclusiveLockGuard { held: acquired.held })
     }

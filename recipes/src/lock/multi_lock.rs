@@ -7,7 +7,7 @@ use futures_util::future::select_all;
 use tracing::{Instrument, debug, debug_span};
 
 use super::{LockBuilder, LockGuard};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::paths::check_path;
 use crate::common::retry::Backoff;
 use crate::guard::fence::FencedMulti;
@@ -180,7 +180,7 @@ impl MultiLockGuard {
 
     /// Returns a future that resolves when any of the locks is lost. See
     /// [`HeldResource::lost`](crate::HeldResource::lost).
-    pub fn lost(&self) -> impl Future<Output = LossReason> + Send + Sync + use<> {
+    pub fn lost(&self) -> impl Future<Output = GuardLossReason> + Send + Sync + use<> {
         let first = select_all(self.guards.iter().map(|guard| guard.lost()));
         async move { first.await.0 }
     }

@@ -4,7 +4,7 @@ use bytes::Bytes;
 use serde::Serialize;
 use serde::de::DeserializeOwned;
 
-use crate::common::codec::{Codec, CodecError, Json};
+use crate::common::codec::{Codec, CodecError, JsonCodec};
 
 /// A kind of task. The implementing type is the task's input.
 ///
@@ -30,7 +30,7 @@ pub trait TaskKind: Serialize + DeserializeOwned + Send + 'static {
 }
 
 pub(super) fn encode<T: Serialize + DeserializeOwned>(value: &T) -> Result<Bytes, CodecError> {
-    Json.encode(value)
+    JsonCodec.encode(value)
 }
 
 /// Decodes JSON. Empty data counts as `null`, so that a record that is typed in the shell can omit a unit value.

@@ -7,7 +7,7 @@ use menagerie_core::wire::path::join;
 use uuid::Uuid;
 
 use crate::common::retry::pause_after;
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 
 /// The name prefix of task znodes.
 pub(super) const TASK_PREFIX: &str = "task-";
@@ -84,7 +84,7 @@ impl MasterWorkerPaths {
 /// Creates a persistent znode and its ancestors if they are missing.
 pub(super) async fn ensure_directory(client: &Client, directory: &str) -> Result<(), client::Error> {
     loop {
-        match parents::ensure(client, directory, ParentPolicy::Persistent).await {
+        match parents::ensure(client, directory, MissingParentPolicy::Persistent).await {
             Err(error) if error.is_retryable() => pause_after(&error).await,
             outcome => return outcome,
         }

@@ -48,7 +48,7 @@ pub(super) struct TaskAssignment {
 
 /// The end of an assignment, ready to be written.
 #[derive(Debug)]
-pub(super) struct PreparedAssignmentEnd {
+pub(super) struct EndTaskAssignmentWrite {
     assignment: TaskAssignment,
     ending: TaskAssignmentEndReason,
     ops: Vec<MasterWorkerMultiOp>,
@@ -86,7 +86,7 @@ impl TaskAssignment {
         mut self,
         paths: &MasterWorkerPaths,
         result: Result<Bytes, HandlerError>,
-    ) -> PreparedAssignmentEnd {
+    ) -> EndTaskAssignmentWrite {
         let error = match result {
             Ok(output) => return self.end(paths, TaskAssignmentEndReason::Done(output)),
             Err(error) => error,
@@ -103,13 +103,13 @@ impl TaskAssignment {
     }
 
     /// Ends the assignment without using an attempt.
-    pub(super) fn hand_back(mut self, paths: &MasterWorkerPaths) -> PreparedAssignmentEnd {
+    pub(super) fn hand_back(mut self, paths: &MasterWorkerPaths) -> EndTaskAssignmentWrite {
         self.record.options.delay = Duration::ZERO;
         self.end(paths, TaskAssignmentEndReason::HandBack)
     }
 
     /// Ends the assignment of a worker that has died. `was_alone` is whether the worker had no other task.
-    pub(super) fn after_death(mut self, paths: &MasterWorkerPaths, was_alone: bool) -> PreparedAssignmentEnd {
+    pub(super) fn after_death(mut self, paths: &MasterWorkerPaths, was_alone: bool) -> EndTaskAssignmentWrite {
         let TaskRecord { history, options, .. } = &mut self.record;
         let is_failure = was_alone || history.deaths >= MAX_UNCOUNTED_DEATHS;
         if is_failure {
@@ -133,9 +133,9 @@ impl TaskAssignment {
         transition
     }
 
-    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentEndReason) -> PreparedAssignmentEnd {
+    fn end(self, paths: &MasterWorkerPaths, ending: TaskAssignmentEndReason) -> EndTaskAssignmentWrite {
         let ops = self.ops(paths, &ending);
-        PreparedAssignmentEnd { assignment: self, ending, ops }
+        EndTaskAssignmentWrite { assignment: self, ending, ops }
     }
 
     fn ops(&self, paths: &MasterWorkerPaths, ending: &TaskAssignmentEndReason) -> Vec<MasterWorkerMultiOp> {
@@ -178,7 +178,7 @@ impl TaskAssignment {
     }
 }
 
-impl PreparedAssignmentEnd {
+impl EndTaskAssignmentWrite {
     /// Returns the transition that only deletes the assignment, for a task that is finished or deleted.
     pub(super) fn unassign(paths: &MasterWorkerPaths, worker: &str, task: &str) -> Self {
         let (worker, task) = (worker.to_owned(), task.to_owned());

@@ -7,11 +7,11 @@ use tracing::debug;
 
 use super::records::{AppliedZnodeMigrationSteps, encode_record};
 use super::step::ZnodeMigrationStep;
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_size;
 use crate::guard::held::HeldResource;
 use crate::reliable_write::mark;
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::AcquireOptions;
 
@@ -81,7 +81,9 @@ impl ZnodeMigrationRunner<'_> {
             let Err(error) = step.append_to(multi).commit().await else { return Ok(()) };
             match error.multi_failure() {
                 // The lock is gone. The caller rereads the records, which show whether an earlier attempt was applied.
-                Some((LOCK_OP, ErrorCode::NoNode)) => return Err(Error::lost(held.path(), LossReason::NodeDeleted)),
+                Some((LOCK_OP, ErrorCode::NoNode)) => {
+                    return Err(Error::lost(held.path(), GuardLossReason::NodeDeleted));
+                }
                 // Only the lock holder creates records, so an earlier attempt with a lost reply created this one.
                 Some((RECORD_OP, ErrorCode::NodeExists)) if may_have_applied => return Ok(()),
                 Some((index, _)) if index >= FIRST_STEP_OP => {
@@ -90,7 +92,8 @@ impl ZnodeMigrationRunner<'_> {
                 _ => {
                     request_size::check_retry(held.client(), &error).await?;
                     may_have_applied |= error.may_have_applied();
-                    parents::prepare_create_retry(self.client, self.directory, ParentPolicy::Persistent, error).await?;
+                    parents::prepare_create_retry(self.client, self.directory, MissingParentPolicy::Persistent, error)
+                        .await?;
                 }
             }
         }

@@ -48,7 +48,7 @@
 //!
 //! - A step is sent as one request, so it is limited to 1 MiB.
 //! - A step is a fixed list of operations and cannot read. For changes that depend on existing data, use a
-//!   [transaction](crate::TxnRunner).
+//!   [transaction](crate::OptimisticTxnRunner).
 //! - The checksum detects accidental changes. It is not cryptographic.
 //!
 //! # Test coverage

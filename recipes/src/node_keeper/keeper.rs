@@ -11,7 +11,7 @@ use tracing::debug;
 
 use super::reconcile::NodeReconciler;
 use super::spec::{NodeKeeperConfig, PersistentNodeStatus};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::session::binding::next_session;
 use crate::session::outage::ShutdownOutageTimeout;
 
@@ -118,7 +118,7 @@ impl NodeKeeper {
         match self.status.wait_for(|status| !matches!(status, PersistentNodeStatus::Absent)).await.as_deref() {
             Ok(PersistentNodeStatus::Ended(error)) => Err(error.clone()),
             Ok(_) => Ok(()),
-            Err(_) => Err(Error::lost(&self.path, LossReason::SessionClosed)),
+            Err(_) => Err(Error::lost(&self.path, GuardLossReason::SessionClosed)),
         }
     }
 
@@ -197,7 +197,7 @@ impl NodeKeeper {
     fn fatal_error(&self) -> Error {
         match &*self.status.borrow() {
             PersistentNodeStatus::Ended(error) => error.clone(),
-            _ => Error::lost(&self.path, LossReason::SessionClosed),
+            _ => Error::lost(&self.path, GuardLossReason::SessionClosed),
         }
     }
 }
@@ -328,7 +328,8 @@ impl Drop for NodeKeeperStatusDropGuard<'_> {
     fn drop(&mut self) {
         let is_present = matches!(*self.status.borrow(), PersistentNodeStatus::Present { .. });
         if is_present {
-            self.status.send_replace(PersistentNodeStatus::Ended(Error::lost(&self.path, LossReason::SessionClosed)));
+            self.status
+                .send_replace(PersistentNodeStatus::Ended(Error::lost(&self.path, GuardLossReason::SessionClosed)));
         }
     }
 }

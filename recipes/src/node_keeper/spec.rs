@@ -7,7 +7,7 @@ use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::wire::CreateMode;
 
 use crate::common::error::Error;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 
 /// The name of the child that is written periodically to keep a TTL znode alive.
 pub(crate) const TOUCH: &str = "touch";
@@ -89,7 +89,7 @@ pub(crate) struct NodeKeeperConfig {
     /// deleted after its [`TOUCH`] child.
     pub(crate) ttl: Option<Duration>,
     pub(crate) data: Bytes,
-    pub(crate) parents: ParentPolicy,
+    pub(crate) parents: MissingParentPolicy,
     pub(crate) on_conflict: NodeConflictPolicy,
 }
 

@@ -13,11 +13,11 @@ use tracing::info;
 use super::share::{
     PartitionShareGuard, PartitionShareRecallSignal, ShareReleaseResultSender, UndeliveredPartitionItem,
 };
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry;
 use crate::guard::held::HeldResource;
-use crate::guard::monitor::LossPolicy;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::guard::monitor::GuardLossPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::builder::AcquireOptions;
 
@@ -28,8 +28,8 @@ pub(super) struct PartitionMemberOptions {
     pub(super) directory: String,
     /// The member's ID, stored in its lock znodes for operators to read.
     pub(super) id: String,
-    pub(super) parents: ParentPolicy,
-    pub(super) loss_policy: LossPolicy,
+    pub(super) parents: MissingParentPolicy,
+    pub(super) loss_policy: GuardLossPolicy,
     pub(super) release_within: Option<Duration>,
     pub(super) rebalance_delay: Duration,
 }
@@ -58,7 +58,7 @@ struct PartitionItemLockGuard(Weak<HeldResource>);
 impl Drop for PartitionItemLockGuard {
     fn drop(&mut self) {
         if let Some(held) = self.0.upgrade() {
-            drop(held.force_release(LossReason::Released));
+            drop(held.force_release(GuardLossReason::Released));
         }
     }
 }
@@ -134,7 +134,7 @@ impl PartitionItemLockTask {
         };
         let Some(reply) = reply else {
             info!(item = self.item, path = held.path(), "partition share not released in time; revoking it");
-            held.force_release(LossReason::Revoked).await?;
+            held.force_release(GuardLossReason::Revoked).await?;
             return Ok(None);
         };
         Ok(Arc::into_inner(held).map(|held| ReleasedPartitionItemLock { held, reply: reply.ok() }))

@@ -17,10 +17,10 @@ use super::membership::{PartitionGroupMembers, watch_members};
 use super::shares::check_items;
 use crate::common::error::Error;
 use crate::common::paths::check_name;
-use crate::guard::monitor::LossPolicy;
+use crate::guard::monitor::GuardLossPolicy;
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::{NodeConflictPolicy, NodeKeeperConfig};
-use crate::reliable_write::parents::{ParentPolicy, parents_and_timeout};
+use crate::reliable_write::parents::{MissingParentPolicy, parents_and_timeout};
 use crate::session::ambient::{self, on_client};
 use crate::session::timeout::RecipeWaitTimeout;
 
@@ -56,8 +56,8 @@ pub struct PartitionJoinBuilder {
     weight: u32,
     rebalance_delay: Duration,
     release_within: Option<Duration>,
-    loss_policy: LossPolicy,
-    parents: ParentPolicy,
+    loss_policy: GuardLossPolicy,
+    parents: MissingParentPolicy,
     on_conflict: NodeConflictPolicy,
     timeout: Option<Duration>,
 }
@@ -72,8 +72,8 @@ impl PartitionJoinBuilder {
             weight: 1,
             rebalance_delay: DEFAULT_REBALANCE_DELAY,
             release_within: Some(DEFAULT_RELEASE_TIMEOUT),
-            loss_policy: LossPolicy::default(),
-            parents: ParentPolicy::default(),
+            loss_policy: GuardLossPolicy::default(),
+            parents: MissingParentPolicy::default(),
             on_conflict: NodeConflictPolicy::default(),
             timeout: None,
         }
@@ -99,15 +99,15 @@ impl PartitionJoinBuilder {
 
     /// Sets how long this member may keep a share after it is recalled or lost.
     ///
-    /// After this time the share is revoked with [`LossReason::Revoked`](crate::LossReason::Revoked). The default is 30
-    /// seconds, and `None` means no limit.
+    /// After this time the share is revoked with [`GuardLossReason::Revoked`](crate::GuardLossReason::Revoked). The
+    /// default is 30 seconds, and `None` means no limit.
     pub fn release_within(mut self, time: impl Into<Option<Duration>>) -> Self {
         self.release_within = time.into();
         self
     }
 
-    /// Sets when a share is considered lost. The default is [`LossPolicy::Suspended`].
-    pub fn loss_policy(mut self, policy: LossPolicy) -> Self {
+    /// Sets when a share is considered lost. The default is [`GuardLossPolicy::Suspended`].
+    pub fn loss_policy(mut self, policy: GuardLossPolicy) -> Self {
         self.loss_policy = policy;
         self
     }

@@ -15,7 +15,7 @@ use super::assignment::{MemberPartitionAssignment, assign_items};
 use super::item_task::{PartitionItemLockTask, PartitionMemberOptions, PartitionShareOfferSender};
 use super::membership::{PartitionGroupMembers, PartitionMembershipStream};
 use super::share::PartitionShareRecallSignal;
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::node_keeper::keeper::NodeKeeper;
 use crate::node_keeper::spec::PersistentNodeStatus;
 
@@ -188,6 +188,6 @@ fn is_loss(error: &Error) -> bool {
 async fn wait_for_failure(path: &str, status: &mut watch::Receiver<PersistentNodeStatus>) -> Error {
     match status.wait_for(|status| matches!(status, PersistentNodeStatus::Ended(_))).await.as_deref() {
         Ok(PersistentNodeStatus::Ended(error)) => error.clone(),
-        _ => Error::lost(path, LossReason::SessionClosed),
+        _ => Error::lost(path, GuardLossReason::SessionClosed),
     }
 }

@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use tokio::sync::{oneshot, watch};
 
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::guard::fence::FencedMulti;
 use crate::guard::held::HeldResource;
 
@@ -63,7 +63,7 @@ impl PartitionShareGuard {
     ///
     /// Finish your work on the item and release the share. If that takes longer than
     /// [`PartitionJoinBuilder::release_within`](super::PartitionJoinBuilder::release_within), the share is lost with
-    /// [`LossReason::Revoked`]. A recall is never withdrawn.
+    /// [`GuardLossReason::Revoked`]. A recall is never withdrawn.
     pub fn recalled(&self) -> impl Future<Output = ()> + Send + Sync + use<> {
         let recall = self.recall.clone();
         async move { recall.wait().await }
@@ -110,7 +110,7 @@ impl PartitionShareGuard {
         drop(released.send(reply));
         async move {
             let received = outcome.await;
-            received.unwrap_or_else(|_| Err(Error::lost(path, lost.loss().unwrap_or(LossReason::Released))))
+            received.unwrap_or_else(|_| Err(Error::lost(path, lost.loss().unwrap_or(GuardLossReason::Released))))
         }
     }
 }

@@ -13,9 +13,9 @@ use super::PartitionShareGuard;
 use super::assignment::MemberPartitionAssignment;
 use super::member_task::PartitionLeaveRequest;
 use super::share::UndeliveredPartitionItem;
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::paths::check_name;
-use crate::guard::monitor::LossSignal;
+use crate::guard::monitor::GuardLossSignal;
 
 /// A member of a [`Partitioner`](super::Partitioner), and the stream of shares that it acquires.
 ///
@@ -26,8 +26,8 @@ use crate::guard::monitor::LossSignal;
 /// The stream ends with an error if the client is closed, or if the server rejects the member's znode, an item's lock
 /// or the release of that lock. Session expiry is not an error.
 ///
-/// Dropping this value leaves the partition in the background and ends its shares with [`LossReason::Released`]. Use
-/// [`PartitionShareStream::leave`] to let the work on them finish first.
+/// Dropping this value leaves the partition in the background and ends its shares with [`GuardLossReason::Released`].
+/// Use [`PartitionShareStream::leave`] to let the work on them finish first.
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -203,7 +203,7 @@ impl PartitionShareStream {
     /// Waits for the member task to stop and returns the error that stopped it.
     async fn terminal_error(&mut self) -> Error {
         while self.next().await.is_some() {}
-        self.error.clone().unwrap_or_else(|| Error::lost(&self.path, LossReason::SessionClosed))
+        self.error.clone().unwrap_or_else(|| Error::lost(&self.path, GuardLossReason::SessionClosed))
     }
 }
 
@@ -231,7 +231,7 @@ impl Stream for PartitionShareStream {
 }
 
 /// Runs `work` until it finishes or its share is lost.
-async fn while_held(lost: LossSignal, work: impl Future<Output = ()>) {
+async fn while_held(lost: GuardLossSignal, work: impl Future<Output = ()>) {
     tokio::select! {
         biased;
         _loss = lost => {}

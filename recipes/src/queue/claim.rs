@@ -26,7 +26,7 @@ pub(super) const LOCK_VERSION: i32 = 1;
 pub(super) const PREFETCHED_LOCK_VERSION: i32 = 2;
 
 /// An item that this consumer has locked.
-pub(super) struct ClaimedItem {
+pub(super) struct ClaimedQueueItem {
     pub(super) held: HeldResource,
     /// The path of the item's znode.
     pub(super) item: String,
@@ -60,7 +60,7 @@ pub(super) struct QueueItemClaimer<'a> {
 impl QueueItemClaimer<'_> {
     /// Claims the item. Returns `None` if it is locked, or has changed since it was read. Dropping the future leaves
     /// the item free.
-    pub(super) async fn acquire(self) -> Result<Option<ClaimedItem>, Error> {
+    pub(super) async fn acquire(self) -> Result<Option<ClaimedQueueItem>, Error> {
         let (lock, item) = (path::join(&self.config.locks(), self.name), path::join(&self.config.items(), self.name));
         let mark = mark::new();
         let owner = mark::append(self.config.consumer.as_bytes(), &mark);
@@ -80,7 +80,7 @@ impl QueueItemClaimer<'_> {
             GuardLifetimeOptions { loss_policy: self.config.loss_policy, ..GuardLifetimeOptions::new("queue") };
         let held = HeldResource::new(self.client.clone(), node, node_loss, cleanup, hold_options);
         let prefetched_by = self.is_prefetch.then_some(owner);
-        Ok(Some(ClaimedItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))
+        Ok(Some(ClaimedQueueItem { held, item, version: self.stat.version.wrapping_add(1), prefetched_by }))
     }
 
     /// Retries the claim until its outcome is known. Returns the lock's czxid if the claim succeeded.

@@ -12,9 +12,9 @@ use crate::common::error::Error;
 use crate::common::number::SequenceNumber;
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
-use crate::guard::monitor::{LossPolicy, valid_until};
+use crate::guard::monitor::{GuardLossPolicy, valid_until};
 use crate::reliable_write::acl::CopiedAcl;
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient;
 use crate::wait_queue::queue::reject_foreign_names;
@@ -31,8 +31,8 @@ pub(super) struct QueueConfig {
     /// The number of items that a stream claims in advance.
     pub(super) prefetch: usize,
     /// How missing directories are created. `None` selects the layout's default.
-    pub(super) parents: Option<ParentPolicy>,
-    pub(super) loss_policy: LossPolicy,
+    pub(super) parents: Option<MissingParentPolicy>,
+    pub(super) loss_policy: GuardLossPolicy,
     pub(super) consumer: String,
     pub(super) clock: QueueClock,
 }
@@ -49,7 +49,7 @@ impl QueueConfig {
             max_deliveries: None,
             prefetch: 0,
             parents: None,
-            loss_policy: LossPolicy::default(),
+            loss_policy: GuardLossPolicy::default(),
             consumer: String::new(),
             clock: QueueClock::default(),
         }
@@ -179,11 +179,11 @@ impl QueueConfig {
     /// The items directory is never a container. Recreating it would restart the sequence numbers, and an in-flight
     /// claim for a finished item could then hit a new item with the same name. By default the locks directory is not a
     /// container either if Curator or Kazoo use it, because they create it only once.
-    fn parents_of(&self, directory: &str) -> ParentPolicy {
+    fn parents_of(&self, directory: &str) -> MissingParentPolicy {
         let is_shared = directory == self.locks() && self.layout.shares_locks();
-        let by_layout = if is_shared { ParentPolicy::Persistent } else { ParentPolicy::Container };
+        let by_layout = if is_shared { MissingParentPolicy::Persistent } else { MissingParentPolicy::Container };
         match self.parents.unwrap_or(by_layout) {
-            ParentPolicy::Container if directory == self.items() => ParentPolicy::Persistent,
+            MissingParentPolicy::Container if directory == self.items() => MissingParentPolicy::Persistent,
             parents => parents,
         }
     }

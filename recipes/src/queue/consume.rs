@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 use tokio::task::coop::unconstrained;
 use tracing::{Instrument, debug, debug_span, warn};
 
-use super::delivery::Delivery;
+use super::delivery::QueueDelivery;
 use super::prefetch::QueueItemPrefetcher;
 use super::take::QueueItemTaker;
 use crate::common::error::Error;
@@ -249,7 +249,7 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
     async fn take(
         &self,
         prefetcher: &mut QueueItemPrefetcher<T>,
-    ) -> Result<Option<(Delivery<T>, OwnedSemaphorePermit)>, Error> {
+    ) -> Result<Option<(QueueDelivery<T>, OwnedSemaphorePermit)>, Error> {
         let Some(mut slot) = self.acquire_slots(1).await else { return Ok(None) };
         let mut has_waited = false;
         while let Some(delivery) = prefetcher.next_until(&self.shutdown).await? {
@@ -284,7 +284,7 @@ impl<T: Send + Sync + 'static> QueueConsumerContext<T> {
     }
 
     /// Runs the handler for one delivery, and then acknowledges, retries, rejects or hands back the item.
-    async fn process(self: Arc<Self>, delivery: Delivery<T>, slot: OwnedSemaphorePermit) -> Result<(), Error> {
+    async fn process(self: Arc<Self>, delivery: QueueDelivery<T>, slot: OwnedSemaphorePermit) -> Result<(), Error> {
         let (delivery, payloads) = delivery.split_payloads();
         if self.shutdown.is_requested() {
             return delivery.hand_back().await;

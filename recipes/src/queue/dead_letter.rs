@@ -28,8 +28,8 @@ use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum DeadLetterReason {
-    /// A consumer rejected the item with [`Delivery::reject`](super::Delivery::reject), or its `consume` handler failed
-    /// permanently or on the last allowed delivery.
+    /// A consumer rejected the item with [`QueueDelivery::reject`](super::QueueDelivery::reject), or its `consume`
+    /// handler failed permanently or on the last allowed delivery.
     #[error("rejected: {0}")]
     Rejected(
         /// The consumer's reason, truncated to 1024 bytes.
@@ -55,8 +55,8 @@ pub enum DeadLetterReason {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Queue, codec::Text};
-/// Queue::with_codec(Text, "/jobs").on(&client).put(&"not a number".to_owned()).await?;
+/// use menagerie_recipes::{Queue, codec::TextCodec};
+/// Queue::with_codec(TextCodec, "/jobs").on(&client).put(&"not a number".to_owned()).await?;
 /// let numbers = Queue::<u32>::at("/jobs").on(&client);
 /// assert!(numbers.try_take().await?.is_none());
 /// let dead = &numbers.dead_letters().await?[0];

@@ -10,10 +10,10 @@ use menagerie_core::wire::{CreateMode, ErrorCode, path};
 use tracing::{debug, warn};
 
 use super::backlog::QueueBacklogCache;
-use super::claim::{ClaimedItem, LOCK_VERSION, PREFETCHED_LOCK_VERSION};
+use super::claim::{ClaimedQueueItem, LOCK_VERSION, PREFETCHED_LOCK_VERSION};
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, PendingDeadLetter, invalid_acl_error, truncate_reason};
-use crate::common::error::{Error, LossReason, is_session_over};
+use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::request_size;
 use crate::common::retry::{Backoff, until_answered};
 use crate::guard::held::HeldResource;
@@ -23,7 +23,7 @@ use crate::session::outage::ShutdownOutageTimeout;
 /// The number of operations that start the multi of `remove`: one deletes the lock, and one deletes the item.
 const DELETE_OPS: usize = 2;
 
-/// The maximum delivery count that [`Delivery::nack_after`] preserves. Its multi needs one write per delivery.
+/// The maximum delivery count that [`QueueDelivery::nack_after`] preserves. Its multi needs one write per delivery.
 const MAX_PRESERVED_ATTEMPTS: u32 = 1_000;
 
 /// An item that this consumer has taken. While the delivery is held, no other consumer that uses the queue's locks gets
@@ -49,7 +49,7 @@ const MAX_PRESERVED_ATTEMPTS: u32 = 1_000;
 /// ```
 #[derive(Debug)]
 #[must_use = "dropping a delivery returns its item to the queue"]
-pub struct Delivery<T> {
+pub struct QueueDelivery<T> {
     held: HeldResource,
     config: Arc<QueueConfig>,
     item: String,
@@ -57,17 +57,23 @@ pub struct Delivery<T> {
     version: i32,
     /// The version that this consumer has given the lock.
     lock_version: i32,
-    /// The lock's data while the item is prefetched and not yet counted. See [`ClaimedItem::prefetched_by`].
+    /// The lock's data while the item is prefetched and not yet counted. See [`ClaimedQueueItem::prefetched_by`].
     prefetched_by: Option<Bytes>,
     first: T,
     rest: Vec<T>,
 }
 
-impl<T> Delivery<T> {
+impl<T> QueueDelivery<T> {
     /// Creates a delivery. `data` is the item's raw data, from which `first` and `rest` were decoded.
-    pub(super) fn new(claimed: ClaimedItem, config: Arc<QueueConfig>, data: Bytes, first: T, rest: Vec<T>) -> Self {
-        let ClaimedItem { held, item, version, prefetched_by } = claimed;
-        Delivery { held, config, item, data, version, lock_version: LOCK_VERSION, prefetched_by, first, rest }
+    pub(super) fn new(
+        claimed: ClaimedQueueItem,
+        config: Arc<QueueConfig>,
+        data: Bytes,
+        first: T,
+        rest: Vec<T>,
+    ) -> Self {
+        let ClaimedQueueItem { held, item, version, prefetched_by } = claimed;
+        QueueDelivery { held, config, item, data, version, lock_version: LOCK_VERSION, prefetched_by, first, rest }
     }
 
     /// Records the delivery of a prefetched item on the server. Returns `false` if the item is no longer held or is too
@@ -115,10 +121,23 @@ impl<T> Delivery<T> {
     }
 
     /// Moves the payloads out of the delivery.
-    pub(super) fn split_payloads(self) -> (Delivery<()>, Vec<T>) {
-        let Delivery { held, config, item, data, version, lock_version, prefetched_by, first, mut rest } = self;
+    pub(super) fn split_payloads(self) -> (QueueDelivery<()>, Vec<T>) {
+        let QueueDelivery { held, config, item, data, version, lock_version, prefetched_by, first, mut rest } = self;
         rest.insert(0, first);
-        (Delivery { held, config, item, data, version, lock_version, prefetched_by, first: (), rest: Vec::new() }, rest)
+        (
+            QueueDelivery {
+                held,
+                config,
+                item,
+                data,
+                version,
+                lock_version,
+                prefetched_by,
+                first: (),
+                rest: Vec::new(),
+            },
+            rest,
+        )
     }
 
     /// Returns the item's payload, or the first one if it has several.
@@ -126,7 +145,7 @@ impl<T> Delivery<T> {
         &self.first
     }
 
-    /// Returns all payloads of the item, starting with [`Delivery::payload`].
+    /// Returns all payloads of the item, starting with [`QueueDelivery::payload`].
     ///
     /// An item has several payloads only if an Apache Curator producer put them as a batch. They are acknowledged
     /// together.
@@ -203,7 +222,7 @@ impl<T> Delivery<T> {
     /// - [`Error::Invalid`] if the [layout](super::QueueLayout) does not support delays. The item is returned to the
     ///   queue immediately.
     /// - [`Error::Invalid`] if the server no longer accepts the item's ACL. The item is returned to the queue.
-    /// - The errors of [`Delivery::ack`].
+    /// - The errors of [`QueueDelivery::ack`].
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
         let client = self.held.client().clone();
         let now_ms = ShutdownOutageTimeout::new(&client).apply(&self.item, self.config.now_ms(&client)).await?;
@@ -217,7 +236,7 @@ impl<T> Delivery<T> {
         Ok(())
     }
 
-    /// Returns `true` if the queue's layout supports [`Delivery::nack_after`].
+    /// Returns `true` if the queue's layout supports [`QueueDelivery::nack_after`].
     pub(super) fn supports_delays(&self) -> bool {
         self.config.layout.postpone(path::name(&self.item), 1).is_ok()
     }
@@ -267,7 +286,7 @@ impl<T> Delivery<T> {
     /// - [`Error::Client`] if the server refuses to create the dead letter, for example because of an ACL or a quota.
     ///   The item is then returned to the queue.
     /// - [`Error::Invalid`] if the server no longer accepts the item's ACL. The item is returned to the queue.
-    /// - The errors of [`Delivery::ack`].
+    /// - The errors of [`QueueDelivery::ack`].
     ///
     /// # Cancel safety
     /// If the future is dropped, the item is either rejected or returned to the queue.
@@ -318,7 +337,7 @@ impl<T> Delivery<T> {
         client: &Client,
         and_then: impl Fn(MultiBuilder) -> MultiBuilder,
     ) -> Result<(), Error> {
-        let lost = || Err(Error::lost(self.held.path(), LossReason::NodeDeleted));
+        let lost = || Err(Error::lost(self.held.path(), GuardLossReason::NodeDeleted));
         let mut backoff = Backoff::new();
         let mut may_have_applied = false;
         let mut lock_version = self.lock_version;
@@ -374,7 +393,7 @@ impl<T> Delivery<T> {
     }
 }
 
-impl<T> Deref for Delivery<T> {
+impl<T> Deref for QueueDelivery<T> {
     type Target = HeldResource;
 
     fn deref(&self) -> &HeldResource {

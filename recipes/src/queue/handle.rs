@@ -13,7 +13,7 @@ use super::config::{QueueClock, QueueConfig};
 use super::prefetch::QueueItemPrefetcher;
 use super::take::QueueItemTaker;
 use super::{
-    DeadLetter, Delivery, QueueConsumerBuilder, QueueHandlerContext, QueueLayout, QueuePutBuilder, dead_letter,
+    DeadLetter, QueueConsumerBuilder, QueueDelivery, QueueHandlerContext, QueueLayout, QueuePutBuilder, dead_letter,
 };
 use crate::common::codec::Codec;
 use crate::common::error::Error;
@@ -21,9 +21,9 @@ use crate::common::retry::until_answered;
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::error::HandlerError;
-use crate::guard::monitor::LossPolicy;
+use crate::guard::monitor::GuardLossPolicy;
 use crate::reliable_write::exactly_once::{ExactlyOnceWrite, FIRST_OP_INDEX};
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::session::binding::across_sessions;
 
 /// A distributed queue of typed items, with any number of producers and consumers.
@@ -64,7 +64,7 @@ pub struct Queue<T> {
 impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> Queue<T> {
     /// Creates a handle for the queue at `path`, with JSON payloads.
     pub fn at(path: impl Into<String>) -> Self {
-        Queue::with_codec(crate::common::codec::Json, path)
+        Queue::with_codec(crate::common::codec::JsonCodec, path)
     }
 }
 
@@ -137,7 +137,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// Prefetching reads and locks items while the consumer works, so that it does not wait for the server or lose
     /// races with other consumers. Other consumers cannot take a prefetched item. It counts as a delivery (see
-    /// [`Delivery::attempt`]) only when the stream yields it, which costs one more write.
+    /// [`QueueDelivery::attempt`]) only when the stream yields it, which costs one more write.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |client| {
@@ -168,9 +168,9 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// By default they are created as container znodes, with two exceptions. The locks directory is persistent in
     /// layouts where other libraries use it, such as [`QueueLayout::Curator`]. The items directory is persistent even
-    /// with [`ParentPolicy::Container`], because recreating it would restart its sequence numbers.
+    /// with [`MissingParentPolicy::Container`], because recreating it would restart its sequence numbers.
     #[must_use]
-    pub fn parents(mut self, parents: ParentPolicy) -> Self {
+    pub fn parents(mut self, parents: MissingParentPolicy) -> Self {
         self.config_mut().parents = Some(parents);
         self
     }
@@ -198,11 +198,11 @@ impl<T: Send + Sync + 'static> Queue<T> {
         self
     }
 
-    /// Sets when a delivery is considered lost. The default is [`LossPolicy::Suspended`].
+    /// Sets when a delivery is considered lost. The default is [`GuardLossPolicy::Suspended`].
     ///
     /// A delivery that is considered lost can still be acknowledged if its lock still exists on the server.
     #[must_use]
-    pub fn loss_policy(mut self, policy: LossPolicy) -> Self {
+    pub fn loss_policy(mut self, policy: GuardLossPolicy) -> Self {
         self.config_mut().loss_policy = policy;
         self
     }
@@ -246,7 +246,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Client`] if the server rejects a request.
     /// - [`Error::ForeignNames`] if the queue contains items of a different [`QueueLayout`]. The `Native` and `Kazoo`
     ///   layouts check this only when they create their items directory.
-    pub async fn take(&self) -> Result<Delivery<T>, Error> {
+    pub async fn take(&self) -> Result<QueueDelivery<T>, Error> {
         self.consumer.take().await
     }
 
@@ -254,7 +254,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     ///
     /// # Errors
     /// Same as [`Queue::take`].
-    pub async fn try_take(&self) -> Result<Option<Delivery<T>>, Error> {
+    pub async fn try_take(&self) -> Result<Option<QueueDelivery<T>>, Error> {
         self.consumer.try_take().await
     }
 
@@ -279,7 +279,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// assert_eq!(sum, 6);
     /// # Ok(()) });
     /// ```
-    pub fn into_stream(self) -> Pin<Box<dyn Stream<Item = Result<Delivery<T>, Error>> + Send>> {
+    pub fn into_stream(self) -> Pin<Box<dyn Stream<Item = Result<QueueDelivery<T>, Error>> + Send>> {
         let prefetcher = QueueItemPrefetcher::new(self.consumer);
         let deliveries = stream::unfold(Some(prefetcher), |prefetcher| async move {
             let mut prefetcher = prefetcher?;
@@ -302,7 +302,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// waits up to 30 seconds for the other handlers of this consumer, which releases its prefetched items meanwhile.
     ///
     /// The closure is cloned for each call, so it can capture state with `async move` if that state is `Clone`. It is
-    /// called once for each payload of a [batch](Delivery::payloads).
+    /// called once for each payload of a [batch](QueueDelivery::payloads).
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |_| {

@@ -20,8 +20,8 @@
 //!
 //! # Failure handling
 //!
-//! - An item is redelivered if its consumer dies, loses its session or drops the [`Delivery`]. A late acknowledgement
-//!   fails and removes nothing.
+//! - An item is redelivered if its consumer dies, loses its session or drops the [`QueueDelivery`]. A late
+//!   acknowledgement fails and removes nothing.
 //! - Consumers keep waiting across reconnects and session expiry, and when the queue's directories are deleted. By
 //!   default they recreate the directories, so stop the consumers before deleting a queue.
 //! - Items that cannot be decoded, or that reach the [delivery limit](Queue::max_deliveries), are moved to the dead
@@ -76,7 +76,7 @@ mod take;
 
 pub use consume::{QueueConsumerBuilder, QueueHandlerContext};
 pub use dead_letter::{DeadLetter, DeadLetterReason};
-pub use delivery::Delivery;
+pub use delivery::QueueDelivery;
 pub use handle::Queue;
 pub use layout::QueueLayout;
 pub use put::QueuePutBuilder;

@@ -9,7 +9,7 @@ use menagerie_core::client::Client;
 use tokio::sync::oneshot;
 
 use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache};
-use super::delivery::Delivery;
+use super::delivery::QueueDelivery;
 use super::take::{QueueItemTaker, QueueTakeOutcome};
 use crate::common::error::Error;
 use crate::common::shutdown::ShutdownSignal;
@@ -35,7 +35,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
     ///
     /// Returns `None` after `stop` is triggered. A claim in progress is completed first, because dropping it would use
     /// up a delivery.
-    pub(super) async fn next_until(&mut self, stop: &ShutdownSignal) -> Result<Option<Delivery<T>>, Error> {
+    pub(super) async fn next_until(&mut self, stop: &ShutdownSignal) -> Result<Option<QueueDelivery<T>>, Error> {
         let client = self.consumer.config.client().await?;
         let mut session = client.bind_session();
         loop {
@@ -54,7 +54,7 @@ impl<T: Send + Sync + 'static> QueueItemPrefetcher<T> {
         self.claims.clear();
     }
 
-    async fn next_in(&mut self, client: Client, stop: &ShutdownSignal) -> Result<Option<Delivery<T>>, Error> {
+    async fn next_in(&mut self, client: Client, stop: &ShutdownSignal) -> Result<Option<QueueDelivery<T>>, Error> {
         let consumer = self.consumer.clone();
         let _wait_label = wait_label(&client, "queue", &consumer.config.root);
         let backlog = consumer.shared_backlog.get_or_create(&consumer.config, &client);

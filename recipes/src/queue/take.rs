@@ -15,7 +15,7 @@ use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBackl
 use super::claim::QueueItemClaimer;
 use super::config::QueueConfig;
 use super::dead_letter::{DeadLetterReason, move_to_dead_letters, truncate_reason};
-use super::delivery::Delivery;
+use super::delivery::QueueDelivery;
 use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
@@ -37,14 +37,14 @@ pub(super) struct QueueItemTaker<T> {
 
 /// The outcome of trying to take one item.
 pub(super) enum QueueTakeOutcome<T> {
-    Taken(Box<Delivery<T>>),
+    Taken(Box<QueueDelivery<T>>),
     /// Another consumer claimed or finished the item, or it cannot be delivered.
     Missed,
 }
 
 /// The outcome of trying all free items.
 enum QueueScanOutcome<T> {
-    Item(Box<Delivery<T>>),
+    Item(Box<QueueDelivery<T>>),
     /// Some items appeared to be free, but none could be claimed.
     AllMissed,
     /// No item is free. Holds the time until a delayed item is due or the locks must be listed again, if either is.
@@ -53,11 +53,11 @@ enum QueueScanOutcome<T> {
 
 impl<T> QueueItemTaker<T> {
     /// Waits for an item and claims it. Dropping the future leaves the item to other consumers.
-    pub(super) async fn take(&self) -> Result<Delivery<T>, Error> {
+    pub(super) async fn take(&self) -> Result<QueueDelivery<T>, Error> {
         across_sessions(&self.config.client().await?, |session| self.take_in_session(session)).await
     }
 
-    async fn take_in_session(&self, client: Client) -> Result<Delivery<T>, Error> {
+    async fn take_in_session(&self, client: Client) -> Result<QueueDelivery<T>, Error> {
         let _wait_label = wait_label(&client, "queue", &self.config.root);
         let backlog = self.shared_backlog.get_or_create(&self.config, &client);
         loop {
@@ -91,11 +91,11 @@ impl<T> QueueItemTaker<T> {
     }
 
     /// Claims the first free item, if there is one.
-    pub(super) async fn try_take(&self) -> Result<Option<Delivery<T>>, Error> {
+    pub(super) async fn try_take(&self) -> Result<Option<QueueDelivery<T>>, Error> {
         across_sessions(&self.config.client().await?, |session| self.try_take_in_session(session)).await
     }
 
-    async fn try_take_in_session(&self, client: Client) -> Result<Option<Delivery<T>>, Error> {
+    async fn try_take_in_session(&self, client: Client) -> Result<Option<QueueDelivery<T>>, Error> {
         let backlog = self.shared_backlog.get_or_create(&self.config, &client);
         Ok(match self.claim_first_free(&client, &backlog, false).await? {
             QueueScanOutcome::Item(delivery) => {
@@ -185,7 +185,7 @@ impl<T> QueueItemTaker<T> {
             reserved.record_lost_race();
             return Ok(QueueTakeOutcome::Missed);
         };
-        Ok(QueueTakeOutcome::Taken(Box::new(Delivery::new(claimed, Arc::clone(config), data, first, rest))))
+        Ok(QueueTakeOutcome::Taken(Box::new(QueueDelivery::new(claimed, Arc::clone(config), data, first, rest))))
     }
 
     /// Decodes an item's payloads, or returns the reason to move the item to the dead letters.

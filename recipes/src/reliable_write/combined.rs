@@ -7,7 +7,7 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{ErrorCode, Stat};
 
-use super::parents::ParentPolicy;
+use super::parents::MissingParentPolicy;
 use super::register::ZnodeCasRegister;
 use crate::common::error::Error;
 use crate::session::binding::across_sessions;
@@ -19,7 +19,7 @@ pub(crate) struct BatchingCasRegister {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) without_receipts: bool,
-    pub(crate) parents: ParentPolicy,
+    pub(crate) parents: MissingParentPolicy,
 }
 
 #[derive(Clone)]

@@ -10,16 +10,16 @@ use crate::common::retry;
 /// ```
 /// # use menagerie_core::client::Client;
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Error, Lock, ParentPolicy};
+/// use menagerie_recipes::{Error, Lock, MissingParentPolicy};
 /// let lock = Lock::at("/app/lock").on(&client);
-/// let result = lock.acquire().parents(ParentPolicy::Require).await;
+/// let result = lock.acquire().parents(MissingParentPolicy::Require).await;
 /// assert!(matches!(result, Err(Error::Client(error)) if error.is_no_node()));
 /// lock.acquire().await?.release().await?;
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Default)]
 #[non_exhaustive]
-pub enum ParentPolicy {
+pub enum MissingParentPolicy {
     /// Creates missing parents as container znodes, which the server deletes after their last child is gone. Falls back
     /// to persistent znodes on servers older than 3.5.
     ///
@@ -33,13 +33,17 @@ pub enum ParentPolicy {
     Require,
 }
 
-/// Creates `directory` and any missing ancestors: as persistent znodes with `ParentPolicy::Persistent`, and as
+/// Creates `directory` and any missing ancestors: as persistent znodes with `MissingParentPolicy::Persistent`, and as
 /// containers with any other policy.
 ///
 /// Other clients may create or delete them concurrently, so the caller must retry its own create and call this again if
 /// necessary.
-pub(crate) async fn ensure(client: &Client, directory: &str, parents: ParentPolicy) -> Result<(), client::Error> {
-    let mode = if parents == ParentPolicy::Persistent { CreateMode::Persistent } else { CreateMode::Container };
+pub(crate) async fn ensure(
+    client: &Client,
+    directory: &str,
+    parents: MissingParentPolicy,
+) -> Result<(), client::Error> {
+    let mode = if parents == MissingParentPolicy::Persistent { CreateMode::Persistent } else { CreateMode::Container };
     // Walk up until a create succeeds, then back down. `missing` is the stack of paths still to create.
     let mut missing = vec![directory];
     while let Some(&next) = missing.last() {
@@ -62,7 +66,7 @@ pub(crate) async fn ensure(client: &Client, directory: &str, parents: ParentPoli
 pub(crate) async fn prepare_create_retry(
     client: &Client,
     directory: &str,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     error: client::Error,
 ) -> Result<(), crate::common::error::Error> {
     if error.is_no_node() {
@@ -78,15 +82,15 @@ pub(crate) async fn prepare_create_retry(
 /// Creates `directory` after a request failed with `NONODE`, so that the caller can retry.
 ///
 /// # Errors
-/// - `cause`, the request's error, if it is not `NONODE` or if `parents` is `ParentPolicy::Require`.
+/// - `cause`, the request's error, if it is not `NONODE` or if `parents` is `MissingParentPolicy::Require`.
 /// - A non-retryable error from creating the znodes.
 pub(crate) async fn create_missing_parents(
     client: &Client,
     directory: &str,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     cause: client::Error,
 ) -> Result<(), client::Error> {
-    if !cause.is_no_node() || parents == ParentPolicy::Require {
+    if !cause.is_no_node() || parents == MissingParentPolicy::Require {
         return Err(cause);
     }
     match ensure(client, directory, parents).await {
@@ -123,8 +127,8 @@ fn is_unsupported(error: &client::Error) -> bool {
 macro_rules! parents_and_timeout {
     () => {
         /// Sets how missing parent znodes are created. Defaults to
-        /// [`ParentPolicy::Container`](crate::ParentPolicy::Container).
-        pub fn parents(mut self, parents: ParentPolicy) -> Self {
+        /// [`MissingParentPolicy::Container`](crate::MissingParentPolicy::Container).
+        pub fn parents(mut self, parents: MissingParentPolicy) -> Self {
             self.parents = parents;
             self
         }

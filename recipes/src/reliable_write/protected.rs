@@ -5,7 +5,7 @@ use menagerie_core::client::{self, Call, Client, WeakClient};
 use menagerie_core::wire::{Stat, path};
 use uuid::Uuid;
 
-use super::parents::ParentPolicy;
+use super::parents::MissingParentPolicy;
 use crate::common::number::{self, SequenceNumber};
 use crate::common::paths::is_receipt;
 
@@ -72,8 +72,8 @@ pub(crate) trait ContenderNamingScheme: Send + Sync + 'static {
     fn waits_for(&self, ahead: &str) -> bool;
 
     /// Returns the default way to create missing parent znodes.
-    fn parents(&self) -> ParentPolicy {
-        ParentPolicy::default()
+    fn parents(&self) -> MissingParentPolicy {
+        MissingParentPolicy::default()
     }
 }
 
@@ -112,8 +112,8 @@ impl ContenderNamingScheme for LockNaming {
         true
     }
 
-    fn parents(&self) -> ParentPolicy {
-        if *self == LockNaming::Kazoo { ParentPolicy::Persistent } else { ParentPolicy::default() }
+    fn parents(&self) -> MissingParentPolicy {
+        if *self == LockNaming::Kazoo { MissingParentPolicy::Persistent } else { MissingParentPolicy::default() }
     }
 }
 

@@ -7,7 +7,7 @@ use menagerie_core::wire::{CreateMode, ErrorCode, Stat, path};
 use tracing::debug;
 
 use super::exactly_once::ExactlyOnceWrite;
-use super::parents::{self, ParentPolicy};
+use super::parents::{self, MissingParentPolicy};
 use crate::common::error::Error;
 use crate::common::request_size;
 use crate::common::retry::{Backoff, pause_after, until_answered};
@@ -16,7 +16,7 @@ use crate::common::retry::{Backoff, pause_after, until_answered};
 pub(crate) struct ZnodeCasRegister<'a> {
     client: &'a Client,
     path: &'a str,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     /// Makes each write exactly-once by creating a receipt child. `None` if receipts are disabled, in which case only
     /// the znode itself is written.
     once: Option<ExactlyOnceWrite<'a>>,
@@ -33,7 +33,7 @@ enum UnconfirmedWriteOutcome {
 }
 
 impl<'a> ZnodeCasRegister<'a> {
-    pub(crate) fn new(client: &'a Client, path: &'a str, without_receipts: bool, parents: ParentPolicy) -> Self {
+    pub(crate) fn new(client: &'a Client, path: &'a str, without_receipts: bool, parents: MissingParentPolicy) -> Self {
         let once = (!without_receipts).then(|| ExactlyOnceWrite::new(client, path));
         ZnodeCasRegister { client, path, parents, once }
     }

@@ -10,7 +10,7 @@ use tracing::debug;
 
 use super::naming::RwLockContenderNamingScheme;
 use super::{ReadGuard, RwLockGuard, RwLockMode, WriteGuard};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::children_or_empty;
 use crate::common::{number, random};
 use crate::guard::held::HeldResource;
@@ -112,7 +112,7 @@ impl ReadGuard {
         let directory = path::parent(self.path());
         let names = children_or_empty(self.client(), directory).await?;
         if !names.iter().any(|name| name == path::name(self.path())) {
-            return Err(Error::lost(self.path(), LossReason::NodeDeleted));
+            return Err(Error::lost(self.path(), GuardLossReason::NodeDeleted));
         }
         let scheme = RwLockContenderNamingScheme { naming: self.params.naming, mode: RwLockMode::Read };
         let queue = contenders(&scheme, directory, names)?;

@@ -3,7 +3,7 @@
 use uuid::Uuid;
 
 use crate::common::number::SequenceNumber;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::{ContenderNamingScheme, WaitQueueChildKind, kind_of, sequence};
 use crate::wait_queue::contenders::ContenderInfo;
 
@@ -182,8 +182,12 @@ impl ContenderNamingScheme for RwLockContenderNamingScheme {
         self.mode == RwLockMode::Write || self.naming.parse(ahead).is_none_or(|(mode, _)| mode == RwLockMode::Write)
     }
 
-    fn parents(&self) -> ParentPolicy {
-        if self.naming == RwLockNaming::Kazoo { ParentPolicy::Persistent } else { ParentPolicy::default() }
+    fn parents(&self) -> MissingParentPolicy {
+        if self.naming == RwLockNaming::Kazoo {
+            MissingParentPolicy::Persistent
+        } else {
+            MissingParentPolicy::default()
+        }
     }
 }
 

@@ -13,7 +13,7 @@ use super::status::{ScheduleStatus, shorten};
 use crate::common::error::Error;
 use crate::common::paths::check_path;
 use crate::common::retry::until_answered;
-use crate::guard::monitor::LossPolicy;
+use crate::guard::monitor::GuardLossPolicy;
 use crate::session::ambient::{self, on_client};
 
 const DEFAULT_HISTORY: usize = 20;
@@ -68,7 +68,7 @@ pub struct Schedule {
     pub(super) stop_grace: Duration,
     pub(super) history: usize,
     pub(super) retry_interrupted: bool,
-    pub(super) loss_policy: LossPolicy,
+    pub(super) loss_policy: GuardLossPolicy,
     pub(super) manual_clock: Option<watch::Receiver<Timestamp>>,
 }
 
@@ -104,7 +104,7 @@ impl Schedule {
             stop_grace: Duration::ZERO,
             history: DEFAULT_HISTORY,
             retry_interrupted: false,
-            loss_policy: LossPolicy::Expired,
+            loss_policy: GuardLossPolicy::Expired,
             manual_clock: None,
         };
         schedule.next_after(Timestamp::UNIX_EPOCH)?;
@@ -183,8 +183,8 @@ impl Schedule {
         self
     }
 
-    /// Sets when a disconnected leader stops its runs. The default is [`LossPolicy::Expired`].
-    pub fn loss_policy(mut self, policy: LossPolicy) -> Self {
+    /// Sets when a disconnected leader stops its runs. The default is [`GuardLossPolicy::Expired`].
+    pub fn loss_policy(mut self, policy: GuardLossPolicy) -> Self {
         self.loss_policy = policy;
         self
     }

@@ -17,14 +17,14 @@ use super::config::{Schedule, ScheduleOverlapPolicy};
 use super::runs::{ActiveScheduleRuns, EndedScheduleRun};
 use super::status::{ScheduleStatus, ScheduleTickHistoryEntry, ScheduleTickOutcome};
 use super::tick::ScheduleTick;
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{self, ResettingBackoff};
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::{panic_error, run_attempt};
 use crate::execution::error::HandlerError;
 use crate::guard::fence::FencingToken;
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::LockNaming;
 use crate::session::ambient;
 use crate::session::binding::next_session;
@@ -93,7 +93,7 @@ impl Schedule {
             let ended = Box::pin(self.run_term(&session, &shutdown, &mut handler)).await;
             match ended {
                 Err(Error::SessionExpired | Error::Lost { .. }) if shutdown.is_requested() => return Ok(()),
-                Err(Error::SessionExpired | Error::Lost { loss: LossReason::SessionExpired, .. }) => {
+                Err(Error::SessionExpired | Error::Lost { loss: GuardLossReason::SessionExpired, .. }) => {
                     session = next_session(&client)?;
                 }
                 Err(Error::Lost { loss, .. }) => {
@@ -125,8 +125,10 @@ impl Schedule {
             ended = term.lead(&mut runs, handler) => ended,
         };
         runs.stop_all().await;
-        let was_disconnected =
-            matches!(ended, Err(Error::Lost { loss: LossReason::Suspended | LossReason::DeadlinePassed, .. }));
+        let was_disconnected = matches!(
+            ended,
+            Err(Error::Lost { loss: GuardLossReason::Suspended | GuardLossReason::DeadlinePassed, .. })
+        );
         let released = term.held.release();
         if was_disconnected {
             // Wait for a server first. During a long outage, `released` would resolve without the server's reply.
@@ -148,7 +150,7 @@ impl Schedule {
             naming: LockNaming::Custom { before: "_c_".into(), marker: "-latch-".into() },
             payload: Bytes::from(self.id.clone()),
             // The status must outlive all runners, or the ticks of an outage would not be reported.
-            parents: ParentPolicy::Persistent,
+            parents: MissingParentPolicy::Persistent,
             recipe: RECIPE,
         };
         let mut entry = queue.enqueue().await?;
@@ -366,7 +368,7 @@ impl ScheduleLeaderTerm<'_> {
     async fn now(&self) -> Result<Timestamp, Error> {
         match self.clock.now(self.held.client(), path::parent(self.held.path())).await {
             Err(Error::Client(error)) if error.is_no_node() => {
-                Err(Error::lost(self.held.path(), LossReason::NodeDeleted))
+                Err(Error::lost(self.held.path(), GuardLossReason::NodeDeleted))
             }
             now => now,
         }
@@ -410,7 +412,10 @@ impl ScheduleLeaderTerm<'_> {
     {
         // The process may have been paused since the tick was recorded.
         if !self.held.is_valid() {
-            return Err(Error::lost(self.held.path(), self.held.lost().loss().unwrap_or(LossReason::DeadlinePassed)));
+            return Err(Error::lost(
+                self.held.path(),
+                self.held.lost().loss().unwrap_or(GuardLossReason::DeadlinePassed),
+            ));
         }
         let tick = ScheduleTick {
             client: self.held.client().clone(),

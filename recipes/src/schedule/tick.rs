@@ -6,7 +6,7 @@ use tokio::time::Instant;
 
 use crate::common::shutdown::ShutdownSignal;
 use crate::guard::fence::{FencedMulti, FencingToken};
-use crate::guard::monitor::{LossSignal, valid_until};
+use crate::guard::monitor::{GuardLossSignal, valid_until};
 
 /// One run of a schedule: its time, its fencing token, and the signals that tell it to stop.
 ///
@@ -24,7 +24,7 @@ pub struct ScheduleTick {
     pub(super) runner_path: String,
     pub(super) scheduled: Timestamp,
     pub(super) token: FencingToken,
-    pub(super) lost: LossSignal,
+    pub(super) lost: GuardLossSignal,
     pub(super) stop: ShutdownSignal,
     pub(super) shutdown: ShutdownSignal,
 }
@@ -57,7 +57,7 @@ impl ScheduleTick {
     }
 
     /// Returns a future that resolves when this runner is no longer the leader.
-    pub fn lost(&self) -> LossSignal {
+    pub fn lost(&self) -> GuardLossSignal {
         self.lost.clone()
     }
 

@@ -40,9 +40,9 @@ pub enum CreateFlagRequirement {
 /// The constraints on writes to the paths that match one pattern. A new rule allows everything.
 ///
 /// ```
-/// use menagerie_recipes::{codec::Json, schema::{SchemaRule, Schema}};
+/// use menagerie_recipes::{codec::JsonCodec, schema::{SchemaRule, Schema}};
 /// fn number(rule: SchemaRule) -> SchemaRule {
-///     rule.decodes::<u32>(Json).deletable(false)
+///     rule.decodes::<u32>(JsonCodec).deletable(false)
 /// }
 /// let schema = Schema::new().rule("/limits/*", number)?.rule("/prices/*", number)?;
 /// assert!(schema.check_set_data("/prices/tea", &"cheap".into()).is_err());
@@ -97,8 +97,8 @@ impl SchemaRule {
     ///
     /// ```
     /// use bytes::Bytes;
-    /// use menagerie_recipes::{codec::Json, schema::Schema};
-    /// let schema = Schema::new().rule("/limits/*", |rule| rule.decodes::<u32>(Json))?;
+    /// use menagerie_recipes::{codec::JsonCodec, schema::Schema};
+    /// let schema = Schema::new().rule("/limits/*", |rule| rule.decodes::<u32>(JsonCodec))?;
     /// assert!(schema.check_set_data("/limits/users", &Bytes::from("100")).is_ok());
     /// assert!(schema.check_set_data("/limits/users", &Bytes::from("many")).is_err());
     /// # Ok::<(), menagerie_recipes::Error>(())

@@ -10,7 +10,7 @@ use tracing::{Instrument, debug_span};
 
 use super::grant::{LOCKS, SemaphorePermitRequest};
 use super::{SemaphoreLimit, SemaphorePermit, permits};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::paths::check_path;
 use crate::guard::held::with;
 use crate::reliable_write::protected::LockNaming;
@@ -110,7 +110,7 @@ impl SemaphoreAcquireBuilder {
         loop {
             match self.wait_once().await {
                 // Another client deleted this contender's znode, or the whole queue. Rejoin at the end of the queue.
-                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) => {}
+                Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. }) => {}
                 outcome => return outcome,
             }
         }

@@ -11,7 +11,7 @@ use uuid::Uuid;
 
 use super::SemaphorePermit;
 use super::permits::{self, SemaphoreLimit};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::pipeline::pipelined;
 use crate::common::random;
 use crate::common::request_size;
@@ -19,7 +19,7 @@ use crate::common::retry::{self, children_or_empty, until_answered};
 use crate::guard::held::GuardLifetimeOptions;
 use crate::guard::monitor::read_and_watch_node;
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::protected::{ContenderNamingScheme, WaitQueueChildKind, kind_of};
 use crate::wait_queue::queue::{WaitQueueEntry, contenders, lease_number};
 
@@ -29,7 +29,7 @@ pub(super) struct SemaphorePermitRequest {
     pub(super) permits: SemaphoreLimit,
     pub(super) count: usize,
     pub(super) payload: Bytes,
-    pub(super) parents: ParentPolicy,
+    pub(super) parents: MissingParentPolicy,
     pub(super) hold_options: GuardLifetimeOptions,
 }
 
@@ -75,7 +75,7 @@ impl SemaphorePermitRequest {
         let (nodes, node_losses) = pipelined(reads).await?.into_iter().unzip();
         debug!(path = self.leases, count = self.count, "permits acquired");
         let permit = SemaphorePermit::new(client, nodes, node_losses, cleanups, self.hold_options);
-        permit.ok_or_else(|| Error::lost(self.leases, LossReason::NodeDeleted))
+        permit.ok_or_else(|| Error::lost(self.leases, GuardLossReason::NodeDeleted))
     }
 
     /// Waits until enough permits are free. Returns the version of the limit, and the child watch on the leases. Only
@@ -187,7 +187,9 @@ impl<'a> SemaphorePermitAcquirer<'a> {
                 Err(error) => error,
             };
             match error.multi_failure() {
-                Some((0, ErrorCode::NoNode)) => return Err(Error::lost(self.entry.path(), LossReason::NodeDeleted)),
+                Some((0, ErrorCode::NoNode)) => {
+                    return Err(Error::lost(self.entry.path(), GuardLossReason::NodeDeleted));
+                }
                 // Only the check of the limit follows the creates.
                 Some((index, ErrorCode::BadVersion | ErrorCode::NoNode)) if index > self.leases.len() => {
                     return Ok(None);
@@ -219,7 +221,7 @@ impl<'a> SemaphorePermitAcquirer<'a> {
             0 => Ok(None),
             all if all == self.leases.len() => Ok(Some(paths)),
             // The leases were created atomically, so another client has deleted some of them.
-            _ => Err(Error::lost(directory, LossReason::NodeDeleted)),
+            _ => Err(Error::lost(directory, GuardLossReason::NodeDeleted)),
         }
     }
 }

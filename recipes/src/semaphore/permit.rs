@@ -5,7 +5,7 @@ use std::ops::Deref;
 use futures_util::future::select_all;
 use menagerie_core::client::Client;
 
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::guard::fence::FencedMulti;
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture};
@@ -77,8 +77,8 @@ impl SemaphorePermit {
             for other in others {
                 let removed = match other.await {
                     Ok(ZnodeCleanupOutcome::Removed) => Ok(()),
-                    Ok(ZnodeCleanupOutcome::Missing) => Err(Error::lost(&path, LossReason::NodeDeleted)),
-                    Ok(ZnodeCleanupOutcome::Unconfirmed) => Err(Error::lost(&path, LossReason::DeadlinePassed)),
+                    Ok(ZnodeCleanupOutcome::Missing) => Err(Error::lost(&path, GuardLossReason::NodeDeleted)),
+                    Ok(ZnodeCleanupOutcome::Unconfirmed) => Err(Error::lost(&path, GuardLossReason::DeadlinePassed)),
                     Err(error) => Err(error.into()),
                 };
                 outcome = outcome.and(removed);

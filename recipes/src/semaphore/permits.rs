@@ -5,9 +5,9 @@ use std::task::{Context, Waker};
 use menagerie_core::client::{Client, OneshotWatch, Version};
 use menagerie_core::wire::{CreateMode, path};
 
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{self, until_answered};
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 
 /// The total number of permits of a [`Semaphore`](super::Semaphore). All users of a semaphore must configure the same
 /// value.
@@ -24,8 +24,8 @@ pub enum SemaphoreLimit {
     /// A fixed limit.
     ///
     /// The first client stores it in the semaphore's znode, and clients with a different limit are rejected. The server
-    /// deletes that znode when there are no holders or waiters, unless it is [persistent](crate::ParentPolicy). A
-    /// different limit can be used after that.
+    /// deletes that znode when there are no holders or waiters, unless it is [persistent](crate::MissingParentPolicy).
+    /// A different limit can be used after that.
     ///
     /// A cancelled request can leave a child container that never had a child. By default the server keeps such a
     /// container, and so the old limit, until the semaphore is used again. Writing the new limit to the semaphore's
@@ -81,7 +81,7 @@ pub(super) async fn read(client: &Client, permits: &SemaphoreLimit) -> Result<Wa
 pub(super) async fn ensure_fixed_limit(client: &Client, path: &str, permits: u32) -> Result<(), Error> {
     loop {
         let (data, stat) = match until_answered(|| client.get_data(path)).await {
-            Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
+            Err(error) if error.is_no_node() => return Err(Error::lost(path, GuardLossReason::NodeDeleted)),
             read => read?,
         };
         if !data.is_empty() {
@@ -100,7 +100,7 @@ pub(super) async fn ensure_fixed_limit(client: &Client, path: &str, permits: u32
                 until_answered(|| client.sync(path)).await?;
             }
             Err(error) if error.is_retryable() => retry::pause_after(&error).await,
-            Err(error) if error.is_no_node() => return Err(Error::lost(path, LossReason::NodeDeleted)),
+            Err(error) if error.is_no_node() => return Err(Error::lost(path, GuardLossReason::NodeDeleted)),
             Err(error) => return Err(error.into()),
         }
     }
@@ -126,7 +126,8 @@ pub(super) async fn write(client: &Client, limit_path: &str, permits: u32) -> Re
             Ok(_) => return Ok(()),
             Err(error) if error.is_node_exists() => {}
             Err(error) => {
-                parents::prepare_create_retry(client, path::parent(limit_path), ParentPolicy::Container, error).await?;
+                parents::prepare_create_retry(client, path::parent(limit_path), MissingParentPolicy::Container, error)
+                    .await?;
             }
         }
     }

@@ -12,7 +12,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use menagerie_core::client::Client;
 use tokio::sync::{Notify, oneshot};
 
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 
 /// Identifies a caller. Later callers have higher ids.
 pub(crate) type CombinerCallerId = u64;
@@ -123,7 +123,7 @@ where
         Ok(reply) => Ok((reply?, guard)),
         Err(_) => Err(match client.exists(path).await {
             Err(source) => Error::Indeterminate { detail: format!("updating {path}"), source },
-            Ok(_) => Error::lost(path, LossReason::SessionClosed),
+            Ok(_) => Error::lost(path, GuardLossReason::SessionClosed),
         }),
     }
 }

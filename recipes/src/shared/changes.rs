@@ -25,7 +25,7 @@ use crate::common::retry;
 /// use menagerie_core::client::Version;
 /// use menagerie_recipes::{SharedValue, shared::ValueChange};
 /// let mut changes =
-///     SharedValue::open_as(menagerie_recipes::codec::Text, "/v", String::new()).on(&client).await?.changes();
+///     SharedValue::open_as(menagerie_recipes::codec::TextCodec, "/v", String::new()).on(&client).await?.changes();
 /// assert!(matches!(changes.next().await, Some(Ok(ValueChange::Set(_)))));
 /// client.delete("/v", Version::Any).await?;
 /// assert!(matches!(changes.next().await, Some(Ok(ValueChange::Deleted))));

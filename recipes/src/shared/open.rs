@@ -9,7 +9,7 @@ use menagerie_core::client::Client;
 use super::value::SharedValue;
 use crate::common::codec::{Codec, DynCodec};
 use crate::common::error::Error;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::ambient::{self, on_client};
 
@@ -22,15 +22,15 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     where
         T: serde::Serialize + serde::de::DeserializeOwned,
     {
-        SharedValue::open_as(crate::common::codec::Json, path, initial)
+        SharedValue::open_as(crate::common::codec::JsonCodec, path, initial)
     }
 
     /// Like [`SharedValue::open`], but encodes the value with `codec`.
     ///
     /// ```
     /// # menagerie_recipes::testing::doc_example(async |_| {
-    /// use menagerie_recipes::{SharedValue, codec::Text};
-    /// let motto = SharedValue::open_as(Text, "/motto", "be brief".to_owned()).await?;
+    /// use menagerie_recipes::{SharedValue, codec::TextCodec};
+    /// let motto = SharedValue::open_as(TextCodec, "/motto", "be brief".to_owned()).await?;
     /// assert_eq!(motto.get().await?.value, "be brief");
     /// # Ok(()) });
     /// ```
@@ -50,8 +50,8 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{ParentPolicy, SharedValue};
-/// let result = SharedValue::open("/deep/down/limit", 1).on(&client).parents(ParentPolicy::Require).await;
+/// use menagerie_recipes::{MissingParentPolicy, SharedValue};
+/// let result = SharedValue::open("/deep/down/limit", 1).on(&client).parents(MissingParentPolicy::Require).await;
 /// assert!(result.is_err());
 /// assert_eq!(SharedValue::open("/deep/down/limit", 1).on(&client).await?.get().await?.value, 1);
 /// # Ok(()) });
@@ -62,7 +62,7 @@ pub struct SharedValueBuilder<T> {
     path: String,
     initial: T,
     codec: DynCodec<T>,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     without_receipts: bool,
 }
 
@@ -73,15 +73,15 @@ impl<T> SharedValueBuilder<T> {
             path,
             initial,
             codec,
-            parents: ParentPolicy::default(),
+            parents: MissingParentPolicy::default(),
             without_receipts: false,
         }
     }
 
     on_client!(client);
 
-    /// Sets how missing parent znodes are handled. The default is [`ParentPolicy::Container`].
-    pub fn parents(mut self, parents: ParentPolicy) -> Self {
+    /// Sets how missing parent znodes are handled. The default is [`MissingParentPolicy::Container`].
+    pub fn parents(mut self, parents: MissingParentPolicy) -> Self {
         self.parents = parents;
         self
     }

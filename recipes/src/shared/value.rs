@@ -14,7 +14,7 @@ use crate::common::codec::DynCodec;
 use crate::common::error::Error;
 use crate::common::retry::until_answered;
 use crate::reliable_write::combined::BatchingCasRegister;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::register::ZnodeCasRegister;
 use crate::session::binding::across_sessions;
 
@@ -46,7 +46,7 @@ pub struct SharedValue<T> {
     client: Client,
     path: String,
     codec: DynCodec<T>,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
     without_receipts: bool,
 }
 
@@ -55,7 +55,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
         client: Client,
         path: String,
         codec: DynCodec<T>,
-        parents: ParentPolicy,
+        parents: MissingParentPolicy,
         without_receipts: bool,
     ) -> Self {
         SharedValue { client, path, codec, parents, without_receipts }

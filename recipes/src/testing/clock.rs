@@ -29,17 +29,17 @@ use super::Result;
 /// # #[tokio::main(flavor = "current_thread")]
 /// # async fn main() -> menagerie_recipes::testing::Result {
 /// use menagerie_recipes::testing::{PausedClockGuard, TestService};
-/// use menagerie_recipes::{Lock, LossReason, LossPolicy};
+/// use menagerie_recipes::{Lock, GuardLossReason, GuardLossPolicy};
 /// # use std::time::Duration;
 ///
 /// let service = TestService::server().await?;
 /// let (client, proxy) = service.client_with_proxy().await?;
-/// let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
+/// let guard = Lock::acquire("/lock").on(&client).loss_policy(GuardLossPolicy::Expired).await?;
 ///
 /// proxy.partition().await;
 /// let clock = PausedClockGuard::stop()?;
 /// clock.advance(Duration::from_secs(60)).await;
-/// assert_eq!(guard.lost().await, LossReason::DeadlinePassed);
+/// assert_eq!(guard.lost().await, GuardLossReason::DeadlinePassed);
 /// # Ok(())
 /// # }
 /// ```

@@ -6,16 +6,16 @@
 //! # #[tokio::main(flavor = "current_thread")]
 //! # async fn main() -> menagerie_recipes::testing::Result {
 //! use menagerie_recipes::testing::{TestService, soon};
-//! use menagerie_recipes::{Lock, LossReason, LossPolicy};
+//! use menagerie_recipes::{Lock, GuardLossReason, GuardLossPolicy};
 //!
 //! let service = TestService::server().await?;
 //! let (client, proxy) = service.client_with_proxy().await?;
-//! let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
+//! let guard = Lock::acquire("/lock").on(&client).loss_policy(GuardLossPolicy::Expired).await?;
 //!
 //! proxy.partition().await;                         // disconnect the lock holder
 //! service.expire(&client).await?;             // and expire its session
 //! proxy.heal();
-//! assert_eq!(soon("the holder sees the loss", guard.lost()).await?, LossReason::SessionExpired);
+//! assert_eq!(soon("the holder sees the loss", guard.lost()).await?, GuardLossReason::SessionExpired);
 //!
 //! drop(guard);
 //! service.assert_no_orphans("/").await?;
@@ -60,7 +60,7 @@ pub use menagerie_core::server::ServerId;
 pub use proxy::{FaultProxy, ProxyFault};
 pub use seeded_rng::SeededRngGuard;
 pub use service::{SessionToExpire, TestService};
-pub use wait::{PollTimesOutcome, eventually, poll_times, soon};
+pub use wait::{LimitedPollOutcome, eventually, poll_times, soon};
 
 /// The result type of tests and test helpers, which accepts any error.
 ///

@@ -17,7 +17,7 @@ use crate::common::number::{SequenceNumber, is_from_counter};
 use crate::common::retry::{children_or_empty, has_child, until_answered};
 use crate::reliable_write::acl::CopiedAcl;
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::sequential::SequentialZnodeSeries;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
@@ -95,14 +95,14 @@ pub struct Topic<T> {
     path: String,
     codec: DynCodec<T>,
     retention: TopicRetentionPolicy,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
 }
 
 #[cfg(feature = "json")]
 impl<T: serde::Serialize + serde::de::DeserializeOwned + Send + Sync + 'static> Topic<T> {
     /// Creates a handle for the topic at `path`, with JSON payloads.
     pub fn at(path: impl Into<String>) -> Self {
-        Topic::with_codec(crate::common::codec::Json, path)
+        Topic::with_codec(crate::common::codec::JsonCodec, path)
     }
 }
 
@@ -114,7 +114,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
             path: path.into(),
             codec: Arc::new(codec),
             retention: TopicRetentionPolicy::default(),
-            parents: ParentPolicy::default(),
+            parents: MissingParentPolicy::default(),
         }
     }
 
@@ -129,11 +129,11 @@ impl<T: Send + Sync + 'static> Topic<T> {
         self
     }
 
-    /// Sets how missing directories are handled. The default is [`ParentPolicy::Container`].
+    /// Sets how missing directories are handled. The default is [`MissingParentPolicy::Container`].
     ///
     /// The `messages` directory is never a container, because recreating it would restart its sequence numbers.
     #[must_use]
-    pub fn parents(mut self, parents: ParentPolicy) -> Self {
+    pub fn parents(mut self, parents: MissingParentPolicy) -> Self {
         self.parents = parents;
         self
     }
@@ -230,8 +230,8 @@ impl<T: Send + Sync + 'static> Topic<T> {
 
     /// Returns how the messages directory is created. It is never a container: recreating it would restart the
     /// sequence numbers, from which subscribers count their missed messages.
-    fn messages_policy(&self) -> ParentPolicy {
-        if self.parents == ParentPolicy::Container { ParentPolicy::Persistent } else { self.parents }
+    fn messages_policy(&self) -> MissingParentPolicy {
+        if self.parents == MissingParentPolicy::Container { MissingParentPolicy::Persistent } else { self.parents }
     }
 
     fn ttl(&self) -> Option<Duration> {

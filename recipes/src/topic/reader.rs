@@ -20,7 +20,7 @@ use crate::common::error::Error;
 use crate::common::number::SequenceNumber;
 use crate::common::retry::{await_or_retry, until_answered};
 use crate::common::server_clock::created_at;
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::watch::child_tracker::{ChildChange, ChildTracker};
 
 /// The maximum number of message reads that are pipelined ahead of the subscriber.
@@ -126,7 +126,7 @@ impl<T: Send + 'static> TopicReader<T> {
         client: Client,
         messages: String,
         codec: DynCodec<T>,
-        parents: ParentPolicy,
+        parents: MissingParentPolicy,
         from: TopicStartPosition,
     ) -> Result<Self, Error> {
         let mut reader = TopicReader {

@@ -10,14 +10,14 @@ use tokio::time::Instant;
 use tracing::{Instrument, debug_span};
 
 use super::record::{TwoPhaseDecision, TwoPhaseRecord, TwoPhaseVote};
-use super::txn_node::{MAX_ABORT_REASON_BYTES, TwoPhaseAckOnBehalfOf, TwoPhaseTxnZnode};
+use super::txn_node::{MAX_ABORT_REASON_BYTES, TwoPhaseAckScope, TwoPhaseTxnZnode};
 use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::pipeline::pipelined;
 use crate::common::random;
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::across_sessions;
 
@@ -41,7 +41,7 @@ pub struct TwoPhaseCoordinatorBuilder {
     participants: Vec<String>,
     payload: Bytes,
     timeout: Option<Duration>,
-    parents: ParentPolicy,
+    parents: MissingParentPolicy,
 }
 
 impl TwoPhaseCoordinatorBuilder {
@@ -59,7 +59,7 @@ impl TwoPhaseCoordinatorBuilder {
             participants,
             payload: Bytes::new(),
             timeout: None,
-            parents: ParentPolicy::default(),
+            parents: MissingParentPolicy::default(),
         }
     }
 
@@ -82,8 +82,8 @@ impl TwoPhaseCoordinatorBuilder {
         self
     }
 
-    /// Sets how missing parent znodes are handled. The default is [`ParentPolicy::Container`].
-    pub fn parents(mut self, parents: ParentPolicy) -> Self {
+    /// Sets how missing parent znodes are handled. The default is [`MissingParentPolicy::Container`].
+    pub fn parents(mut self, parents: MissingParentPolicy) -> Self {
         self.parents = parents;
         self
     }
@@ -274,7 +274,7 @@ impl TwoPhaseCoordinator {
     /// - [`Error::Client`] if the server rejects a request.
     pub async fn forget(&self) -> Result<(), Error> {
         let span = debug_span!("two_phase.forget", path = self.node.path);
-        self.node.acknowledge(TwoPhaseAckOnBehalfOf::All).instrument(span).await.map(drop)
+        self.node.acknowledge(TwoPhaseAckScope::All).instrument(span).await.map(drop)
     }
 
     /// Waits until every participant that voted has acknowledged the decision and the transaction is deleted.
@@ -289,7 +289,7 @@ impl TwoPhaseCoordinator {
     /// Dropping the future removes its watch.
     pub async fn finished(self) -> Result<(), Error> {
         // The last acknowledgement deletes the transaction's znode, which fires the watch.
-        while let Some(state) = self.node.acknowledge(TwoPhaseAckOnBehalfOf::NoParticipant).await? {
+        while let Some(state) = self.node.acknowledge(TwoPhaseAckScope::NoParticipant).await? {
             state.watch.changed().await;
         }
         Ok(())

@@ -35,7 +35,7 @@ pub(super) struct WatchedTwoPhaseRecord {
 
 /// The participants on whose behalf a decision is acknowledged.
 #[derive(Debug, Clone, Copy)]
-pub(super) enum TwoPhaseAckOnBehalfOf<'a> {
+pub(super) enum TwoPhaseAckScope<'a> {
     /// The named participant.
     Participant(&'a str),
     /// All participants.
@@ -44,12 +44,12 @@ pub(super) enum TwoPhaseAckOnBehalfOf<'a> {
     NoParticipant,
 }
 
-impl TwoPhaseAckOnBehalfOf<'_> {
+impl TwoPhaseAckScope<'_> {
     fn includes(self, name: &str) -> bool {
         match self {
-            TwoPhaseAckOnBehalfOf::Participant(participant) => participant == name,
-            TwoPhaseAckOnBehalfOf::All => true,
-            TwoPhaseAckOnBehalfOf::NoParticipant => false,
+            TwoPhaseAckScope::Participant(participant) => participant == name,
+            TwoPhaseAckScope::All => true,
+            TwoPhaseAckScope::NoParticipant => false,
         }
     }
 }
@@ -204,7 +204,7 @@ impl TwoPhaseTxnZnode {
     /// Returns [`Error::Invalid`] if the transaction is undecided.
     pub(super) async fn acknowledge(
         &self,
-        scope: TwoPhaseAckOnBehalfOf<'_>,
+        scope: TwoPhaseAckScope<'_>,
     ) -> Result<Option<WatchedTwoPhaseRecord>, Error> {
         loop {
             let state = match self.read_latest().await {

@@ -6,7 +6,7 @@ use menagerie_core::client::{self, Client, Version};
 use menagerie_core::wire::ErrorCode;
 use tracing::debug;
 
-use super::plan::{self, TxnCommitOps};
+use super::plan::{self, OptimisticCommitOps};
 use super::transaction::{OptimisticTxnBufferedWrite, ReadSetEntry, ReadWriteSet};
 use super::witness::CommitWitness;
 use crate::common::error::Error;
@@ -81,7 +81,7 @@ impl OptimisticTxnCommitter<'_> {
         }
     }
 
-    async fn apply(&self, plan: &TxnCommitOps) -> Result<OptimisticCommitOutcome, Error> {
+    async fn apply(&self, plan: &OptimisticCommitOps) -> Result<OptimisticCommitOutcome, Error> {
         loop {
             let witness = CommitWitness::acquire(self.client, self.witnesses).await?;
             if let Some(outcome) = self.apply_with_witness(witness, plan).await? {
@@ -95,7 +95,7 @@ impl OptimisticTxnCommitter<'_> {
     async fn apply_with_witness(
         &self,
         witness: CommitWitness,
-        plan: &TxnCommitOps,
+        plan: &OptimisticCommitOps,
     ) -> Result<Option<OptimisticCommitOutcome>, Error> {
         let guid = random::guid().to_string();
         let mut lost_reply: Option<client::Error> = None;
@@ -146,14 +146,14 @@ fn committed(witness: CommitWitness) -> OptimisticCommitOutcome {
     OptimisticCommitOutcome::Committed
 }
 
-fn indeterminate(plan: &TxnCommitOps, cause: &client::Error) -> Error {
+fn indeterminate(plan: &OptimisticCommitOps, cause: &client::Error) -> Error {
     let paths: Vec<_> = plan.iter().map(|(path, _)| path.as_str()).collect();
     Error::Indeterminate { detail: format!("committing a transaction on {}", paths.join(", ")), source: cause.clone() }
 }
 
 /// Maps a failed multi to a conflict or an error. `offset` is the number of operations that precede the plan's.
 fn classify_failure(
-    plan: &TxnCommitOps,
+    plan: &OptimisticCommitOps,
     offset: usize,
     error: client::Error,
 ) -> Result<OptimisticCommitOutcome, Error> {

@@ -1,11 +1,11 @@
 //! Optimistic transactions: a closure reads and writes several znodes, and is retried on conflict.
 //!
 //! ```
-//! use menagerie_recipes::{Error, TxnRunner};
+//! use menagerie_recipes::{Error, OptimisticTxnRunner};
 //! # use menagerie_core::wire::CreateMode;
 //! # menagerie_recipes::testing::doc_example(async |client| {
 //! # client.create("/alice", "100", CreateMode::Persistent).await?;
-//! let balance = TxnRunner::new().run(|t| async move {
+//! let balance = OptimisticTxnRunner::new().run(|t| async move {
 //!     let from: i64 = t.get("/alice").await?.unwrap_or(0);
 //!     let to: i64 = t.get("/bob").await?.unwrap_or(0);
 //!     t.set("/alice", &(from - 10))?;
@@ -23,9 +23,9 @@
 //! # Guarantees
 //!
 //! A transaction is atomic and serializable. It commits only if no znode that it read has changed, and no znode that it
-//! found missing has been created. Otherwise the closure runs again, up to [`TxnRunner::attempts`] times in total. A
-//! transaction that reads one znode and writes nothing is not checked, so its result may be as stale as that of a plain
-//! read.
+//! found missing has been created. Otherwise the closure runs again, up to [`OptimisticTxnRunner::attempts`] times in
+//! total. A transaction that reads one znode and writes nothing is not checked, so its result may be as stale as that
+//! of a plain read.
 //!
 //! Transactions on one client that conflicted on the same znode retry one at a time, so they do not keep conflicting
 //! with each other. A retry that takes longer than a second no longer delays the next one. A nested transaction
@@ -48,8 +48,9 @@
 //!
 //! # Znode layout
 //!
-//! The data znodes belong to the application. Witnesses are `/txn-witnesses/<uuid>`, unless [`TxnRunner::witnesses`]
-//! sets another directory. A session keeps as many witnesses as its peak number of concurrent commits.
+//! The data znodes belong to the application. Witnesses are `/txn-witnesses/<uuid>`, unless
+//! [`OptimisticTxnRunner::witnesses`] sets another directory. A session keeps as many witnesses as its peak number of
+//! concurrent commits.
 //!
 //! ZooKeeper has no operation that checks for the absence of a znode, so the commit creates and deletes each znode that
 //! was missing when the transaction read or deleted it. This needs the `CREATE` and `DELETE` permissions on its parent,
@@ -102,29 +103,29 @@ const DEFAULT_WITNESS_DIR: &str = "/txn-witnesses";
 
 /// A reusable runner for transactions, with options.
 ///
-/// Uses the [ambient client](crate::ambient) unless [`on`](TxnRunner::on) sets another one.
+/// Uses the [ambient client](crate::ambient) unless [`on`](OptimisticTxnRunner::on) sets another one.
 ///
 /// ```
-/// use menagerie_recipes::txn::TxnRunner;
+/// use menagerie_recipes::txn::OptimisticTxnRunner;
 /// # use menagerie_recipes::Error;
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// let transactions = TxnRunner::new().on(&client).attempts(10);
+/// let transactions = OptimisticTxnRunner::new().on(&client).attempts(10);
 /// transactions.run(|t| async move { t.write("/greeting", "hello") }).await?;
 /// assert_eq!(client.get_data("/greeting").await?.0, "hello");
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
 #[must_use = "this does nothing until `run` is awaited"]
-pub struct TxnRunner {
+pub struct OptimisticTxnRunner {
     client: Option<Client>,
     attempts: usize,
     witnesses: String,
 }
 
-impl TxnRunner {
+impl OptimisticTxnRunner {
     /// Creates a runner with the default options.
     pub fn new() -> Self {
-        TxnRunner { client: None, attempts: DEFAULT_ATTEMPTS, witnesses: DEFAULT_WITNESS_DIR.to_owned() }
+        OptimisticTxnRunner { client: None, attempts: DEFAULT_ATTEMPTS, witnesses: DEFAULT_WITNESS_DIR.to_owned() }
     }
 
     on_client!(client);
@@ -194,9 +195,9 @@ impl TxnRunner {
     }
 }
 
-impl Default for TxnRunner {
+impl Default for OptimisticTxnRunner {
     fn default() -> Self {
-        TxnRunner::new()
+        OptimisticTxnRunner::new()
     }
 }
 

@@ -23,7 +23,7 @@ pub(super) enum OptimisticCommitOp {
 }
 
 /// The operations of a commit with their paths, in order.
-pub(super) type TxnCommitOps = Vec<(String, OptimisticCommitOp)>;
+pub(super) type OptimisticCommitOps = Vec<(String, OptimisticCommitOp)>;
 
 /// Returns the paths that were written but not read. Their existence determines which operation is needed.
 pub(super) fn blind_writes(rw_set: &ReadWriteSet) -> impl Iterator<Item = &String> {
@@ -31,9 +31,13 @@ pub(super) fn blind_writes(rw_set: &ReadWriteSet) -> impl Iterator<Item = &Strin
 }
 
 /// Builds the operations of a commit. `present` says whether each path from `blind_writes` exists.
-pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> TxnCommitOps {
-    let (mut checks, mut sets, mut deletes, mut creates) =
-        (TxnCommitOps::new(), TxnCommitOps::new(), TxnCommitOps::new(), TxnCommitOps::new());
+pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> OptimisticCommitOps {
+    let (mut checks, mut sets, mut deletes, mut creates) = (
+        OptimisticCommitOps::new(),
+        OptimisticCommitOps::new(),
+        OptimisticCommitOps::new(),
+        OptimisticCommitOps::new(),
+    );
     let mut absent = BTreeSet::new();
     let paths: BTreeSet<_> = rw_set.reads.keys().chain(rw_set.writes.keys()).collect();
     for path in paths {
@@ -70,7 +74,7 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> T
     // Delete children before their parents.
     deletes.reverse();
     let probes = absent.into_iter().filter(|path| !creates.iter().any(|(created, _)| created == *path));
-    let probes: TxnCommitOps = probes
+    let probes: OptimisticCommitOps = probes
         .flat_map(|path| {
             [OptimisticCommitOp::ProbeCreate, OptimisticCommitOp::ProbeDelete].map(|op| (path.clone(), op))
         })
@@ -79,7 +83,7 @@ pub(super) fn plan(rw_set: &ReadWriteSet, present: &BTreeMap<String, bool>) -> T
 }
 
 /// Appends the plan's operations to `multi`.
-pub(super) fn append_to(plan: &TxnCommitOps, multi: MultiBuilder) -> MultiBuilder {
+pub(super) fn append_to(plan: &OptimisticCommitOps, multi: MultiBuilder) -> MultiBuilder {
     plan.iter().fold(multi, |multi, (path, op)| match op {
         OptimisticCommitOp::Check(version) => multi.check(path, Version::Is(*version)),
         OptimisticCommitOp::Set(data, version) => multi.set_data(path, data.clone(), *version),

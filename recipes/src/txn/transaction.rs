@@ -22,13 +22,13 @@ use crate::common::retry::until_answered;
 ///
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
-/// use menagerie_recipes::{Error, txn::{OptimisticTxnContext, TxnRunner}};
+/// use menagerie_recipes::{Error, txn::{OptimisticTxnContext, OptimisticTxnRunner}};
 /// let increment = |t: OptimisticTxnContext| async move {
 ///     let visits = t.get::<u32>("/visits").await?.unwrap_or(0) + 1;
 ///     t.set("/visits", &visits)?;
 ///     Ok::<_, Error>(visits)
 /// };
-/// assert_eq!(TxnRunner::new().on(&client).run(increment).await?, 1);
+/// assert_eq!(OptimisticTxnRunner::new().on(&client).run(increment).await?, 1);
 /// # Ok(()) });
 /// ```
 #[derive(Clone)]
@@ -118,7 +118,7 @@ impl OptimisticTxnContext {
     /// Returns [`Error::Payload`] if decoding fails, or an error of [`OptimisticTxnContext::read`].
     #[cfg(feature = "json")]
     pub async fn get<T: serde::Serialize + serde::de::DeserializeOwned>(&self, path: &str) -> Result<Option<T>, Error> {
-        self.get_as(&crate::common::codec::Json, path).await
+        self.get_as(&crate::common::codec::JsonCodec, path).await
     }
 
     /// Buffers a write of `data` to `path`.
@@ -146,7 +146,7 @@ impl OptimisticTxnContext {
     /// Returns [`Error::Payload`] if encoding fails, or [`Error::Path`] if the path is invalid.
     #[cfg(feature = "json")]
     pub fn set<T: serde::Serialize + serde::de::DeserializeOwned>(&self, path: &str, value: &T) -> Result<(), Error> {
-        self.set_as(&crate::common::codec::Json, path, value)
+        self.set_as(&crate::common::codec::JsonCodec, path, value)
     }
 
     /// Buffers the deletion of `path`. If the znode does not exist, the commit only checks that it is still missing,

@@ -13,7 +13,7 @@ use crate::common::error::Error;
 use crate::common::random;
 use crate::common::retry::until_answered;
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 
 /// A witness znode, used by one commit at a time.
 ///
@@ -101,7 +101,9 @@ async fn create(client: &Client, directory: &str) -> Result<CommitWitnessNode, E
             Ok(_) => break,
             // The name is unique, so an earlier attempt with a lost reply created the znode.
             Err(error) if error.is_node_exists() => break,
-            Err(error) => parents::prepare_create_retry(client, directory, ParentPolicy::Container, error).await?,
+            Err(error) => {
+                parents::prepare_create_retry(client, directory, MissingParentPolicy::Container, error).await?;
+            }
         }
     }
     Ok(CommitWitnessNode { path, version: 0, cleanup })

@@ -8,9 +8,9 @@ use menagerie_core::client::Client;
 use menagerie_core::wire::CreateMode;
 
 use super::queue::{WaitQueue, WaitQueueEntry};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::reliable_write::protected::ContenderNamingScheme;
 use crate::session::ambient;
 use crate::session::binding::across_sessions;
@@ -25,7 +25,7 @@ pub(crate) struct AcquireOptions {
     pub(crate) timeout: Option<Duration>,
     pub(crate) payload: Bytes,
     /// How missing parent znodes are created. `None` selects the naming scheme's default.
-    pub(crate) parents: Option<ParentPolicy>,
+    pub(crate) parents: Option<MissingParentPolicy>,
     /// When the guard counts as lost, or is released automatically.
     pub(crate) hold_options: GuardLifetimeOptions,
     /// The create mode of the contender's znode: ephemeral sequential, or persistent sequential for a durable lock.
@@ -80,7 +80,7 @@ impl AcquireOptions {
             match entry.wait_turn().await {
                 // Another client deleted this contender's znode, or the whole queue. Rejoin at the end of the queue.
                 // A durable contender may have been reclaimed instead, and rejoining would give its owner two znodes.
-                Err(Error::Lost { loss: LossReason::NodeDeleted, .. }) if self.mode.is_ephemeral() => {}
+                Err(Error::Lost { loss: GuardLossReason::NodeDeleted, .. }) if self.mode.is_ephemeral() => {}
                 outcome => return outcome.map(|()| entry.into_held(self.hold_options)),
             }
         }
@@ -126,25 +126,25 @@ macro_rules! options {
 
         /// Sets how missing parent znodes are created.
         ///
-        /// Defaults to [`ParentPolicy::Container`](crate::ParentPolicy::Container), or to
-        /// [`ParentPolicy::Persistent`](crate::ParentPolicy::Persistent) with Kazoo's naming scheme.
-        pub fn parents(mut self, parents: crate::reliable_write::parents::ParentPolicy) -> Self {
+        /// Defaults to [`MissingParentPolicy::Container`](crate::MissingParentPolicy::Container), or to
+        /// [`MissingParentPolicy::Persistent`](crate::MissingParentPolicy::Persistent) with Kazoo's naming scheme.
+        pub fn parents(mut self, parents: crate::reliable_write::parents::MissingParentPolicy) -> Self {
             self.options.parents = Some(parents);
             self
         }
 
         /// Sets when a disconnect counts as losing the guard. Defaults to
-        /// [`LossPolicy::Suspended`](crate::LossPolicy::Suspended).
-        pub fn loss_policy(mut self, policy: crate::guard::monitor::LossPolicy) -> Self {
+        /// [`GuardLossPolicy::Suspended`](crate::GuardLossPolicy::Suspended).
+        pub fn loss_policy(mut self, policy: crate::guard::monitor::GuardLossPolicy) -> Self {
             self.options.hold_options.loss_policy = policy;
             self
         }
 
         /// Releases the guard automatically after it has been held for `time`, even if the holder's work hangs.
         ///
-        /// The guard is notified first, with [`LossReason::LeaseEnded`](crate::LossReason::LeaseEnded), and then its
-        /// znode is deleted. The lease starts at acquisition and runs on this process's monotonic clock. An upgrade or
-        /// downgrade does not restart it.
+        /// The guard is notified first, with [`GuardLossReason::LeaseEnded`](crate::GuardLossReason::LeaseEnded), and
+        /// then its znode is deleted. The lease starts at acquisition and runs on this process's monotonic clock. An
+        /// upgrade or downgrade does not restart it.
         pub fn lease(mut self, time: std::time::Duration) -> Self {
             self.options.hold_options.lease = Some(time);
             self
@@ -153,8 +153,8 @@ macro_rules! options {
         /// Releases the guard automatically once `time` has passed since a [revocation
         /// request](crate::HeldResource::revocation) was received.
         ///
-        /// The guard is notified first, with [`LossReason::Revoked`](crate::LossReason::Revoked), and then its znode is
-        /// deleted. Without this option, revocation requests are only advisory.
+        /// The guard is notified first, with [`GuardLossReason::Revoked`](crate::GuardLossReason::Revoked), and then
+        /// its znode is deleted. Without this option, revocation requests are only advisory.
         pub fn revoke_after(mut self, time: std::time::Duration) -> Self {
             self.options.hold_options.revoke_after = Some(time);
             self

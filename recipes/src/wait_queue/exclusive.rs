@@ -15,7 +15,7 @@ use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::mark;
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::protected::is_owner;
 use crate::session::binding::across_sessions;
 
@@ -25,7 +25,7 @@ pub(crate) struct EphemeralNodeClaimParams {
     pub(crate) client: Client,
     pub(crate) path: String,
     pub(crate) payload: Bytes,
-    pub(crate) parents: ParentPolicy,
+    pub(crate) parents: MissingParentPolicy,
     /// The path of a persistent znode that receives the claim's data in the same multi, so that its version counts the
     /// successful claims.
     pub(crate) counter_path: Option<String>,

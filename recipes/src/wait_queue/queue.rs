@@ -3,12 +3,12 @@
 //! A contender creates its znode, finds the nearest predecessor that blocks it, and watches only that one.
 
 use bytes::Bytes;
-use menagerie_core::client::{Client, WaitLabelGuard};
+use menagerie_core::client::{AwaitedResourceLabelGuard, Client};
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, debug_span};
 
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::paths::check_name;
 use crate::common::request_size;
@@ -18,7 +18,7 @@ use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
 use crate::guard::{reentry, revocation_request};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, names_being_deleted};
-use crate::reliable_write::parents::{self, ParentPolicy};
+use crate::reliable_write::parents::{self, MissingParentPolicy};
 use crate::reliable_write::protected::{self, ContenderNamingScheme, LockNaming, WaitQueueChildKind, find, is_owner};
 use crate::session::outage::ShutdownOutageTimeout;
 use crate::session::timeout::wait_label;
@@ -33,7 +33,7 @@ pub(crate) struct WaitQueue<N = LockNaming> {
     pub(crate) directory: String,
     pub(crate) naming: N,
     pub(crate) payload: Bytes,
-    pub(crate) parents: ParentPolicy,
+    pub(crate) parents: MissingParentPolicy,
     /// The recipe name, used as a label in [metrics].
     pub(crate) recipe: &'static str,
 }
@@ -52,7 +52,7 @@ pub(crate) struct WaitQueueEntry {
     cleanup: Option<ZnodeCleanupGuard>,
     recipe: &'static str,
     /// Names this wait in the client's warnings while no server is reachable.
-    wait_label: WaitLabelGuard,
+    wait_label: AwaitedResourceLabelGuard,
     /// When the contender started to join the queue.
     since: Instant,
 }
@@ -291,7 +291,7 @@ impl WaitQueueEntry {
     }
 
     async fn ahead(&self) -> Result<WaitQueuePredecessors, Error> {
-        let deleted_error = || Error::lost(&self.node.path, LossReason::NodeDeleted);
+        let deleted_error = || Error::lost(&self.node.path, GuardLossReason::NodeDeleted);
         let names = match until_answered(|| self.client.get_children(&self.directory)).await {
             Ok(names) => names,
             // If the parent is missing, this entry's znode is gone too.

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use menagerie_core::client::{Client, MultiBuilder};
 use menagerie_core::wire::{CreateMode, ErrorCode, path};
 
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::request_size;
 use crate::common::retry;
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, read_and_watch_node};
@@ -55,7 +55,7 @@ impl WaitQueueReplacementNode {
             match error.multi_failure() {
                 Some((index, ErrorCode::NodeExists)) if index == create => return Ok(()),
                 Some((_, ErrorCode::NoNode)) => {
-                    return Err(Error::lost(error.path().unwrap_or_default(), LossReason::NodeDeleted));
+                    return Err(Error::lost(error.path().unwrap_or_default(), GuardLossReason::NodeDeleted));
                 }
                 _ if error.is_retryable() => {
                     request_size::check_retry(&self.client, &error).await?;

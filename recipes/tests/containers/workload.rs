@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use menagerie_recipes::testing::container::DockerEnsemble;
 use menagerie_recipes::testing::{Result, WAIT_TIMEOUT, eventually, soon};
-use menagerie_recipes::{Client, Counter, Lock, LossPolicy, Queue};
+use menagerie_recipes::{Client, Counter, GuardLossPolicy, Lock, Queue};
 use tokio::task::JoinSet;
 
 const CLIENTS: i64 = 3;
@@ -73,7 +73,7 @@ async fn run_client(client: &Client, state: &RecipeWorkloadState) -> Result {
     let session = client.session_id();
     let (rounds, jobs) = (Counter::at("/rounds").on(client), Queue::<String>::at("/jobs").on(client));
     while !state.stop.load(SeqCst) {
-        let guard = Lock::acquire("/lock").on(client).loss_policy(LossPolicy::Expired).await?;
+        let guard = Lock::acquire("/lock").on(client).loss_policy(GuardLossPolicy::Expired).await?;
         assert!(!state.is_held.swap(true, SeqCst), "two clients hold the lock");
         let token = guard.token().number();
         assert!(state.token.swap(token, SeqCst) < token, "the fencing token did not increase");

@@ -62,7 +62,7 @@ async fn create_znodes(
     interrupt: &mut InterruptCounter,
 ) -> Result<(), BenchError> {
     let data = Bytes::from(vec![b'x'; options.size]);
-    let work = Arc::new(ZnodeFillJob {
+    let work = Arc::new(BenchZnodeCreationState {
         bench_root: Arc::clone(bench_root),
         data,
         depth: options.depth() as usize,
@@ -99,7 +99,7 @@ async fn create_znodes(
 }
 
 /// State shared by the tasks that create znodes. Each task claims one parent's worth of znodes at a time.
-struct ZnodeFillJob {
+struct BenchZnodeCreationState {
     bench_root: Arc<BenchRootZnode>,
     data: Bytes,
     depth: usize,
@@ -108,7 +108,7 @@ struct ZnodeFillJob {
     claimed: AtomicU64,
 }
 
-impl ZnodeFillJob {
+impl BenchZnodeCreationState {
     /// Prevents the tasks from claiming more znodes.
     fn stop(&self) {
         self.claimed.store(self.znodes, Ordering::Relaxed);

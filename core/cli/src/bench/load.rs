@@ -115,7 +115,11 @@ async fn prepare(
         workers.push(if options.raw {
             LoadGeneratorConnection::Raw(RawBenchSession::open(&options.connect, number, depth).await?, requests)
         } else {
-            LoadGeneratorConnection::Client(ClientLoadWorker { client: connect(options).await?, requests, depth })
+            LoadGeneratorConnection::Client(ClientApiLoadConnection {
+                client: connect(options).await?,
+                requests,
+                depth,
+            })
         });
     }
     Ok(workers)
@@ -128,12 +132,12 @@ pub(super) fn histogram() -> Result<Histogram<u64>, CreationError> {
 
 /// A connection that generates load, either through `Client` or over a raw socket.
 enum LoadGeneratorConnection {
-    Client(ClientLoadWorker),
+    Client(ClientApiLoadConnection),
     Raw(RawBenchSession, BenchRequestGenerator),
 }
 
 /// A load-generating connection that uses `Client`.
-struct ClientLoadWorker {
+struct ClientApiLoadConnection {
     client: Client,
     requests: BenchRequestGenerator,
     depth: usize,
@@ -154,7 +158,7 @@ struct BenchConnectionStats {
 /// the front needs to be awaited.
 type InFlightBenchRequests = VecDeque<(Instant, PendingBenchRequest)>;
 
-impl ClientLoadWorker {
+impl ClientApiLoadConnection {
     async fn run(
         mut self,
         mut pace: RequestPacing,
@@ -350,7 +354,8 @@ mod tests {
         let client = Client::builder().hosts("127.0.0.1:1").seed(1).dedicated_thread(false).connect_lazily().unwrap();
         let (window, controller) = MeasurementWindow::new(&options, None);
         drop(controller);
-        let (worker, stats) = (ClientLoadWorker { client, requests, depth }, BenchConnectionStats::new().unwrap());
+        let (worker, stats) =
+            (ClientApiLoadConnection { client, requests, depth }, BenchConnectionStats::new().unwrap());
         let run = worker.run(RequestPacing::ClosedLoop, stats, window, Arc::default());
         tokio::time::timeout(Duration::from_secs(1), run).await.unwrap()
     }
@@ -387,7 +392,7 @@ mod tests {
         let (mut window, _controller) = MeasurementWindow::new(&options, None);
         let stuck = [(Instant::now(), PendingBenchRequest::Lock(Box::pin(std::future::pending())))];
         let (worker, mut stats) =
-            (ClientLoadWorker { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
+            (ClientApiLoadConnection { client, requests, depth: 1 }, BenchConnectionStats::new().unwrap());
         worker.drain(stuck.into(), RequestPacing::ClosedLoop, &mut stats, &mut window).await;
         assert_eq!(stats.errors.get("OPERATIONTIMEOUT"), Some(&1));
     }

@@ -54,7 +54,7 @@ const RESYNC_REMEDY: &str = "make sure the other members form a quorum without i
 
 /// Returns all findings for migrating the ensemble to `goal`, most severe first.
 pub(super) fn find(survey: &EnsembleSurvey, goal: ServerImplementation) -> Vec<MigrationFinding> {
-    let mut list = FindingCollector(Vec::new());
+    let mut list = MigrationFindingCollector(Vec::new());
     list.check_inputs(survey);
     list.check_membership(survey);
     if survey.members.len() > 1 {
@@ -90,7 +90,7 @@ pub(super) fn has_blocker(findings: &[MigrationFinding]) -> bool {
 /// That is the case if the member does not answer `hash` now, or if its `zoo.cfg` does not allow `hash`: a whitelist
 /// set by JVM flags is lost when the member is replaced.
 pub(super) fn find_digest_blockers(survey: &EnsembleSurvey) -> Vec<MigrationFinding> {
-    let mut list = FindingCollector(Vec::new());
+    let mut list = MigrationFindingCollector(Vec::new());
     for (id, member) in &survey.members {
         let Some(info) = member.info() else { continue };
         let allowed = survey.local.get(id).is_none_or(|local| local.config.four_letter_words.allows("hash"));
@@ -118,9 +118,9 @@ fn would_refuse_leader(id: i64, own: &EnsembleConfig, running: &EnsembleConfig) 
     is_newer_reconfig && old != new && (old.voters().contains(&id) || new.voters().contains(&id))
 }
 
-struct FindingCollector(Vec<MigrationFinding>);
+struct MigrationFindingCollector(Vec<MigrationFinding>);
 
-impl FindingCollector {
+impl MigrationFindingCollector {
     fn add(
         &mut self,
         severity: FindingSeverity,

@@ -143,8 +143,8 @@ fn unhealthy_ensemble_reports_blockers() {
 
 #[test]
 fn each_problem_yields_exactly_one_blocker() {
-    type SurveyMutation = fn(&mut EnsembleSurvey);
-    let table: [(&str, SurveyMutation); 9] = [
+    type EditEnsembleSurveyFn = fn(&mut EnsembleSurvey);
+    let table: [(&str, EditEnsembleSurveyFn); 9] = [
         ("no member is the leader", |survey| server_info_mut(survey, 2).mode = "follower".to_owned()),
         ("several members claim to be the leader", |survey| server_info_mut(survey, 1).mode = "leader".to_owned()),
         ("only 1 of 2 followers are in sync", |survey| {

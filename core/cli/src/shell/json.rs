@@ -55,7 +55,7 @@ pub(super) struct ZnodeJson<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) children: Option<Vec<String>>,
     #[serde(flatten)]
-    pub(super) data: Option<DataJson>,
+    pub(super) data: Option<ZnodeDataJson>,
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(super) acl: Option<Vec<String>>,
     #[serde(skip_serializing_if = "Option::is_none")]
@@ -65,12 +65,12 @@ pub(super) struct ZnodeJson<'a> {
 /// Znode data in JSON: a `data` field if it is UTF-8, otherwise a `base64` field.
 #[derive(Debug, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(super) enum DataJson {
+pub(super) enum ZnodeDataJson {
     Data(String),
     Base64(String),
 }
 
-impl DataJson {
+impl ZnodeDataJson {
     /// Encodes `data` as text if it is UTF-8, otherwise as base64.
     pub(super) fn of(data: &[u8]) -> Self {
         match std::str::from_utf8(data) {
@@ -118,9 +118,9 @@ mod tests {
     fn znode_json_has_only_the_requested_fields() {
         let path = ZnodeJson { path: "/a", ..ZnodeJson::default() };
         assert_eq!(serde_json::to_string(&path).unwrap(), r#"{"path":"/a"}"#);
-        let data = ZnodeJson { path: "/a", data: Some(DataJson::of(b"x\"y")), ..ZnodeJson::default() };
+        let data = ZnodeJson { path: "/a", data: Some(ZnodeDataJson::of(b"x\"y")), ..ZnodeJson::default() };
         assert_eq!(serde_json::to_string(&data).unwrap(), r#"{"path":"/a","data":"x\"y"}"#);
-        let bytes = ZnodeJson { path: "/a", data: Some(DataJson::of(b"\xff")), ..ZnodeJson::default() };
+        let bytes = ZnodeJson { path: "/a", data: Some(ZnodeDataJson::of(b"\xff")), ..ZnodeJson::default() };
         assert_eq!(serde_json::to_string(&bytes).unwrap(), r#"{"path":"/a","base64":"/w=="}"#);
         let stat =
             serde_json::to_value(StatJson::from(&Stat { ephemeral_owner: i64::MIN, ..Stat::default() })).unwrap();

@@ -15,7 +15,7 @@ const MAX_PENDING_BYTES: usize = 16 << 20;
 const EXIT_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// The owner of the printing thread. Dropping it waits up to `EXIT_TIMEOUT` for the pending text to be printed.
-pub(super) struct PromptPrinter(Arc<PrintQueue>);
+pub(super) struct ShellBackgroundPrinter(Arc<PrintQueue>);
 
 #[derive(Default)]
 struct PrintQueue {
@@ -34,7 +34,7 @@ struct PrintQueueState {
     is_drained: bool,
 }
 
-impl PromptPrinter {
+impl ShellBackgroundPrinter {
     /// Starts a thread that calls `print` for each queued event. Events are not merged, because the line editor reads
     /// no keys during a call.
     ///
@@ -64,7 +64,7 @@ impl PromptPrinter {
     }
 }
 
-impl Drop for PromptPrinter {
+impl Drop for ShellBackgroundPrinter {
     fn drop(&mut self) {
         let mut pending = self.0.lock();
         pending.is_closed = true;
@@ -117,7 +117,7 @@ mod tests {
     fn blocked_terminal_does_not_block_senders_and_dropped_events_are_counted() {
         let (terminal, printed) = mpsc::channel();
         let (unblock, blocked) = mpsc::channel::<()>();
-        let printer = PromptPrinter::start(move |text| {
+        let printer = ShellBackgroundPrinter::start(move |text| {
             terminal.send(text).unwrap();
             let _unblocked = blocked.recv();
         });

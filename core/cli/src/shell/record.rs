@@ -4,7 +4,7 @@ use menagerie_core::wire::{Acl, CreateMode, acl, path};
 use serde::{Deserialize, Deserializer, Serialize};
 
 use super::contents::ZnodeContents;
-use super::json::{DataJson, acl as acl_text};
+use super::json::{ZnodeDataJson, acl as acl_text};
 use crate::text::hex;
 
 /// Version of the export format.
@@ -110,10 +110,10 @@ impl ExportEndMarker {
 impl From<&ZnodeContents> for ExportedZnode {
     fn from(znode: &ZnodeContents) -> Self {
         let owner = znode.stat.ephemeral_owner;
-        let (data, base64) = match DataJson::of(&znode.data) {
+        let (data, base64) = match ZnodeDataJson::of(&znode.data) {
             _ if znode.data.is_empty() => (None, None),
-            DataJson::Data(text) => (Some(text), None),
-            DataJson::Base64(text) => (None, Some(text)),
+            ZnodeDataJson::Data(text) => (Some(text), None),
+            ZnodeDataJson::Base64(text) => (None, Some(text)),
         };
         Self {
             path: znode.path.clone(),

@@ -18,7 +18,7 @@ use super::error::ShellError;
 use super::interpreter::{MAX_HISTORY_LEN, Shell, ShellControlFlow, ShellOutputDestination, has_credentials};
 use super::options::ShellOptions;
 use super::parser::parse_command;
-use super::prompt_printer::PromptPrinter;
+use super::prompt_printer::ShellBackgroundPrinter;
 use super::style::TerminalStyle;
 use super::words;
 
@@ -34,7 +34,7 @@ pub(super) fn run(options: ShellOptions, style: TerminalStyle, runtime: &Handle)
     // A terminal without cursor control, such as `TERM=dumb`, cannot print above the prompt.
     let mut external = editor.create_external_printer().ok();
     // Printing events is best effort.
-    let printer = PromptPrinter::start(move |text| match &mut external {
+    let printer = ShellBackgroundPrinter::start(move |text| match &mut external {
         Some(external) => drop(external.print(text)),
         None => drop(std::io::stdout().write_all(text.as_bytes())),
     });

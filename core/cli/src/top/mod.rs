@@ -36,7 +36,7 @@ Exit codes: 0 success, with or without findings, 1 cannot write the output, or i
 /// The arguments of `menagerie top`.
 #[derive(Debug, Clone, clap::Args)]
 #[command(after_long_help = AFTER_HELP)]
-pub(crate) struct TopOptions {
+pub(crate) struct TopCommandOptions {
     #[command(flatten)]
     pub(crate) ensemble: EnsembleConnectOptions,
 
@@ -58,7 +58,7 @@ pub(crate) struct TopOptions {
 }
 
 /// Runs `menagerie top` and returns the exit code.
-pub(crate) async fn run(options: &TopOptions) -> u8 {
+pub(crate) async fn run(options: &TopCommandOptions) -> u8 {
     let mut poller = match options.ensemble.poller() {
         Ok(poller) => poller,
         Err(error) => {
@@ -86,7 +86,7 @@ pub(crate) async fn run(options: &TopOptions) -> u8 {
     }
 }
 
-async fn print(poller: &mut EnsemblePoller, options: &TopOptions) -> io::Result<u8> {
+async fn print(poller: &mut EnsemblePoller, options: &TopCommandOptions) -> io::Result<u8> {
     let mut ticks = ticks();
     loop {
         ticks.tick().await;
@@ -112,7 +112,7 @@ impl Drop for TerminalGuard {
     }
 }
 
-async fn show_live(poller: &mut EnsemblePoller, options: &TopOptions) -> io::Result<u8> {
+async fn show_live(poller: &mut EnsemblePoller, options: &TopCommandOptions) -> io::Result<u8> {
     let mut terminal = TerminalGuard(ratatui::try_init().inspect_err(|_| ratatui::restore())?);
     let (sender, mut updates) = watch::channel(Vec::<MemberStatus>::new());
     poller.include_history();

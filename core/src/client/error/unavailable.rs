@@ -90,19 +90,19 @@ impl AwaitedResourceLabels {
 /// [`Client::label_wait`](crate::client::Client::label_wait). It does not keep the session open.
 #[derive(Debug)]
 #[must_use = "the label is removed when this guard is dropped"]
-pub struct WaitLabelGuard {
+pub struct AwaitedResourceLabelGuard {
     labels: Arc<AwaitedResourceLabels>,
     label: String,
 }
 
-impl WaitLabelGuard {
+impl AwaitedResourceLabelGuard {
     pub(crate) fn register(labels: &Arc<AwaitedResourceLabels>, label: String) -> Self {
         *labels.all().entry(label.clone()).or_default() += 1;
-        WaitLabelGuard { labels: Arc::clone(labels), label }
+        AwaitedResourceLabelGuard { labels: Arc::clone(labels), label }
     }
 }
 
-impl Drop for WaitLabelGuard {
+impl Drop for AwaitedResourceLabelGuard {
     fn drop(&mut self) {
         let mut all = self.labels.all();
         if let Some(count) = all.get_mut(&self.label) {
@@ -121,8 +121,8 @@ mod tests {
     #[test]
     fn labels_are_listed_until_their_last_guard_is_dropped() {
         let labels = Arc::new(AwaitedResourceLabels::default());
-        let held: Vec<_> = (0..7).map(|n| WaitLabelGuard::register(&labels, format!("lock /{n}"))).collect();
-        let twice = WaitLabelGuard::register(&labels, "lock /0".into());
+        let held: Vec<_> = (0..7).map(|n| AwaitedResourceLabelGuard::register(&labels, format!("lock /{n}"))).collect();
+        let twice = AwaitedResourceLabelGuard::register(&labels, "lock /0".into());
         assert_eq!(labels.summary(), "lock /0, lock /1, lock /2, lock /3, lock /4 and 2 more");
         drop(held);
         assert_eq!(labels.summary(), "lock /0");

@@ -8,7 +8,7 @@ use crate::client::error::ClientErrorCause;
 use crate::client::session::request::{RawCallResult, WatchKind};
 use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
-use crate::wire::proto::{GetDataResponse, PathWatchRequest, ReconfigRequest};
+use crate::wire::proto::{GetDataResponse, ReconfigRequest, WatchableReadRequest};
 use crate::wire::{OpCode, Stat};
 
 /// Path of the znode that holds the ensemble configuration.
@@ -164,8 +164,8 @@ impl Client {
     }
 }
 
-fn config_request(watch: bool) -> PathWatchRequest {
-    PathWatchRequest { path: CONFIG_PATH.to_owned(), watch }
+fn config_request(watch: bool) -> WatchableReadRequest {
+    WatchableReadRequest { path: CONFIG_PATH.to_owned(), watch }
 }
 
 fn decode_config(meta: &mut ReplyDecodeContext, result: RawCallResult) -> Result<(EnsembleConfig, Stat), Error> {

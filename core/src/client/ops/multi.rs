@@ -11,7 +11,7 @@ use crate::client::error::ClientErrorCause;
 use crate::client::session::request::RawCallResult;
 use crate::client::{Client, CreateOptions, Error, Version};
 use crate::wire::proto::{
-    MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest, PathWatchRequest, SetDataRequest,
+    MultiOp, MultiRequest, MultiResponse, MultiResult, PathVersionRequest, SetDataRequest, WatchableReadRequest,
 };
 use crate::wire::{ErrorCode, OpCode, Stat, path};
 
@@ -189,12 +189,12 @@ impl MultiBuilder {
 impl MultiReadBuilder {
     /// Reads a znode's data and `Stat`.
     pub fn get_data(self, path: &str) -> Self {
-        self.with(path, |path| [MultiOp::GetData(PathWatchRequest { path, watch: false })])
+        self.with(path, |path| [MultiOp::GetData(WatchableReadRequest { path, watch: false })])
     }
 
     /// Reads the names of a znode's children.
     pub fn get_children(self, path: &str) -> Self {
-        self.with(path, |path| [MultiOp::GetChildren(PathWatchRequest { path, watch: false })])
+        self.with(path, |path| [MultiOp::GetChildren(WatchableReadRequest { path, watch: false })])
     }
 
     /// Queues the reads. The outcomes are in the order of the operations.

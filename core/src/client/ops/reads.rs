@@ -13,7 +13,7 @@ use crate::client::{Client, Error, OneshotWatch};
 use crate::wire::jute::Encode;
 use crate::wire::proto::{
     ClientInfo, GetAclResponse, GetAllChildrenNumberResponse, GetChildren2Response, GetChildrenResponse,
-    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnlyMessage, PathWatchRequest, StatResponse,
+    GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnlyMessage, StatResponse, WatchableReadRequest,
     WhoAmIResponse,
 };
 use crate::wire::{Acl, OpCode, Stat};
@@ -41,7 +41,7 @@ impl Client {
     /// the client is dropped.
     pub(in crate::client) fn check_chroot(&self) -> Call<Option<Stat>> {
         let (op, special) = (OpCode::Exists, Some(SessionControlRequestKind::ChrootCheck));
-        let record = PathWatchRequest { path: self.complete_path("/"), watch: false };
+        let record = WatchableReadRequest { path: self.complete_path("/"), watch: false };
         self.submit(OutgoingRequest { op, write: false, special, path: "/", record, watch: None }, DECODE_EXISTS)
     }
 
@@ -153,7 +153,9 @@ impl Client {
 impl Client {
     fn path_read<T>(&self, op: OpCode, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
         match self.server_path(op, path) {
-            Ok(server_path) => self.read(op, path, PathWatchRequest { path: server_path, watch: false }, decode_reply),
+            Ok(server_path) => {
+                self.read(op, path, WatchableReadRequest { path: server_path, watch: false }, decode_reply)
+            }
             Err(failed) => failed,
         }
     }
@@ -167,7 +169,7 @@ impl Client {
 
     fn read_with_watch<T>(&self, op: OpCode, kind: WatchKind, path: &str, decode_reply: ReplyDecoder<T>) -> Call<T> {
         let record = match self.server_path(op, path) {
-            Ok(server_path) => PathWatchRequest { path: server_path, watch: true },
+            Ok(server_path) => WatchableReadRequest { path: server_path, watch: true },
             Err(failed) => return failed,
         };
         self.submit_with_watch(op, kind, path, record, decode_reply)

@@ -11,7 +11,7 @@ use crate::client::call::missing_is_none;
 use crate::client::error::ClientErrorCause;
 use crate::client::{Call, Client, Error, Version};
 use crate::wire::proto::{
-    ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, PathWatchRequest, RemoveRecursiveRequest,
+    ChildrenPageRequest, ChildrenPageResponse, EXTENSIONS_PATH, RemoveRecursiveRequest, WatchableReadRequest,
 };
 use crate::wire::{ErrorCode, OpCode};
 
@@ -132,7 +132,7 @@ impl Client {
         if let Some((_, is_offered)) = known.filter(|(probed, _)| *probed == connection) {
             return Ok(is_offered);
         }
-        let record = PathWatchRequest { path: path.to_owned(), watch: false };
+        let record = WatchableReadRequest { path: path.to_owned(), watch: false };
         let probe: Call<bool> = self.read(OpCode::GetData, "", record, |meta, result| {
             missing_is_none(result).map(|record| record.is_some()).map_err(|cause| meta.error(cause))
         });

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::BytesMut;
 
 use super::request::encode_frame;
-use super::watch_table::SetWatchesList;
+use super::watch_table::SetWatchesListKind;
 use crate::wire::proto::{SetWatches, SetWatches2, xid};
 use crate::wire::{OpCode, Zxid};
 
@@ -17,7 +17,7 @@ const BATCH_BYTES: usize = 128 * 1024;
 /// zxid `seen`.
 ///
 /// A batch without persistent watches uses the older `setWatches` opcode, which servers before 3.6 also support.
-pub(crate) fn frames(watches: Vec<(SetWatchesList, Arc<str>)>, seen: Zxid) -> Vec<BytesMut> {
+pub(crate) fn frames(watches: Vec<(SetWatchesListKind, Arc<str>)>, seen: Zxid) -> Vec<BytesMut> {
     let mut frames = Vec::new();
     let mut batch = SetWatchesBatch::new(seen);
     for (list, path) in watches {
@@ -43,13 +43,13 @@ impl SetWatchesBatch {
         SetWatchesBatch { record: SetWatches2 { relative_zxid, ..SetWatches2::default() }, bytes: 0 }
     }
 
-    fn add(&mut self, list: SetWatchesList, path: &str) {
+    fn add(&mut self, list: SetWatchesListKind, path: &str) {
         let paths = match list {
-            SetWatchesList::Data => &mut self.record.data,
-            SetWatchesList::Exist => &mut self.record.exist,
-            SetWatchesList::Child => &mut self.record.child,
-            SetWatchesList::Persistent => &mut self.record.persistent,
-            SetWatchesList::PersistentRecursive => &mut self.record.persistent_recursive,
+            SetWatchesListKind::Data => &mut self.record.data,
+            SetWatchesListKind::Exist => &mut self.record.exist,
+            SetWatchesListKind::Child => &mut self.record.child,
+            SetWatchesListKind::Persistent => &mut self.record.persistent,
+            SetWatchesListKind::PersistentRecursive => &mut self.record.persistent_recursive,
         };
         paths.push(path.to_owned());
         self.bytes += path.len() + 4;
@@ -78,7 +78,7 @@ mod tests {
     fn many_watches_are_split_and_none_is_lost() {
         let path = |n: usize| Arc::from(format!("/{n:0>1000}"));
         let watches = (0..300)
-            .map(|n| (if n < 200 { SetWatchesList::Data } else { SetWatchesList::Persistent }, path(n)))
+            .map(|n| (if n < 200 { SetWatchesListKind::Data } else { SetWatchesListKind::Persistent }, path(n)))
             .collect();
         let frames = frames(watches, Zxid(7));
         assert_eq!(frames.len(), 3);

@@ -69,7 +69,7 @@ pub(crate) struct UnneededServerWatch {
 
 /// The list of a `setWatches` request that a path belongs to. Variants are in wire order.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum SetWatchesList {
+pub(crate) enum SetWatchesListKind {
     Data,
     Exist,
     Child,
@@ -163,7 +163,7 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
     }
 
     /// Returns the watches to restore on a new connection, sorted by list and then by path, and marks them as armed.
-    pub(crate) fn rearm(&mut self) -> Vec<(SetWatchesList, Arc<str>)> {
+    pub(crate) fn rearm(&mut self) -> Vec<(SetWatchesListKind, Arc<str>)> {
         let mut lists = Vec::new();
         for (path, node) in &mut self.nodes {
             for (index, slot) in node.slots.iter_mut().enumerate() {
@@ -173,16 +173,16 @@ impl<W: ApplicationWatchSink> ClientWatchTable<W> {
                 match index {
                     DATA => {
                         if slot.watches.iter().any(|watch| !watch.missing) {
-                            add(SetWatchesList::Data);
+                            add(SetWatchesListKind::Data);
                         }
                         if slot.watches.iter().any(|watch| watch.missing) {
-                            add(SetWatchesList::Exist);
+                            add(SetWatchesListKind::Exist);
                         }
                     }
                     _ if !slot.armed => {}
-                    CHILD => add(SetWatchesList::Child),
-                    PERSISTENT => add(SetWatchesList::Persistent),
-                    _ => add(SetWatchesList::PersistentRecursive),
+                    CHILD => add(SetWatchesListKind::Child),
+                    PERSISTENT => add(SetWatchesListKind::Persistent),
+                    _ => add(SetWatchesListKind::PersistentRecursive),
                 }
             }
         }
@@ -439,13 +439,13 @@ mod tests {
         table.disarm();
         assert_eq!(table.remove(&id("/c", WatchKind::Child, 4)), None, "no server watch exists while disconnected");
         let lists = table.rearm();
-        let lists: Vec<(SetWatchesList, &str)> = lists.iter().map(|(list, path)| (*list, &**path)).collect();
+        let lists: Vec<(SetWatchesListKind, &str)> = lists.iter().map(|(list, path)| (*list, &**path)).collect();
         let expected = [
-            (SetWatchesList::Data, "/b"),
-            (SetWatchesList::Data, "/d"),
-            (SetWatchesList::Exist, "/e"),
-            (SetWatchesList::Persistent, "/p"),
-            (SetWatchesList::PersistentRecursive, "/r"),
+            (SetWatchesListKind::Data, "/b"),
+            (SetWatchesListKind::Data, "/d"),
+            (SetWatchesListKind::Exist, "/e"),
+            (SetWatchesListKind::Persistent, "/p"),
+            (SetWatchesListKind::PersistentRecursive, "/r"),
         ];
         assert_eq!(lists, expected);
         assert_eq!(table.persistent().len(), 2);
@@ -485,7 +485,7 @@ mod tests {
         table.resolve_pending(registration, WatchRegistrationOutcome::SetOnMissing);
         set(&mut table, "/a", WatchKind::Data, 4);
         table.remove(&missing);
-        assert_eq!(table.rearm(), [(SetWatchesList::Data, "/a".into())]);
+        assert_eq!(table.rearm(), [(SetWatchesListKind::Data, "/a".into())]);
         assert_eq!(triggered(&mut table, WatchedEventKind::NodeDeleted, "/a"), [4]);
     }
 }

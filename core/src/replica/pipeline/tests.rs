@@ -7,7 +7,7 @@ use super::*;
 use crate::state::auth::AuthConfig;
 use crate::wire::Id;
 use crate::wire::jute::Encode;
-use crate::wire::proto::{PathWatchRequest, ReplyHeader};
+use crate::wire::proto::{ReplyHeader, WatchableReadRequest};
 
 #[derive(Default)]
 pub(in crate::replica) struct TestPipelineHost {
@@ -121,7 +121,7 @@ fn expensive_read_keeps_its_position_and_sets_its_watch_only_when_admitted() {
     for is_behind_a_write in [false, true] {
         let (mut pipeline, mut host, shared) = setup();
         host.is_gate_closed = true;
-        let body = PathWatchRequest { path: "/a".repeat(MAX_CHEAP_READ_COST), watch: true }.to_bytes();
+        let body = WatchableReadRequest { path: "/a".repeat(MAX_CHEAP_READ_COST), watch: true }.to_bytes();
         let expensive = Bytes::from([request(2, OpCode::Exists), body].concat());
         let frames = [request(1, OpCode::SetData), expensive, request(3, OpCode::WhoAmI)];
         for frame in frames.into_iter().skip(usize::from(!is_behind_a_write)) {

@@ -3,7 +3,7 @@
 use super::*;
 use crate::replica::pipeline::tests::TestPipelineHost;
 use crate::replica::pipeline::{LazyTreeGuard, RequestPipeline};
-use crate::wire::proto::{PathWatchRequest, RequestHeader};
+use crate::wire::proto::{RequestHeader, WatchableReadRequest};
 use crate::wire::quorum::{ForwardedRequest, SessionTouch, ZabPacket};
 use crate::zab::{Epochs, InMemoryTxnLogTail, LinkId, ZabDiskWrite};
 
@@ -337,7 +337,7 @@ fn reads_of_a_resumed_session_wait_for_its_pending_write() {
         let shared = Arc::clone(&ensemble.member(id).shared);
         let (mut pipeline, mut host) = (RequestPipeline::new(Arc::default()), TestPipelineHost::default());
         let header = RequestHeader { xid: 1, op: OpCode::Exists.code() }.to_bytes();
-        let read = [header, PathWatchRequest { path: "/a".into(), watch: false }.to_bytes()].concat();
+        let read = [header, WatchableReadRequest { path: "/a".into(), watch: false }.to_bytes()].concat();
         let _ = pipeline.submit(&mut host, &mut LazyTreeGuard::new(&shared), read.into());
         assert!(pipeline.output().is_empty());
 

@@ -29,8 +29,8 @@ use crate::state::watch::OneShotWatchKind;
 use crate::wire::jute::{Decode, Encode, JuteReader};
 use crate::wire::proto::{
     ConnectRequest, ConnectResponse, CreateRequest, CreateTtlRequest, MultiOp, MultiRequest, MultiResponse,
-    MultiResult, PathOnlyMessage, PathVersionRequest, PathWatchRequest, ReconfigRequest, ReplyHeader, SetDataRequest,
-    StatResponse, WatcherEvent,
+    MultiResult, PathOnlyMessage, PathVersionRequest, ReconfigRequest, ReplyHeader, SetDataRequest, StatResponse,
+    WatchableReadRequest, WatcherEvent,
 };
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader, TxnRecord};
 use crate::wire::{Acl, ErrorCode, Id, Perms, WatchEventType};
@@ -315,7 +315,7 @@ fn multi_sees_its_own_changes_and_returns_stat_only_for_create2() {
 #[test]
 fn watch_fires_once_with_the_zxid_of_the_write() {
     let (mut member, session) = TestReplica::connected();
-    let exists = PathWatchRequest { path: "/a".into(), watch: true };
+    let exists = WatchableReadRequest { path: "/a".into(), watch: true };
     assert_eq!(err(&member.read(session, OpCode::Exists, &exists)), ErrorCode::NoNode);
     let reply = member.call(session, OpCode::Create, &create("/a", 0));
     let recorded = std::mem::take(&mut *member.recorded.0.lock().unwrap());
@@ -663,7 +663,7 @@ fn oversized_multi_read_is_rejected() {
     let data = Some(Bytes::from(vec![0; 500_000]));
     member.call(session, OpCode::Create, &CreateRequest { data, ..create("/large", 0) });
     let read_times = |times: usize| {
-        let get = MultiOp::GetData(PathWatchRequest { path: "/large".into(), watch: false });
+        let get = MultiOp::GetData(WatchableReadRequest { path: "/large".into(), watch: false });
         member.read(session, OpCode::MultiRead, &MultiRequest { ops: vec![get; times] })
     };
     let (header, body) = read_times(10);

@@ -36,7 +36,8 @@ fn read_only_clients_are_served_after_a_delay_without_a_leader() {
         assert!(ensemble.was_closed(last, conn));
     }
     let member = ensemble.member(last);
-    let found = member.read(reader.session_id, OpCode::GetData, &PathWatchRequest { path: "/a".into(), watch: false });
+    let found =
+        member.read(reader.session_id, OpCode::GetData, &WatchableReadRequest { path: "/a".into(), watch: false });
     assert_eq!(err(&found), ErrorCode::Ok);
     member.send(CONN, reader.session_id, OpCode::Create, &create("/b", 0));
     member.send(CONN, reader.session_id, OpCode::Sync, &PathOnlyMessage { path: "/a".into() });

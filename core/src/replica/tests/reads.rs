@@ -10,8 +10,8 @@ fn set(data: &str) -> SetDataRequest {
     SetDataRequest { path: "/a".into(), data: Some(Bytes::copy_from_slice(data.as_bytes())), version: -1 }
 }
 
-fn get(watch: bool) -> PathWatchRequest {
-    PathWatchRequest { path: "/a".into(), watch }
+fn get(watch: bool) -> WatchableReadRequest {
+    WatchableReadRequest { path: "/a".into(), watch }
 }
 
 /// Sends `rounds` pairs of `setData` and `getData`. Every third `getData` sets a watch.
@@ -240,7 +240,7 @@ fn long_acl_limits_the_reads_that_the_replica_serves() {
     create_with_long_acl(&mut member, session);
     let dispatched_reads = |op: OpCode, path: &str| {
         let (mut pipeline, mut host) = (RequestPipeline::new(Arc::default()), TestPipelineHost::default());
-        let read = (op, PathWatchRequest { path: path.into(), watch: false }.to_bytes());
+        let read = (op, WatchableReadRequest { path: path.into(), watch: false }.to_bytes());
         let write = (OpCode::SetData, set("x").to_bytes());
         for (op, body) in [vec![write.clone()], vec![read; 200], vec![write]].concat() {
             let frame = [RequestHeader { xid: 1, op: op.code() }.to_bytes(), body].concat();

@@ -56,7 +56,7 @@ fn config_znode_has_the_active_config_on_every_member() {
 fn a_member_joins_by_a_request_to_a_follower() {
     let mut ensemble = reconfigurable_ensemble();
     let follower = ensemble.follower();
-    let watcher = PathWatchRequest { path: CONFIG_PATH.into(), watch: true };
+    let watcher = WatchableReadRequest { path: CONFIG_PATH.into(), watch: true };
     ensemble.member(follower).read(0, OpCode::GetData, &watcher);
     let (header, body) = reconfig(&mut ensemble, follower, &joining("server.4=d:1:2:observer;d:2181"));
     assert_eq!(header.err, 0);

@@ -1,7 +1,7 @@
 //! Tests for the per-client limit on watch memory.
 
 use super::*;
-use crate::wire::proto::{AddWatchRequest, PathWatchRequest, SetWatches2};
+use crate::wire::proto::{AddWatchRequest, SetWatches2, WatchableReadRequest};
 
 const LONG: usize = 1_000_000;
 
@@ -23,7 +23,7 @@ fn member() -> (TestReplica, i64) {
 fn read_is_rejected_if_its_watch_exceeds_the_limit() {
     let (member, session) = member();
     let exists = |name| {
-        let request = PathWatchRequest { path: path(name), watch: true };
+        let request = WatchableReadRequest { path: path(name), watch: true };
         err(&member.read(session, OpCode::Exists, &request))
     };
     assert_eq!(['a', 'b', 'c'].map(exists), [ErrorCode::NoNode, ErrorCode::NoNode, ErrorCode::BadArguments]);
@@ -32,7 +32,7 @@ fn read_is_rejected_if_its_watch_exceeds_the_limit() {
     assert_eq!((header.err, body.len()), (ErrorCode::BadArguments.code(), 0));
     assert_eq!(exists('a'), ErrorCode::NoNode, "an existing watch needs no more memory");
     assert_eq!(member.shared.watches().len(), 2);
-    let root = PathWatchRequest { path: "/".into(), watch: true };
+    let root = WatchableReadRequest { path: "/".into(), watch: true };
     assert_eq!(err(&member.read(session, OpCode::GetData, &root)), ErrorCode::Ok, "a watch on a short path should fit");
 }
 

@@ -17,7 +17,7 @@ use tokio::net::TcpStream;
 use super::admission::{ConnectionLimitError, ConnectionLimiter, ConnectionPermit};
 use super::client_port::ClientPortListeners;
 use super::connection::{
-    ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES, ResumeIdentityDecision,
+    ClientConnection, ConnectionCloseInitiator, MAX_UNAUTHENTICATED_FRAME_BYTES, SessionResumeAuthDecision,
     catch_up_for_resume, check_resume, describe_frame_error, take_word,
 };
 use crate::replica::ConnId;
@@ -340,9 +340,9 @@ impl PreSessionConnection<'_> {
         }
         let check = check_resume(self.context, &mut request, &handle.ids());
         match check {
-            ResumeIdentityDecision::Proceed => {}
-            ResumeIdentityDecision::Refuse => return Err(ConnectionCloseInitiator::Server),
-            ResumeIdentityDecision::AwaitLogin(response) => {
+            SessionResumeAuthDecision::Proceed => {}
+            SessionResumeAuthDecision::Refuse => return Err(ConnectionCloseInitiator::Server),
+            SessionResumeAuthDecision::AwaitLogin(response) => {
                 self.deferred = Some(request);
                 return self.send_response(&response, since_ms).await;
             }

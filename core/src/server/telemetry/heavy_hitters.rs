@@ -19,7 +19,7 @@ use crate::inspect::activity::{
 use crate::wire::path;
 
 /// The four measures of traffic, in this order: requests, writes, bytes and watch events.
-type HeavyHitterMeasures = [u64; MEASURES];
+type HeavyHitterTrafficCounts = [u64; MEASURES];
 const MEASURES: usize = 4;
 /// The number of entries per measure that a sketch keeps, and that a report shows.
 const KEPT_ENTRIES: usize = 32;
@@ -78,7 +78,7 @@ pub(crate) fn push_bounded<T>(items: &mut VecDeque<T>, item: T, limit: usize) {
 #[derive(Debug, Default)]
 struct HeavyHitterSketch {
     duration_ms: u64,
-    total: HeavyHitterMeasures,
+    total: HeavyHitterTrafficCounts,
     clients: BTreeMap<i64, HeavyHitterEntry>,
     identities: BTreeMap<String, HeavyHitterEntry>,
     paths: BTreeMap<Arc<str>, HeavyHitterEntry>,
@@ -88,7 +88,7 @@ struct HeavyHitterSketch {
 /// Pruning reduces each list to one element: the main operation, path or writer.
 #[derive(Debug, Default)]
 struct HeavyHitterEntry {
-    measures: HeavyHitterMeasures,
+    measures: HeavyHitterTrafficCounts,
     ops: Vec<(OpCodeMetricGroup, u64)>,
     /// For a client or an identity, the paths of its messages.
     paths: Vec<(Arc<str>, u64)>,
@@ -198,7 +198,7 @@ impl HeavyHitterSketch {
         let known: BTreeMap<i64, Arc<ReportedClientIdentity>> =
             self.clients.iter().filter_map(|(session, entry)| Some((*session, entry.client.clone()?))).collect();
         let HeavyHitterSketch { duration_ms, total, clients, identities, paths } = self.pruned(REPORTED_ENTRIES);
-        let rates = |measures: HeavyHitterMeasures| {
+        let rates = |measures: HeavyHitterTrafficCounts| {
             let [requests_per_s, writes_per_s, bytes_per_s, watch_events_per_s] =
                 measures.map(|count| per_second(count, duration_ms));
             TrafficRates { requests_per_s, writes_per_s, bytes_per_s, watch_events_per_s }
@@ -263,7 +263,7 @@ pub(crate) fn per_second(count: u64, duration_ms: u64) -> f64 {
     (count as f64 * 100_000.0 / duration_ms.max(1) as f64).round() / 100.0
 }
 
-fn add(sum: &mut HeavyHitterMeasures, more: HeavyHitterMeasures) {
+fn add(sum: &mut HeavyHitterTrafficCounts, more: HeavyHitterTrafficCounts) {
     for (sum, more) in sum.iter_mut().zip(more) {
         *sum += more;
     }

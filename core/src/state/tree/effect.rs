@@ -1,8 +1,8 @@
 //! The effect of each transaction type on znodes.
 //!
 //! These rules are shared by [`super::DataTree`], which runs them when a transaction is applied, and
-//! [`super::PendingTree`], which runs them when it is proposed. Every rule is idempotent, because a fuzzy snapshot may
-//! already contain the effect of a replayed transaction.
+//! [`super::PendingTreeOverlay`], which runs them when it is proposed. Every rule is idempotent, because a fuzzy
+//! snapshot may already contain the effect of a replayed transaction.
 
 use super::node::NodeKind;
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};

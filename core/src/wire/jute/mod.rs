@@ -10,7 +10,7 @@ mod reader;
 mod writer;
 
 pub use error::DecodeError;
-pub use pack::BytesPacker;
+pub use pack::ChunkedJuteEncoder;
 pub use reader::JuteReader;
 pub use writer::JuteWrite;
 

@@ -7,16 +7,16 @@ use bytes::{Bytes, BytesMut};
 /// Each value is returned as its own `Bytes`. A chunk is freed only when all values in it have been dropped, so values
 /// that are packed together should have similar lifetimes.
 #[derive(Debug)]
-pub struct BytesPacker {
+pub struct ChunkedJuteEncoder {
     buffer: BytesMut,
     /// Size of each shared allocation in bytes.
     chunk: usize,
 }
 
-impl BytesPacker {
+impl ChunkedJuteEncoder {
     /// Creates a packer that allocates `chunk` bytes at a time.
     pub fn new(chunk: usize) -> Self {
-        BytesPacker { buffer: BytesMut::new(), chunk }
+        ChunkedJuteEncoder { buffer: BytesMut::new(), chunk }
     }
 
     /// Calls `write` and returns the bytes that it appended.
@@ -45,7 +45,7 @@ mod tests {
 
     #[test]
     fn values_in_one_chunk_do_not_overlap() {
-        let mut packer = BytesPacker::new(64);
+        let mut packer = ChunkedJuteEncoder::new(64);
         let packed: Vec<Bytes> =
             (0..100_u8).map(|value| packer.pack(10, |out| out.extend_from_slice(&[value; 10]))).collect();
         assert!(packed.iter().zip(0..).all(|(bytes, value)| bytes[..] == [value; 10]));
@@ -59,7 +59,7 @@ mod tests {
     #[test]
     fn overestimated_value_does_not_retain_spare_capacity() {
         for length in [100, 1000, 3000] {
-            let packed = BytesPacker::new(64).pack(length, |out| out.extend_from_slice(&[7; 1000]));
+            let packed = ChunkedJuteEncoder::new(64).pack(length, |out| out.extend_from_slice(&[7; 1000]));
             let kept = packed.try_into_mut().expect("the buffer should not be shared").capacity();
             assert!(kept <= 1000 + 1000 / 8, "{length}: {kept}");
         }

@@ -22,5 +22,5 @@ pub use watch::{AddWatchRequest, CheckOrRemoveWatchesRequest, ErrorResponse, Set
 pub use znode::{
     Create2Response, CreateRequest, CreateTtlRequest, GetAllChildrenNumberResponse, GetChildren2Response,
     GetChildrenResponse, GetDataResponse, GetEphemeralsRequest, GetEphemeralsResponse, PathOnlyMessage,
-    PathVersionRequest, PathWatchRequest, ReconfigRequest, SetDataRequest, StatResponse,
+    PathVersionRequest, ReconfigRequest, SetDataRequest, StatResponse, WatchableReadRequest,
 };

@@ -4,7 +4,7 @@
 use bytes::{Bytes, BytesMut};
 
 use super::{
-    CreateRequest, CreateTtlRequest, PathVersionRequest, PathWatchRequest, RemoveRecursiveRequest, SetDataRequest,
+    CreateRequest, CreateTtlRequest, PathVersionRequest, RemoveRecursiveRequest, SetDataRequest, WatchableReadRequest,
 };
 use crate::wire::jute::{Decode, DecodeError, Encode, JuteReader, JuteWrite};
 use crate::wire::{OpCode, Stat};
@@ -66,12 +66,12 @@ pub enum MultiOp {
     /// A `getData` operation. Its watch flag is ignored.
     GetData(
         /// The path of the znode to read.
-        PathWatchRequest,
+        WatchableReadRequest,
     ),
     /// A `getChildren` operation. Its watch flag is ignored.
     GetChildren(
         /// The path of the znode whose children are listed.
-        PathWatchRequest,
+        WatchableReadRequest,
     ),
 }
 
@@ -148,8 +148,8 @@ fn decode_op(code: i32, reader: &mut JuteReader<'_>) -> Result<MultiOp, DecodeEr
         Some(OpCode::Check) => MultiOp::Check(PathVersionRequest::decode(reader)?),
         Some(OpCode::CheckNotExists) => MultiOp::CheckNotExists(PathVersionRequest::decode(reader)?),
         Some(OpCode::RemoveRecursive) => MultiOp::RemoveRecursive(RemoveRecursiveRequest::decode(reader)?),
-        Some(OpCode::GetData) => MultiOp::GetData(PathWatchRequest::decode(reader)?),
-        Some(OpCode::GetChildren) => MultiOp::GetChildren(PathWatchRequest::decode(reader)?),
+        Some(OpCode::GetData) => MultiOp::GetData(WatchableReadRequest::decode(reader)?),
+        Some(OpCode::GetChildren) => MultiOp::GetChildren(WatchableReadRequest::decode(reader)?),
         _ => {
             return Err(DecodeError::BadValue { field: "opcode in a multi request", value: code.into() });
         }

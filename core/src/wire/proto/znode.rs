@@ -13,7 +13,7 @@ records! {
     }
 
     /// The request record of `exists`, `getData`, `getChildren` and `getChildren2`.
-    pub struct PathWatchRequest {
+    pub struct WatchableReadRequest {
         /// Path of the znode.
         pub path: String,
         /// Whether to set a one-shot watch.

@@ -6,7 +6,7 @@ use crate::wire::Zxid;
 use crate::wire::quorum::ZabPacket;
 use crate::zab::broadcast::ProposalTracker;
 use crate::zab::core::ZabPeerCore;
-use crate::zab::sync_plan::{SyncPlan, plan};
+use crate::zab::sync_plan::{LearnerSyncPlan, plan};
 use crate::zab::{LinkId, ServerId, ZabOutput, ZabRole};
 
 /// The reason for disconnecting an observer when the concurrent sync limit is reached.
@@ -46,23 +46,23 @@ impl Leader {
                 }
                 return self.synchronize(core, now_ms, link);
             }
-            SyncPlan::Trunc { to: history_end }
+            LearnerSyncPlan::Trunc { to: history_end }
         } else if core.forces_snapshots() && last <= core.log.delivered() {
-            SyncPlan::Snap
+            LearnerSyncPlan::Snap
         } else {
             plan(&core.log, last)
         };
-        if plan == SyncPlan::Snap && self.may_read_history(core, id, last) {
+        if plan == LearnerSyncPlan::Snap && self.may_read_history(core, id, last) {
             return self.read_history(core, link, last);
         }
-        if plan == SyncPlan::Snap && !established && core.members.would_skip_active_config(members_version) {
+        if plan == LearnerSyncPlan::Snap && !established && core.members.would_skip_active_config(members_version) {
             return self.disconnect_learner(
                 core,
                 link,
                 "learner must learn the active configuration before it receives a snapshot with the pending one",
             );
         }
-        let by_snapshot = plan == SyncPlan::Snap;
+        let by_snapshot = plan == LearnerSyncPlan::Snap;
         if by_snapshot && core.is_tree_disputed() {
             return self.withhold_snapshot(link);
         }
@@ -181,21 +181,21 @@ impl Leader {
 fn open_sync(
     core: &mut ZabPeerCore,
     (learner, link): (ServerId, LinkId),
-    plan: SyncPlan,
+    plan: LearnerSyncPlan,
     last: Zxid,
     history_end: Zxid,
 ) -> Zxid {
     tracing::info!(learner, link, ?plan, "syncing learner");
     match plan {
-        SyncPlan::Diff { from } => {
+        LearnerSyncPlan::Diff { from } => {
             core.send(link, ZabPacket::Diff { zxid: history_end, fingerprint: core.log.fingerprint(last) });
             from
         }
-        SyncPlan::Trunc { to } => {
+        LearnerSyncPlan::Trunc { to } => {
             core.send(link, ZabPacket::Trunc { zxid: to, fingerprint: core.log.fingerprint(to) });
             to
         }
-        SyncPlan::Snap => {
+        LearnerSyncPlan::Snap => {
             let zxid = core.log.delivered();
             core.emit(ZabOutput::SendSnapshot { link, zxid });
             zxid

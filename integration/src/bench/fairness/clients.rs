@@ -10,7 +10,7 @@ use std::time::{Duration, Instant};
 
 use bytes::{Buf, Bytes};
 use menagerie_core::wire::proto::{
-    MultiOp, MultiRequest, PathVersionRequest, PathWatchRequest, RemoveRecursiveRequest,
+    MultiOp, MultiRequest, PathVersionRequest, RemoveRecursiveRequest, WatchableReadRequest,
 };
 use menagerie_core::wire::{ErrorCode, OpCode};
 use tokio::io::{AsyncReadExt, AsyncWriteExt, Interest};
@@ -44,14 +44,14 @@ pub fn create_znodes(port: u16, children: usize) -> TestResult {
 
 /// The write latencies of a polite client, which has one small write outstanding at a time.
 #[derive(Debug)]
-pub struct PoliteClientLatencies {
+pub struct LightClientWriteLatencies {
     /// The latencies in ascending order. The last write may have failed.
     latencies: Vec<Duration>,
     /// Whether the last write failed, because the connection was lost or the server returned an error.
     pub has_failed: bool,
 }
 
-impl PoliteClientLatencies {
+impl LightClientWriteLatencies {
     /// Writes until `is_done` returns true or a write fails, and sleeps for `think_time` after each write.
     pub fn measure(port: u16, think_time: Duration, mut is_done: impl FnMut() -> bool) -> io::Result<Self> {
         let mut connection = RawConnection::with_session(port, SESSION_TIMEOUT_MS)?;
@@ -65,7 +65,7 @@ impl PoliteClientLatencies {
             thread::sleep(think_time);
         }
         latencies.sort_unstable();
-        Ok(PoliteClientLatencies { latencies, has_failed })
+        Ok(LightClientWriteLatencies { latencies, has_failed })
     }
 
     /// Returns the latency at `percentile`, in milliseconds.
@@ -97,7 +97,7 @@ pub enum GreedyClientKind {
 impl GreedyClientKind {
     /// Encodes the load as batches of frames, each with its number of requests.
     pub(super) fn batches(self) -> Vec<(Bytes, usize)> {
-        let read = |op, path: &str, watch| request_frame(1, op, &PathWatchRequest { path: path.to_owned(), watch });
+        let read = |op, path: &str, watch| request_frame(1, op, &WatchableReadRequest { path: path.to_owned(), watch });
         let write = |data: &[u8]| request_frame(1, OpCode::SetData, &set_data_request(GREEDY_PATH, data.to_vec()));
         let repeated = |frame: Bytes, count| vec![(frame.repeat(count).into(), count)];
         match self {
@@ -203,7 +203,7 @@ impl ConcurrentGetChildrenSessions {
         let list = |stream: TcpStream| async {
             stream.set_nonblocking(true)?;
             let mut stream = tokio::net::TcpStream::from_std(stream)?;
-            let request = PathWatchRequest { path: DIRECTORY.to_owned(), watch: false };
+            let request = WatchableReadRequest { path: DIRECTORY.to_owned(), watch: false };
             stream.write_all(&request_frame(1, OpCode::GetChildren, &request)).await?;
             let mut header = [0; 20];
             stream.read_exact(&mut header).await?;
@@ -233,7 +233,7 @@ pub fn pipeline_pairs(connection: &mut RawConnection, pairs: i32) -> TestResult 
     let value = |pair: i32| format!("{pair:0100}");
     let frames = (0..pairs).flat_map(|pair| {
         let write = request_frame(2 * pair + 1, OpCode::SetData, &set_data_request(POLITE_PATH, value(pair)));
-        let read = PathWatchRequest { path: POLITE_PATH.to_owned(), watch: false };
+        let read = WatchableReadRequest { path: POLITE_PATH.to_owned(), watch: false };
         [write, request_frame(2 * pair + 2, OpCode::GetData, &read)]
     });
     connection.send_bytes(&frames.collect::<Vec<_>>().concat())?;

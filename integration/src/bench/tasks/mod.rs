@@ -9,7 +9,7 @@ pub mod system;
 use std::fmt;
 use std::path::PathBuf;
 
-use self::system::{BacklogRoundStats, TaskQueueUnderTest, WORKERS};
+use self::system::{TaskBenchRoundStats, TaskQueueUnderTest, WORKERS};
 use crate::TestResult;
 use crate::harness::binary::{CargoProfile, MenagerieBinary, binary};
 
@@ -51,7 +51,7 @@ struct TaskQueueMeasurements {
     name: &'static str,
     system: TaskQueueUnderTest,
     /// Each backlog size, in tasks, with one measurement per round.
-    backlogs: Vec<(usize, Vec<BacklogRoundStats>)>,
+    backlogs: Vec<(usize, Vec<TaskBenchRoundStats>)>,
     /// The median idle latency of each round, in milliseconds.
     latencies: MetricAcrossRounds,
 }
@@ -138,25 +138,25 @@ fn check_targets(
 
 /// A function that computes one figure, such as tasks per second, from a backlog's size and its measurements in one
 /// round.
-type TaskBenchMetricFn = fn(f64, &BacklogRoundStats) -> f64;
+type TaskBenchMetricFn = fn(f64, &TaskBenchRoundStats) -> f64;
 
-fn submit_rate(tasks: f64, round: &BacklogRoundStats) -> f64 {
+fn submit_rate(tasks: f64, round: &TaskBenchRoundStats) -> f64 {
     tasks / round.submit.as_secs_f64()
 }
 
-fn drain_rate(tasks: f64, round: &BacklogRoundStats) -> f64 {
+fn drain_rate(tasks: f64, round: &TaskBenchRoundStats) -> f64 {
     tasks / round.drain.as_secs_f64()
 }
 
-fn total_rate(tasks: f64, round: &BacklogRoundStats) -> f64 {
+fn total_rate(tasks: f64, round: &TaskBenchRoundStats) -> f64 {
     tasks / (round.submit + round.drain).as_secs_f64()
 }
 
-fn requests(tasks: f64, round: &BacklogRoundStats) -> f64 {
+fn requests(tasks: f64, round: &TaskBenchRoundStats) -> f64 {
     round.requests as f64 / tasks
 }
 
-fn reply_bytes(tasks: f64, round: &BacklogRoundStats) -> f64 {
+fn reply_bytes(tasks: f64, round: &TaskBenchRoundStats) -> f64 {
     round.reply_bytes as f64 / tasks
 }
 

@@ -44,7 +44,7 @@ enum BenchTaskBackend {
 
 /// The measurements of one round, which submits a backlog of tasks to paused workers and then lets them drain it.
 #[derive(Clone, Copy, Debug)]
-pub struct BacklogRoundStats {
+pub struct TaskBenchRoundStats {
     /// Time from the first submit until all tasks were stored.
     pub submit: Duration,
     /// Time from resuming the workers until the client had all results.
@@ -111,7 +111,7 @@ impl TaskQueueUnderTest {
     }
 
     /// Submits `tasks` tasks while the workers are paused. Then resumes the workers, and waits for all results.
-    pub fn run_backlog(&mut self, tasks: usize) -> TestResult<BacklogRoundStats> {
+    pub fn run_backlog(&mut self, tasks: usize) -> TestResult<TaskBenchRoundStats> {
         let (requests_before, bytes_before) = self.traffic()?;
         self.signal_workers("STOP")?;
         let start = Instant::now();
@@ -121,7 +121,12 @@ impl TaskQueueUnderTest {
         self.call("collect")?;
         let drain = start.elapsed().saturating_sub(submit);
         let (requests, bytes) = self.traffic()?;
-        Ok(BacklogRoundStats { submit, drain, requests: requests - requests_before, reply_bytes: bytes - bytes_before })
+        Ok(TaskBenchRoundStats {
+            submit,
+            drain,
+            requests: requests - requests_before,
+            reply_bytes: bytes - bytes_before,
+        })
     }
 
     /// Runs `tasks` tasks one at a time, and returns the time from submit to result of each in milliseconds.

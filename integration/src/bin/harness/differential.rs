@@ -101,7 +101,7 @@ fn play(file: &Path, script: &DifferentialScript, implementations: &[ServerSoftw
 fn play_on_both(
     script: &DifferentialScript,
     implementations: &[ServerSoftware],
-) -> TestResult<[compare::Transcript; 2]> {
+) -> TestResult<[compare::DifferentialTranscript; 2]> {
     let played = compare::play(script, implementations)?;
-    <[compare::Transcript; 2]>::try_from(played).map_err(|_| "expected exactly two transcripts".into())
+    <[compare::DifferentialTranscript; 2]>::try_from(played).map_err(|_| "expected exactly two transcripts".into())
 }

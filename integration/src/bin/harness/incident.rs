@@ -2,21 +2,21 @@
 //! be inspected in `menagerie top` and the web console.
 
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{SlowEnsembleFixture, SlownessIncidentKind};
+use menagerie_integration::faults::incident::{InjectedSlowdownKind, SlowEnsembleFixture};
 use menagerie_integration::harness::http::SUPER_USER;
 use tokio::signal::unix::{SignalKind, signal};
 
 #[derive(clap::Args)]
-pub(crate) struct SlownessIncidentArgs {
+pub(crate) struct SlowEnsembleScenarioArgs {
     /// The cause of slowness to reproduce
     #[arg(value_enum)]
-    incident: SlownessIncidentKind,
+    incident: InjectedSlowdownKind,
     /// Seconds of normal load before the incident starts
     #[arg(long, default_value_t = 0)]
     after: u64,
 }
 
-pub(crate) fn run(args: &SlownessIncidentArgs) -> TestResult {
+pub(crate) fn run(args: &SlowEnsembleScenarioArgs) -> TestResult {
     let mut scene = SlowEnsembleFixture::start()?;
     println!("server {}", scene.ensemble.connect_string_of(&[1]));
     println!("console http://127.0.0.1:{}/console/activity", scene.console.0);

@@ -52,7 +52,7 @@ enum HarnessCommand {
     /// Send malformed input to a server while healthy clients use it
     Hostile(hostile::HostileInputArgs),
     /// Start three servers with a known cause of slowness, and keep them running until Ctrl-C
-    Incident(incident::SlownessIncidentArgs),
+    Incident(incident::SlowEnsembleScenarioArgs),
     /// Migrate three ZooKeeper servers to Menagerie and back under load
     Migration(migration::RollingMigrationTestArgs),
     /// Measure queue throughput at several backlog sizes, for Menagerie, Curator and Kazoo
@@ -72,12 +72,12 @@ enum HarnessCommand {
     /// Measure master-worker's throughput, cost per task and idle latency, beside Celery on Redis
     TaskRate(tasks::TaskRateBenchOptions),
     /// Measure the cost of giving a session a dedicated thread
-    ThreadCost(thread_cost::SessionThreadCostArgs),
+    ThreadCost(thread_cost::SessionThreadBenchArgs),
     /// Compare the CPU and memory cost of mutual TLS in Menagerie and ZooKeeper
-    TlsCost(tls_cost::TlsCostArgs),
+    TlsCost(tls_cost::TlsOverheadBenchArgs),
 
     #[command(hide = true)]
-    HoldSessions(idle_sessions::HoldSessionsArgs),
+    HoldSessions(idle_sessions::HoldIdleSessionsArgs),
     #[command(hide = true)]
     LockContenders { hosts: String, contenders: usize },
     #[command(hide = true, subcommand)]
@@ -85,7 +85,7 @@ enum HarnessCommand {
     #[command(hide = true)]
     QueueConsumer { prefetch: usize, hosts: String },
     #[command(hide = true)]
-    RecipePeer(recipe_peer::RecipePeerArgs),
+    RecipePeer(recipe_peer::InteropRecipeClientArgs),
     #[command(hide = true)]
     TaskChaosPeer(chaos_peer::TaskChaosProcessArgs),
     #[command(hide = true)]

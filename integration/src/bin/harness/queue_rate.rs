@@ -15,7 +15,7 @@ use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::{CuratorInstall, KazooInstall};
 use menagerie_recipes::Queue;
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::queue::QueueLayout;
 
 const CONSUMERS: usize = 4;
@@ -129,7 +129,7 @@ impl QueueBenchConsumers {
         backlog: usize,
         consumers: usize,
     ) -> TestResult<f64> {
-        let queue = Queue::with_codec(Text, path).on(client).layout(self.layout);
+        let queue = Queue::with_codec(TextCodec, path).on(client).layout(self.layout);
         let items = vec!["an item of work".to_owned(); BATCH_SIZE];
         for _ in 0..(takes + backlog).div_ceil(BATCH_SIZE) {
             queue.put_all(&items).await?;
@@ -167,7 +167,7 @@ pub(crate) async fn consume(prefetch: usize, hosts: &str) -> TestResult {
         };
         let (wanted, time_limit) = (wanted.parse::<u64>()?, Duration::from_secs(seconds.parse()?));
         let start = Instant::now();
-        let mut items = Queue::<String>::with_codec(Text, path).on(&client).prefetch(prefetch).into_stream();
+        let mut items = Queue::<String>::with_codec(TextCodec, path).on(&client).prefetch(prefetch).into_stream();
         let mut taken = 0;
         while taken < wanted && start.elapsed() < time_limit {
             let Some(item) = items.try_next().await? else { break };

@@ -11,7 +11,7 @@ use std::time::Duration;
 use menagerie_core::client::Client;
 use menagerie_integration::TestResult;
 use menagerie_integration::interop::frameworks::journal::{InteropJournalEvent, InteropJournalWriter};
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry, ServiceResolver};
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{Counter, Election, HeldResource, Lock, Queue, RwLock, Semaphore};
@@ -24,7 +24,7 @@ const UPDATES_PER_REGISTRATION: i64 = 20;
 const SERVICE: &str = "contest";
 
 #[derive(clap::Args)]
-pub(crate) struct RecipePeerArgs {
+pub(crate) struct InteropRecipeClientArgs {
     recipe: InteropRecipeKind,
     hosts: String,
     folder: PathBuf,
@@ -42,7 +42,9 @@ enum InteropRecipeKind {
 }
 
 #[tokio::main(flavor = "current_thread")]
-pub(crate) async fn run(RecipePeerArgs { recipe, hosts, folder, name }: RecipePeerArgs) -> TestResult {
+pub(crate) async fn run(
+    InteropRecipeClientArgs { recipe, hosts, folder, name }: InteropRecipeClientArgs,
+) -> TestResult {
     let client = Client::builder().hosts(hosts).session_timeout(SESSION_TIMEOUT).connect().await?;
     let peer =
         InteropRecipeClient { client: client.clone(), journal: InteropJournalWriter::open(&folder)?, folder, name };
@@ -124,7 +126,7 @@ impl InteropRecipeClient {
     /// Enqueues and takes items until the `stop` file appears, then drains the queue.
     async fn queue(&self) -> TestResult {
         const TAKE_TIMEOUT: Duration = Duration::from_millis(200);
-        let queue = Queue::with_codec(Text, "/queue").on(&self.client).consumer(&self.name);
+        let queue = Queue::with_codec(TextCodec, "/queue").on(&self.client).consumer(&self.name);
         let mut number = 0;
         while !(self.is_stopped() && queue.is_empty().await?) {
             if !self.is_stopped() && queue.len().await? < MAX_ITEMS {

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::soak::cluster::MEMBERS;
-use menagerie_integration::faults::soak::plant::PlantedViolation;
+use menagerie_integration::faults::soak::plant::InjectedHistoryViolation;
 use menagerie_integration::faults::soak::report::REPORT_FILE;
 use menagerie_integration::faults::soak::run::{self, SoakOptions};
 use menagerie_integration::harness::binary::CargoProfile;
@@ -29,7 +29,7 @@ pub(crate) struct SoakArgs {
     out: PathBuf,
     /// Plant a violation in the recorded history, to verify that the checker finds it
     #[arg(long, value_name = "KIND")]
-    plant: Option<PlantedViolation>,
+    plant: Option<InjectedHistoryViolation>,
     /// Set by `TestNetworkNamespaces::rerun_inside`.
     #[arg(long, hide = true)]
     inside: Option<String>,

@@ -33,6 +33,6 @@ pub(crate) async fn run(args: &StressArgs) -> TestResult {
 }
 
 #[tokio::main]
-pub(crate) async fn hold_sessions(args: idle_sessions::HoldSessionsArgs) -> TestResult {
+pub(crate) async fn hold_sessions(args: idle_sessions::HoldIdleSessionsArgs) -> TestResult {
     idle_sessions::hold(args).await
 }

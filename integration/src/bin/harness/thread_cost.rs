@@ -28,14 +28,14 @@ enum BenchmarkedOperation {
 }
 
 #[derive(clap::Args)]
-pub(crate) struct SessionThreadCostArgs {
+pub(crate) struct SessionThreadBenchArgs {
     /// The total running time
     #[arg(long, default_value_t = 40)]
     seconds: u64,
 }
 
 #[tokio::main(worker_threads = 2)]
-pub(crate) async fn run(args: &SessionThreadCostArgs) -> TestResult {
+pub(crate) async fn run(args: &SessionThreadBenchArgs) -> TestResult {
     let server =
         ServerProcess::start_with(ServerSoftware::Menagerie(binary(CargoProfile::Release)?), &[("tickTime", "10000")])?;
     let builder = Client::builder().hosts(server.connect_string()).session_timeout(SESSION_TIMEOUT);

@@ -29,7 +29,7 @@ const LONG_SESSIONS: (&str, &str) = ("maxSessionTimeout", "60000");
 const CONCURRENT_HANDSHAKES: usize = 4;
 
 #[derive(clap::Args)]
-pub(crate) struct TlsCostArgs {
+pub(crate) struct TlsOverheadBenchArgs {
     #[command(flatten)]
     binary: ServerBinaryArg,
     /// The key type of the CA, the server and the clients
@@ -43,7 +43,7 @@ pub(crate) struct TlsCostArgs {
     warmup: u64,
 }
 
-pub(crate) fn run(args: &TlsCostArgs) -> TestResult {
+pub(crate) fn run(args: &TlsOverheadBenchArgs) -> TestResult {
     let binary = args.binary.or_build(CargoProfile::Release)?;
     let (menagerie, zookeeper) = (
         ServerSoftware::Menagerie(binary.clone()),
@@ -74,7 +74,7 @@ pub(crate) fn run(args: &TlsCostArgs) -> TestResult {
     if all_met { Ok(()) } else { Err("a target was missed".into()) }
 }
 
-impl TlsCostArgs {
+impl TlsOverheadBenchArgs {
     /// Returns the reads and the handshakes per CPU-second of a server that runs `software`.
     fn measure(&self, generator: &MenagerieBinary, software: ServerSoftware, warmup: u64) -> TestResult<(f64, f64)> {
         let tls_server = TlsTestServer::start_with_key_type(software, &TLS12_SETTINGS, self.keys)?;

@@ -5,8 +5,8 @@ use bytes::Bytes;
 use fastrand::Rng;
 use menagerie_core::wire::proto::{
     AddWatchRequest, AuthPacket, CheckOrRemoveWatchesRequest, ConnectRequest, CreateRequest, CreateTtlRequest,
-    GetEphemeralsRequest, MultiOp, MultiRequest, PathOnlyMessage, PathVersionRequest, PathWatchRequest,
-    ReconfigRequest, RequestHeader, SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2,
+    GetEphemeralsRequest, MultiOp, MultiRequest, PathOnlyMessage, PathVersionRequest, ReconfigRequest, RequestHeader,
+    SaslToken, SetAclRequest, SetDataRequest, SetWatches, SetWatches2, WatchableReadRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid, frame};
 
@@ -39,7 +39,7 @@ pub fn valid(rng: &mut Rng) -> Bytes {
     let (xid, path) = (rng.i32(..), path(rng));
     let version = if rng.bool() { -1 } else { rng.i32(..5) };
     let watch = rng.bool();
-    let read = || PathWatchRequest { path: path.clone(), watch };
+    let read = || WatchableReadRequest { path: path.clone(), watch };
     let only = || PathOnlyMessage { path: path.clone() };
     let watches = |rng: &mut Rng| CheckOrRemoveWatchesRequest { path: path.clone(), kind: rng.i32(0..6) };
     match rng.u8(..26) {
@@ -156,8 +156,8 @@ fn multi(rng: &mut Rng, path: &str, version: i32) -> Bytes {
     for _ in 0..rng.usize(..8) {
         let path = path.to_owned();
         ops.push(match (read, rng.u8(..4)) {
-            (true, 0 | 1) => MultiOp::GetData(PathWatchRequest { path, watch: false }),
-            (true, _) => MultiOp::GetChildren(PathWatchRequest { path, watch: false }),
+            (true, 0 | 1) => MultiOp::GetData(WatchableReadRequest { path, watch: false }),
+            (true, _) => MultiOp::GetChildren(WatchableReadRequest { path, watch: false }),
             (false, 0) => MultiOp::Check(PathVersionRequest { path, version }),
             (false, 1) => MultiOp::Create(OpCode::Create, create(rng, &path)),
             (false, 2) => MultiOp::Delete(PathVersionRequest { path, version }),

@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
 use menagerie_core::client::Client;
-use menagerie_recipes::{Lock, LossPolicy};
+use menagerie_recipes::{GuardLossPolicy, Lock};
 use tokio::task::JoinSet;
 use tokio::time::sleep;
 
@@ -45,7 +45,7 @@ impl LockWorkload {
             });
         }
         let long_holder = connect(hosts).await?;
-        let guard = Lock::acquire("/kept").on(&long_holder).loss_policy(LossPolicy::Expired).await?;
+        let guard = Lock::acquire("/kept").on(&long_holder).loss_policy(GuardLossPolicy::Expired).await?;
         let session = long_holder.session_id();
         let shared = Arc::clone(&state);
         tasks.spawn(async move {
@@ -100,7 +100,7 @@ async fn connect(hosts: &str) -> TestResult<Client> {
 async fn contend(client: &Client, state: &LockWorkloadState) -> TestResult {
     let session = client.session_id();
     while !state.stop.load(Ordering::Relaxed) {
-        let guard = Lock::acquire("/lock").on(client).loss_policy(LossPolicy::Expired).await?;
+        let guard = Lock::acquire("/lock").on(client).loss_policy(GuardLossPolicy::Expired).await?;
         if state.holders.fetch_add(1, Ordering::SeqCst) > 0 {
             state.report_violation("the lock was held twice".to_owned());
         }

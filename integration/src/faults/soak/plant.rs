@@ -11,7 +11,7 @@ use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryLine};
 
 /// A kind of violation to plant in a history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
-pub enum PlantedViolation {
+pub enum InjectedHistoryViolation {
     /// An acknowledged write is missing from the transaction log.
     LostWrite,
     /// A write is acknowledged before the start of writes that precede it in the transaction log.
@@ -26,16 +26,16 @@ pub enum PlantedViolation {
     TwoHolders,
 }
 
-impl PlantedViolation {
+impl InjectedHistoryViolation {
     /// Plants the violation in `history`. Returns `None` if the history has no suitable entry to edit.
     pub fn apply(self, history: &mut SoakHistory) -> Option<()> {
         let edit: fn(&mut Vec<TimestampedClientEvent>) -> Option<()> = match self {
-            PlantedViolation::LostWrite => return lose_write(&mut history.service),
-            PlantedViolation::TwoHolders => return extend_hold(&mut history.recipes.lines),
-            PlantedViolation::ReorderedWrite => |entries| reorder_write(entries),
-            PlantedViolation::StaleRead => |entries| make_read_stale(entries),
-            PlantedViolation::LostEvent => lose_event,
-            PlantedViolation::EarlyEvent => |entries| advance_event(entries),
+            InjectedHistoryViolation::LostWrite => return lose_write(&mut history.service),
+            InjectedHistoryViolation::TwoHolders => return extend_hold(&mut history.recipes.lines),
+            InjectedHistoryViolation::ReorderedWrite => |entries| reorder_write(entries),
+            InjectedHistoryViolation::StaleRead => |entries| make_read_stale(entries),
+            InjectedHistoryViolation::LostEvent => lose_event,
+            InjectedHistoryViolation::EarlyEvent => |entries| advance_event(entries),
         };
         history.service.clients.iter_mut().find_map(|log| edit(&mut log.entries))
     }

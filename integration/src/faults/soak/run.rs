@@ -10,7 +10,7 @@ use std::{fs, thread};
 use super::cluster::{MEMBERS, SoakCluster};
 use super::fault::{FaultRecord, SoakFault};
 use super::history::SoakHistory;
-use super::plant::PlantedViolation;
+use super::plant::InjectedHistoryViolation;
 use super::report::{CHART_FILE, REPORT_FILE, SoakReport};
 use super::timeline::LatencyTimeline;
 use super::{progress, recipe_clients};
@@ -42,7 +42,7 @@ pub struct SoakOptions {
     /// must run in the hub namespace that routes between them.
     pub network: Option<String>,
     /// A violation to plant before the check.
-    pub plant: Option<PlantedViolation>,
+    pub plant: Option<InjectedHistoryViolation>,
     /// The output directory for the report and the members' logs.
     pub out: PathBuf,
 }

@@ -39,7 +39,7 @@ pub struct IdleSessionSpec {
 
 /// The arguments of `harness hold-sessions`.
 #[derive(Debug, clap::Args)]
-pub struct HoldSessionsArgs {
+pub struct HoldIdleSessionsArgs {
     #[command(flatten)]
     sessions: IdleSessionSpec,
     servers: Vec<SocketAddr>,
@@ -123,8 +123,8 @@ impl IdleSessionProcess {
 }
 
 /// The body of a session-holding process: opens the sessions, then executes the commands on standard input.
-pub async fn hold(args: HoldSessionsArgs) -> TestResult {
-    let HoldSessionsArgs { sessions: IdleSessionSpec { count, each, timeout_ms }, servers } = args;
+pub async fn hold(args: HoldIdleSessionsArgs) -> TestResult {
+    let HoldIdleSessionsArgs { sessions: IdleSessionSpec { count, each, timeout_ms }, servers } = args;
     let permits = Arc::new(Semaphore::new(CONCURRENT_OPENS));
     let (close, closed) = watch::channel(false);
     let mut opening = JoinSet::new();

@@ -10,7 +10,7 @@ use super::logs::MergedTxnLog;
 use super::workload::RandomWorkload;
 use super::{ProcessEnsemble, ProcessEnsembleBuilder, network};
 use crate::TestResult;
-use crate::check::{self, CheckedHistoryOpCounts, ClientHistory, ConsistencyCheckHistory, SyncOpConsistencyLevel};
+use crate::check::{self, CheckedHistoryOpCounts, ClientHistory, ConsistencyCheckHistory, ExpectedSyncGuarantee};
 use crate::harness::software::ServerSoftware;
 
 /// Number of members.
@@ -88,8 +88,8 @@ pub fn run(
     println!("{snapshots} members sent a snapshot to a learner");
     let committed = logs.finish(&mut ensemble)?;
     let guarantee = match software {
-        ServerSoftware::Menagerie(_) => SyncOpConsistencyLevel::Linearizable,
-        ServerSoftware::ZooKeeper(_) => SyncOpConsistencyLevel::WithinEpoch,
+        ServerSoftware::Menagerie(_) => ExpectedSyncGuarantee::Linearizable,
+        ServerSoftware::ZooKeeper(_) => ExpectedSyncGuarantee::WithinEpoch,
     };
     check_history(clients, committed, guarantee)
 }
@@ -121,7 +121,7 @@ fn heal(ensemble: &mut ProcessEnsemble, target: i64) -> io::Result<()> {
 fn check_history(
     clients: Vec<ClientHistory>,
     committed: Vec<TxnRecord>,
-    guarantee: SyncOpConsistencyLevel,
+    guarantee: ExpectedSyncGuarantee,
 ) -> TestResult<CheckedHistoryOpCounts> {
     let history = ConsistencyCheckHistory { clients, committed };
     let summary = check::check_with(&history, guarantee)?;

@@ -5,17 +5,17 @@ use std::io;
 
 use super::intentional;
 use super::line::DifferentialTranscriptLine;
-use super::player::ScriptPlayer;
+use super::player::DifferentialScriptRunner;
 use super::step::{DifferentialScript, DifferentialScriptStep};
 use crate::harness::server::ServerProcess;
 use crate::harness::software::ServerSoftware;
 
 /// The output of one server: for each step, the lines that its clients received.
-pub type Transcript = Vec<Vec<DifferentialTranscriptLine>>;
+pub type DifferentialTranscript = Vec<Vec<DifferentialTranscriptLine>>;
 
 /// A step after which the output of two servers differs.
 #[derive(Debug, Clone, PartialEq, Eq)]
-pub struct StepMismatch {
+pub struct DifferentialStepMismatch {
     /// The index of the step, starting at 0.
     pub index: usize,
     /// Each server's output for the step.
@@ -23,7 +23,10 @@ pub struct StepMismatch {
 }
 
 /// Starts a fresh server of each implementation with the script's settings, and plays the script on all of them.
-pub fn play(script: &DifferentialScript, implementations: &[ServerSoftware]) -> io::Result<Vec<Transcript>> {
+pub fn play(
+    script: &DifferentialScript,
+    implementations: &[ServerSoftware],
+) -> io::Result<Vec<DifferentialTranscript>> {
     let settings: Vec<(&str, &str)> = SETTINGS
         .iter()
         .copied()
@@ -43,7 +46,7 @@ pub const SETTINGS: &[(&str, &str)] =
     &[("maxSessionTimeout", "600000"), ("znode.container.checkIntervalMs", "86400000"), ("forceSync", "no")];
 
 /// Plays a script on the running servers at `ports`.
-pub fn play_on(script: &DifferentialScript, ports: &[u16]) -> io::Result<Vec<Transcript>> {
+pub fn play_on(script: &DifferentialScript, ports: &[u16]) -> io::Result<Vec<DifferentialTranscript>> {
     play_with(script, &mut players(ports)?, &mut |_| Ok(()), &|step, _| step.intentional_difference.is_some())
 }
 
@@ -56,27 +59,27 @@ pub fn play_on_ensembles(
     script: &DifferentialScript,
     ports: &[u16],
     between: &mut dyn FnMut(&DifferentialScriptStep) -> io::Result<()>,
-) -> io::Result<Vec<Transcript>> {
+) -> io::Result<Vec<DifferentialTranscript>> {
     let mut players = players(ports)?;
     let needs_rebase = |step: &DifferentialScriptStep, output: &[DifferentialTranscriptLine]| {
         step.intentional_difference.is_some() || output.iter().any(rejects_invalid_request)
     };
     let transcripts = play_with(script, &mut players, between, &needs_rebase)?;
-    players.iter_mut().try_for_each(ScriptPlayer::close_all)?;
+    players.iter_mut().try_for_each(DifferentialScriptRunner::close_all)?;
     Ok(transcripts)
 }
 
-fn players(ports: &[u16]) -> io::Result<Vec<ScriptPlayer>> {
-    ports.iter().map(|port| ScriptPlayer::new(*port)).collect()
+fn players(ports: &[u16]) -> io::Result<Vec<DifferentialScriptRunner>> {
+    ports.iter().map(|port| DifferentialScriptRunner::new(*port)).collect()
 }
 
 fn play_with(
     script: &DifferentialScript,
-    players: &mut [ScriptPlayer],
+    players: &mut [DifferentialScriptRunner],
     between: &mut dyn FnMut(&DifferentialScriptStep) -> io::Result<()>,
     needs_rebase: &dyn Fn(&DifferentialScriptStep, &[DifferentialTranscriptLine]) -> bool,
-) -> io::Result<Vec<Transcript>> {
-    let mut transcripts = vec![Transcript::new(); players.len()];
+) -> io::Result<Vec<DifferentialTranscript>> {
+    let mut transcripts = vec![DifferentialTranscript::new(); players.len()];
     for (index, step) in script.steps.iter().enumerate() {
         let output = play_step(players, step, true).map_err(|error| {
             io::Error::new(error.kind(), format!("step {}, line {}: {step}: {error}", index + 1, step.line))
@@ -99,24 +102,28 @@ fn play_with(
 /// Plays one step on all servers. If `listen` is set and the step is not pipelined, also collects the events that other
 /// clients receive.
 pub fn play_step(
-    players: &mut [ScriptPlayer],
+    players: &mut [DifferentialScriptRunner],
     step: &DifferentialScriptStep,
     listen: bool,
 ) -> io::Result<Vec<Vec<DifferentialTranscriptLine>>> {
     players.iter_mut().try_for_each(|player| player.begin(step))?;
     players.iter_mut().try_for_each(|player| player.finish(step))?;
     if step.pipelined || !listen {
-        return Ok(players.iter_mut().map(ScriptPlayer::take_output).collect());
+        return Ok(players.iter_mut().map(DifferentialScriptRunner::take_output).collect());
     }
-    players.iter_mut().for_each(ScriptPlayer::begin_collect);
-    players.iter_mut().map(ScriptPlayer::finish_collect).collect()
+    players.iter_mut().for_each(DifferentialScriptRunner::begin_collect);
+    players.iter_mut().map(DifferentialScriptRunner::finish_collect).collect()
 }
 
 /// Returns the steps after which the two transcripts differ, ignoring the intentional differences that apply
 /// everywhere.
 ///
 /// Steps that the script marks as intentionally different are compared too; the caller decides how to treat them.
-pub fn mismatches(script: &DifferentialScript, zookeeper: &Transcript, menagerie: &Transcript) -> Vec<StepMismatch> {
+pub fn mismatches(
+    script: &DifferentialScript,
+    zookeeper: &DifferentialTranscript,
+    menagerie: &DifferentialTranscript,
+) -> Vec<DifferentialStepMismatch> {
     let output = zookeeper.iter().zip(menagerie).enumerate();
     output.filter_map(|(index, (zookeeper, menagerie))| mismatch(&script.steps, index, zookeeper, menagerie)).collect()
 }
@@ -127,14 +134,14 @@ pub fn mismatch(
     index: usize,
     zookeeper: &[DifferentialTranscriptLine],
     menagerie: &[DifferentialTranscriptLine],
-) -> Option<StepMismatch> {
+) -> Option<DifferentialStepMismatch> {
     let pipeline = pipeline(steps, index);
     let differ = intentional::normalize(pipeline, zookeeper) != intentional::normalize(pipeline, menagerie);
-    differ.then(|| StepMismatch { index, output: [zookeeper.to_vec(), menagerie.to_vec()] })
+    differ.then(|| DifferentialStepMismatch { index, output: [zookeeper.to_vec(), menagerie.to_vec()] })
 }
 
 /// Returns whether the outputs differ only in zxids, and only from the first rejection of an invalid request onwards.
-pub fn differs_only_in_zxids_after_rejection(script: &DifferentialScript, mismatch: &StepMismatch) -> bool {
+pub fn differs_only_in_zxids_after_rejection(script: &DifferentialScript, mismatch: &DifferentialStepMismatch) -> bool {
     let pipeline = pipeline(&script.steps, mismatch.index);
     let [zookeeper, menagerie] =
         mismatch.output.each_ref().map(|output| strip_zxids_after_rejection(intentional::normalize(pipeline, output)));
@@ -162,7 +169,12 @@ pub fn pipeline(steps: &[DifferentialScriptStep], index: usize) -> &[Differentia
 }
 
 /// Formats a mismatch for a human: the location, the step, the differing fields and each server's output.
-pub fn describe(file: &str, script: &DifferentialScript, mismatch: &StepMismatch, names: [&str; 2]) -> String {
+pub fn describe(
+    file: &str,
+    script: &DifferentialScript,
+    mismatch: &DifferentialStepMismatch,
+    names: [&str; 2],
+) -> String {
     let mut text = String::new();
     if let Some(step) = script.steps.get(mismatch.index) {
         let _ = writeln!(text, "{file}:{}: {step}", step.line);

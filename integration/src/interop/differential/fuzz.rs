@@ -6,9 +6,9 @@
 use std::collections::BTreeMap;
 use std::io;
 
-use super::compare::{self, StepMismatch};
+use super::compare::{self, DifferentialStepMismatch};
 use super::line::DifferentialTranscriptLine;
-use super::player::ScriptPlayer;
+use super::player::DifferentialScriptRunner;
 use super::step::{DifferentialScript, DifferentialScriptStep};
 use super::{generate, intentional, parse, shrink};
 use crate::harness::server::ServerProcess;
@@ -41,7 +41,7 @@ pub struct DifferentialCounterexample {
     /// The shortest script found that shows the mismatch.
     pub script: DifferentialScript,
     /// The servers' output for the last step of the script.
-    pub mismatch: StepMismatch,
+    pub mismatch: DifferentialStepMismatch,
 }
 
 /// Plays up to `steps` random steps on the two servers at `ports`, and stops at the first mismatch. `fresh` starts a
@@ -99,8 +99,8 @@ fn attempt(
     ports: [u16; 2],
     steps: &[DifferentialScriptStep],
     outcome_counts: &mut BTreeMap<String, usize>,
-) -> io::Result<Option<StepMismatch>> {
-    let mut players = [ScriptPlayer::new(ports[0])?, ScriptPlayer::new(ports[1])?];
+) -> io::Result<Option<DifferentialStepMismatch>> {
+    let mut players = [DifferentialScriptRunner::new(ports[0])?, DifferentialScriptRunner::new(ports[1])?];
     let mut found = None;
     for (index, step) in steps.iter().enumerate() {
         // Only pipeline a step if the next step belongs to the same client.
@@ -118,7 +118,7 @@ fn attempt(
             break;
         }
     }
-    let closed = players.iter_mut().try_for_each(ScriptPlayer::close_all);
+    let closed = players.iter_mut().try_for_each(DifferentialScriptRunner::close_all);
     // After a mismatch, ignore errors from closing: the mismatch may be that a server stopped responding.
     if found.is_none() {
         closed.map_err(|error| io::Error::new(error.kind(), format!("at the end of an episode: {error}")))?;
@@ -155,9 +155,9 @@ fn minimize(
     ports: [u16; 2],
     root: FuzzEpisodeRootZnode,
     steps: &[DifferentialScriptStep],
-    mismatch: StepMismatch,
+    mismatch: DifferentialStepMismatch,
     fresh: &mut impl FnMut() -> io::Result<[ServerProcess; 2]>,
-) -> io::Result<(DifferentialScript, StepMismatch)> {
+) -> io::Result<(DifferentialScript, DifferentialStepMismatch)> {
     let steps = &steps[..=mismatch.index];
     let mut attempts = root.attempt;
     let mut below_fresh_root = |steps: &[DifferentialScriptStep]| {

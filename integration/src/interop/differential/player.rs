@@ -1,7 +1,7 @@
 //! Plays steps on one server over raw sockets, and collects every client's output after each step.
 //!
-//! [`ScriptPlayer::begin`] only sends and [`ScriptPlayer::finish`] waits, so that several servers can process a step
-//! concurrently.
+//! [`DifferentialScriptRunner::begin`] only sends and [`DifferentialScriptRunner::finish`] waits, so that several
+//! servers can process a step concurrently.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::io;
@@ -23,9 +23,9 @@ use crate::harness::raw::{RawConnection, is_hang_up};
 
 /// The clients of one server, and the output that they have received.
 #[derive(Debug)]
-pub struct ScriptPlayer {
+pub struct DifferentialScriptRunner {
     port: u16,
-    clients: BTreeMap<String, ScriptClient>,
+    clients: BTreeMap<String, DifferentialScriptClient>,
     recorder: TranscriptRecorder,
 }
 
@@ -37,7 +37,7 @@ struct TranscriptRecorder {
 }
 
 #[derive(Debug, Default)]
-struct ScriptClient {
+struct DifferentialScriptClient {
     connection: Option<RawConnection>,
     /// Earlier connections, left open when the client resumed its session on a new one.
     old_connections: Vec<RawConnection>,
@@ -54,13 +54,13 @@ struct ScriptClient {
     pending: VecDeque<(i32, &'static OpWireFormat)>,
 }
 
-impl ScriptPlayer {
+impl DifferentialScriptRunner {
     /// Creates a player for the server at `127.0.0.1:port`. Zxids are reported as offsets from the server's last zxid.
     pub fn new(port: u16) -> io::Result<Self> {
         let now = SystemTime::now().duration_since(UNIX_EPOCH).map_err(io::Error::other)?;
         let now_ms = i64::try_from(now.as_millis()).map_err(io::Error::other)?;
         let canonicalizer = ReplyCanonicalizer::new(last_zxid(port)?, now_ms);
-        Ok(ScriptPlayer {
+        Ok(DifferentialScriptRunner {
             port,
             clients: BTreeMap::new(),
             recorder: TranscriptRecorder { canonicalizer, output: Vec::new() },
@@ -162,7 +162,7 @@ impl ScriptPlayer {
     }
 }
 
-impl ScriptClient {
+impl DifferentialScriptClient {
     fn is_idle(&self) -> bool {
         self.connection.is_some() && self.is_connected && self.pending.is_empty()
     }

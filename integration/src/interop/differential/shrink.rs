@@ -2,16 +2,16 @@
 
 use std::io;
 
-use super::compare::StepMismatch;
+use super::compare::DifferentialStepMismatch;
 use super::step::{DifferentialRequestArg, DifferentialScriptStep, DifferentialStepAction};
 
 /// Removes steps for as long as `differs` still finds a mismatch: first large chunks, then single steps, then
 /// operations of multis. Returns the remaining steps, which end at the mismatch, and the mismatch.
 pub fn shrink(
     mut steps: Vec<DifferentialScriptStep>,
-    mut last: StepMismatch,
-    differs: &mut impl FnMut(&[DifferentialScriptStep]) -> io::Result<Option<StepMismatch>>,
-) -> io::Result<(Vec<DifferentialScriptStep>, StepMismatch)> {
+    mut last: DifferentialStepMismatch,
+    differs: &mut impl FnMut(&[DifferentialScriptStep]) -> io::Result<Option<DifferentialStepMismatch>>,
+) -> io::Result<(Vec<DifferentialScriptStep>, DifferentialStepMismatch)> {
     steps.truncate(last.index + 1);
     let mut chunk_len = steps.len().div_ceil(2);
     while chunk_len > 0 {
@@ -47,8 +47,8 @@ pub fn shrink(
 fn try_simplify(
     steps: &[DifferentialScriptStep],
     index: usize,
-    differs: &mut impl FnMut(&[DifferentialScriptStep]) -> io::Result<Option<StepMismatch>>,
-) -> io::Result<Option<(Vec<DifferentialScriptStep>, StepMismatch)>> {
+    differs: &mut impl FnMut(&[DifferentialScriptStep]) -> io::Result<Option<DifferentialStepMismatch>>,
+) -> io::Result<Option<(Vec<DifferentialScriptStep>, DifferentialStepMismatch)>> {
     for simpler in simpler(&steps[index]) {
         let mut candidate = steps.to_vec();
         candidate[index] = simpler;
@@ -86,11 +86,11 @@ mod tests {
     use super::*;
 
     /// Simulates a mismatch that needs two steps, and one particular operation of the second.
-    fn differs(steps: &[DifferentialScriptStep]) -> Option<StepMismatch> {
+    fn differs(steps: &[DifferentialScriptStep]) -> Option<DifferentialStepMismatch> {
         let made = steps.iter().position(|step| step.to_string() == "a delete /x any")?;
         let seen =
             steps.iter().skip(made).position(|step| step.ops().iter().any(|op| op.to_string() == "check /y 1"))?;
-        Some(StepMismatch { index: made + seen, output: [Vec::new(), Vec::new()] })
+        Some(DifferentialStepMismatch { index: made + seen, output: [Vec::new(), Vec::new()] })
     }
 
     #[test]

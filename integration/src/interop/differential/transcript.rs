@@ -10,7 +10,7 @@
 
 use std::fmt::Write as _;
 
-use super::compare::Transcript;
+use super::compare::DifferentialTranscript;
 use super::line::DifferentialTranscriptLine;
 use super::step::DifferentialScript;
 
@@ -20,13 +20,17 @@ const MENAGERIE_MARKER: &str = "menagerie:";
 #[derive(Debug, Clone, PartialEq, Eq, Default)]
 pub struct RecordedTranscripts {
     /// ZooKeeper's output.
-    pub zookeeper: Transcript,
+    pub zookeeper: DifferentialTranscript,
     /// Menagerie's expected output, which equals ZooKeeper's except for intentionally different steps.
-    pub menagerie: Transcript,
+    pub menagerie: DifferentialTranscript,
 }
 
 /// Formats the output of both servers as a transcript file.
-pub fn print(script: &DifferentialScript, zookeeper: &Transcript, menagerie: &Transcript) -> String {
+pub fn print(
+    script: &DifferentialScript,
+    zookeeper: &DifferentialTranscript,
+    menagerie: &DifferentialTranscript,
+) -> String {
     let mut text =
         String::from("# Recorded from Apache ZooKeeper 3.8.0 by `differential record`; never edited by hand.\n");
     for ((step, zookeeper), menagerie) in script.steps.iter().zip(zookeeper).zip(menagerie) {

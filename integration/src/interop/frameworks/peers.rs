@@ -25,9 +25,9 @@ const PROGRESS_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// A group of contending Java and Rust processes, with their shared folder and journal.
 #[derive(Debug)]
-pub struct RecipePeerGroup {
+pub struct InteropClientProcesses {
     /// Declared before `folder`, so that the processes are killed before it is removed.
-    peers: Vec<RecipePeerProcess>,
+    peers: Vec<InteropClientProcess>,
     curator: CuratorInstall,
     /// The path of the `harness` binary.
     harness_binary: PathBuf,
@@ -39,14 +39,14 @@ pub struct RecipePeerGroup {
 }
 
 #[derive(Debug)]
-struct RecipePeerProcess {
+struct InteropClientProcess {
     is_java: bool,
     number: usize,
     incarnation: usize,
     child: KillOnDrop,
 }
 
-impl RecipePeerProcess {
+impl InteropClientProcess {
     fn name(&self) -> String {
         name(self.is_java, self.number, self.incarnation)
     }
@@ -56,7 +56,7 @@ fn name(is_java: bool, number: usize, incarnation: usize) -> String {
     format!("{}-{number}.{incarnation}", if is_java { "java" } else { "rust" })
 }
 
-impl RecipePeerGroup {
+impl InteropClientProcesses {
     /// Starts two Curator processes and two Menagerie processes.
     pub fn start(
         curator: &CuratorInstall,
@@ -72,7 +72,7 @@ impl RecipePeerGroup {
         for number in 0..2 * PEERS_PER_SIDE {
             let (is_java, number) = (number.is_multiple_of(2), number / 2);
             let child = group.spawn(is_java, &name(is_java, number, 0))?;
-            group.peers.push(RecipePeerProcess { is_java, number, incarnation: 0, child });
+            group.peers.push(InteropClientProcess { is_java, number, incarnation: 0, child });
         }
         Ok(group)
     }
@@ -114,7 +114,7 @@ impl RecipePeerGroup {
 
     /// Waits until every process has held the resource since its last restart.
     pub fn wait_for_all(&mut self) -> io::Result<()> {
-        let names: Vec<String> = self.peers.iter().map(RecipePeerProcess::name).collect();
+        let names: Vec<String> = self.peers.iter().map(InteropClientProcess::name).collect();
         self.wait_until("every process has held the resource", |lines| {
             let has_held = |name: &String| {
                 lines.iter().any(|line| line.event == InteropJournalEvent::Begin && line.process == *name)
@@ -171,7 +171,7 @@ impl RecipePeerGroup {
     fn error(&self, reason: &str) -> io::Error {
         let output =
             |name: &str| fs::read_to_string(self.folder.path().join(format!("output-{name}"))).unwrap_or_default();
-        let all = self.peers.iter().map(RecipePeerProcess::name).map(|name| (output(&name), name));
+        let all = self.peers.iter().map(InteropClientProcess::name).map(|name| (output(&name), name));
         let output: Vec<String> = all.map(|(output, name)| format!("\n--- output of {name}:\n{output}")).collect();
         io::Error::other(format!("{reason}{}", output.concat()))
     }

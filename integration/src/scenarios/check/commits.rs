@@ -10,7 +10,7 @@ use crate::scenarios::failure::{ScenarioResult, ensure};
 use crate::scenarios::history::RecipeHistoryEvent;
 
 /// Path prefixes of ephemeral znodes that may last as long as their session: the witness znodes with which the
-/// `TxnRunner` recipe resolves a lost reply, and the znodes of the schema scenario.
+/// `OptimisticTxnRunner` recipe resolves a lost reply, and the znodes of the schema scenario.
 pub const SESSION_SCOPED: [&str; 2] = ["/txn-witnesses/", "/schema-"];
 
 /// Everything that a simulated ensemble has committed.

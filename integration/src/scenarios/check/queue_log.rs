@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::wire::txn::{Txn, TxnRecord};
-use menagerie_recipes::queue::Delivery;
+use menagerie_recipes::queue::QueueDelivery;
 use tokio::time::Instant;
 
 /// A queue item: the id of its put, its index in the batch, and the batch size.
@@ -31,7 +31,7 @@ impl QueueObservations {
     /// The item was delivered too early, too often, or from a different znode than before.
     pub fn check_delivery(
         &mut self,
-        delivery: &Delivery<QueueScenarioItemId>,
+        delivery: &QueueDelivery<QueueScenarioItemId>,
         max_deliveries: Option<u32>,
     ) -> Result<(), String> {
         let item = *delivery.payload();

@@ -1,7 +1,7 @@
 //! Counters: each addition is applied at most once and matches its reply. Ids allocated from a counter are unique.
 
 use menagerie_recipes::Counter;
-use menagerie_recipes::counter::{CounterLayout, IdAllocator};
+use menagerie_recipes::counter::{CounterByteLayout, IdAllocator};
 
 use super::prelude::*;
 
@@ -12,7 +12,7 @@ const IDS: &str = "ids";
 /// call's unique id, so the transaction log shows which additions were applied.
 #[derive(Debug)]
 pub struct CounterScenario {
-    layout: CounterLayout,
+    layout: CounterByteLayout,
 }
 
 /// The `ids` scenario: actors allocate ids from one counter. The ids must be unique, and increase within each
@@ -24,11 +24,15 @@ impl CounterScenario {
     /// Creates the scenario. An odd `variant` selects the 32-bit layout; see [`all`](super::all).
     pub fn new(variant: Option<u64>) -> Self {
         CounterScenario {
-            layout: if variant.is_some_and(|seed| seed % 2 == 1) { CounterLayout::Int } else { CounterLayout::Long },
+            layout: if variant.is_some_and(|seed| seed % 2 == 1) {
+                CounterByteLayout::Int
+            } else {
+                CounterByteLayout::Long
+            },
         }
     }
 
-    fn counter(&self, actor: &RecipeActor, name: &str) -> Counter {
+    fn counter(&self, actor: &RecipeTestClient, name: &str) -> Counter {
         let counter = Counter::at(format!("/{name}")).on(&actor.client).layout(self.layout);
         // Receipt znodes let a client find out whether its write was applied. Without them, any lost reply makes the
         // outcome indeterminate, which only the simulation accepts.
@@ -41,7 +45,7 @@ impl CounterScenario {
 
     fn committed_values(&self, commits: &CommittedLogAndTree<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
         commits.values(&format!("/{name}"), |data| match self.layout {
-            CounterLayout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
+            CounterByteLayout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
             _ => data.try_into().ok().map(i64::from_be_bytes),
         })
     }
@@ -53,7 +57,7 @@ impl RecipeScenario for CounterScenario {
         COUNTER
     }
 
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let (counter, id) = (self.counter(actor, COUNTER), actor.journal.id());
         let add = async {
             if actor.is_settling || !actor.one_in(4) {
@@ -67,7 +71,7 @@ impl RecipeScenario for CounterScenario {
         Ok(())
     }
 
-    async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let value = self.counter(actor, COUNTER).get().await?;
         actor.journal.record(COUNTER, RecipeHistoryEvent::Found { position: 0, value });
         Ok(())
@@ -93,7 +97,7 @@ impl RecipeScenario for IdAllocatorScenario {
         IDS
     }
 
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let (ids, mut last) = (IdAllocator::of(self.0.counter(actor, IDS), 1 + actor.random_below(4) as u32), None);
         for _ in 0..=actor.random_below(8) {
             let id = match actor.record_or_cancel(IDS, (actor.journal.id(), 0), ids.next(), |id| Some(*id)).await {

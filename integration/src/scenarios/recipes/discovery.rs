@@ -27,7 +27,7 @@ struct PreviousServiceRegistration(i64, String);
 
 /// On drop, stores the actor's current session id in its stashed `PreviousServiceRegistration`, because the
 /// registration may have moved to a new session during the step.
-struct RecordSessionIdOnDrop<'a>(&'a RecipeActor);
+struct RecordSessionIdOnDrop<'a>(&'a RecipeTestClient);
 
 impl Drop for RecordSessionIdOnDrop<'_> {
     fn drop(&mut self) {
@@ -43,7 +43,7 @@ impl RecipeScenario for DiscoveryScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let _recorder = RecordSessionIdOnDrop(actor);
         if let Some(resolver) = tolerate(resolver(actor).await)? {
             resolve(actor, &resolver)?;
@@ -61,7 +61,7 @@ impl RecipeScenario for DiscoveryScenario {
         Ok(())
     }
 
-    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let resolver = resolver(actor).await?;
         let recorder = RecordSessionIdOnDrop(actor);
         let registration = register(actor).await?;
@@ -103,7 +103,7 @@ impl RecipeScenario for DiscoveryScenario {
 }
 
 /// Returns the actor's resolver, which stays open across steps and sessions.
-async fn resolver(actor: &RecipeActor) -> ScenarioResult<Arc<ServiceResolver<i64>>> {
+async fn resolver(actor: &RecipeTestClient) -> ScenarioResult<Arc<ServiceResolver<i64>>> {
     let resolver = match actor.unstash() {
         Some(resolver) => resolver,
         None => {
@@ -115,7 +115,7 @@ async fn resolver(actor: &RecipeActor) -> ScenarioResult<Arc<ServiceResolver<i64
 }
 
 /// Returns the stashed registration, or registers a new instance.
-async fn register(actor: &RecipeActor) -> ScenarioResult<ServiceRegistrationGuard<i64>> {
+async fn register(actor: &RecipeTestClient) -> ScenarioResult<ServiceRegistrationGuard<i64>> {
     if let Some(registration) = actor.unstash() {
         return Ok(registration);
     }
@@ -136,7 +136,11 @@ async fn register(actor: &RecipeActor) -> ScenarioResult<ServiceRegistrationGuar
     actor.maybe_cancel(300, actor.record_call(NAME, (payload, 0), registry.register(instance), |_| Some(0))).await
 }
 
-async fn update(actor: &RecipeActor, registration: &ServiceRegistrationGuard<i64>, payload: i64) -> ScenarioResult {
+async fn update(
+    actor: &RecipeTestClient,
+    registration: &ServiceRegistrationGuard<i64>,
+    payload: i64,
+) -> ScenarioResult {
     actor.journal.record_fact(&format!("{NAME}/{}", registration.instance().id), payload);
     let update =
         async { require_unless_timed_out(registration.update(|instance| instance.payload = Some(payload)).await) };
@@ -144,7 +148,7 @@ async fn update(actor: &RecipeActor, registration: &ServiceRegistrationGuard<i64
 }
 
 /// Checks the resolver's instances and returns their payloads.
-fn resolve(actor: &RecipeActor, resolver: &ServiceResolver<i64>) -> ScenarioResult<Vec<i64>> {
+fn resolve(actor: &RecipeTestClient, resolver: &ServiceResolver<i64>) -> ScenarioResult<Vec<i64>> {
     let (picked, instances) = (resolver.pick(), resolver.instances());
     // With several threads, the set can change between the two calls.
     let is_consistent = picked.is_none() == instances.is_empty() || !actor.journal.is_simulated();

@@ -31,7 +31,7 @@ mod prelude {
     pub(super) use async_trait::async_trait;
     pub(super) use menagerie_recipes::Error;
 
-    pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeActor, fence_path};
+    pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeTestClient, fence_path};
     pub(super) use crate::scenarios::check::commits::{CommittedLogAndTree, check_exactly_once, children, decimal};
     #[cfg(test)]
     pub(super) use crate::scenarios::check::tests::history_of;
@@ -65,7 +65,7 @@ pub fn all(variant: Option<u64>) -> Vec<Box<dyn RecipeScenario>> {
         Box::new(discovery::DiscoveryScenario),
         Box::new(persistent_node::PersistentNodeScenario { has_commit_log: variant.is_some() }),
         Box::new(partition::PartitionRecipeScenario),
-        Box::new(txn::TxnScenario),
+        Box::new(txn::OptimisticTxnScenario),
         Box::new(two_phase::TwoPhaseScenario),
         Box::new(topic::TopicScenario),
         Box::new(rate_limit::RateLimitScenario),

@@ -20,13 +20,13 @@ const NAME: &str = "partition";
 pub struct PartitionRecipeScenario;
 
 /// One future for each item that the actor holds. Each returns the name of its item after releasing it.
-type ItemReleaseFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
+type PartitionItemReleaseFutures<'a> = FuturesUnordered<BoxFuture<'a, ScenarioResult<String>>>;
 
 fn items(actors: usize) -> Vec<String> {
     (0..actors.max(6)).map(|item| format!("item-{item}")).collect()
 }
 
-fn join(actor: &RecipeActor, host: usize) -> PartitionJoinBuilder {
+fn join(actor: &RecipeTestClient, host: usize) -> PartitionJoinBuilder {
     Partitioner::join("/partition", format!("host-{host}"), items(actor.actors)).on(&actor.client)
 }
 
@@ -36,7 +36,7 @@ impl RecipeScenario for PartitionRecipeScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
         // The name is random, so that actors compete for it.
         let join = join(actor, actor.random_below(actor.actors))
             .weight(actor.random_below(3) as u32)
@@ -61,7 +61,7 @@ impl RecipeScenario for PartitionRecipeScenario {
     }
 
     /// Holds shares until every actor has seen an even assignment, and holds exactly the items assigned to it.
-    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let join = join(actor, actor.number).rebalance_delay(Duration::from_millis(50)).release_within(None);
         let mut shares = require(join.await)?;
         let (assignment, mut published, mut has_arrived) = (shares.assignment(), None, false);
@@ -100,7 +100,7 @@ impl RecipeScenario for PartitionRecipeScenario {
 }
 
 /// Returns whether the actors hold every item exactly once, and their loads differ by at most one.
-fn is_even(actor: &RecipeActor) -> bool {
+fn is_even(actor: &RecipeTestClient) -> bool {
     let (count, mut all_held) = (items(actor.actors).len(), Vec::new());
     for number in 0..actor.actors {
         let Some(held) = actor.journal.facts(&format!("partition-held/{number}")).pop() else { return false };
@@ -114,11 +114,11 @@ fn is_even(actor: &RecipeActor) -> bool {
 
 /// Accepts and holds shares until `is_done` accepts the list of held items. Returns the shares that are still held.
 async fn hold_shares<'a>(
-    actor: &'a RecipeActor,
+    actor: &'a RecipeTestClient,
     shares: &mut PartitionShareStream,
     mut is_done: impl FnMut(&[String]) -> bool,
-) -> ScenarioResult<ItemReleaseFutures<'a>> {
-    let (mut holds, mut held) = (ItemReleaseFutures::new(), Vec::new());
+) -> ScenarioResult<PartitionItemReleaseFutures<'a>> {
+    let (mut holds, mut held) = (PartitionItemReleaseFutures::new(), Vec::new());
     while !is_done(&held) {
         tokio::select! {
             biased;
@@ -142,7 +142,7 @@ async fn hold_shares<'a>(
 
 /// Makes fenced writes with a share until it is recalled or lost, and returns its item. Recalled shares are sometimes
 /// released late. During faults, some shares are released without a recall.
-async fn hold(actor: &RecipeActor, share: PartitionShareGuard) -> ScenarioResult<String> {
+async fn hold(actor: &RecipeTestClient, share: PartitionShareGuard) -> ScenarioResult<String> {
     let (item, resource) = (share.item().to_owned(), format!("{NAME}/{}", share.item()));
     let work = async {
         loop {

@@ -38,7 +38,7 @@ impl RecipeScenario for PersistentNodeScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let mut tracked = unstash_or_start(actor).await?;
         if actor.one_in(2) {
             interfere(actor).await;
@@ -55,7 +55,7 @@ impl RecipeScenario for PersistentNodeScenario {
         Ok(())
     }
 
-    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let mut tracked = unstash_or_start(actor).await?;
         let restored = async {
             wait_for_data(actor, &tracked).await?;
@@ -90,7 +90,7 @@ impl RecipeScenario for PersistentNodeScenario {
 }
 
 /// Returns the stashed `PersistentNode`, or starts one at a path that is never used again.
-async fn unstash_or_start(actor: &RecipeActor) -> ScenarioResult<TrackedPersistentNode> {
+async fn unstash_or_start(actor: &RecipeTestClient) -> ScenarioResult<TrackedPersistentNode> {
     if let Some(tracked) = actor.unstash() {
         return Ok(tracked);
     }
@@ -108,7 +108,7 @@ async fn unstash_or_start(actor: &RecipeActor) -> ScenarioResult<TrackedPersiste
 }
 
 /// Sets new data on the node. The data must reach the znode even if the call is cancelled or times out.
-async fn update(actor: &RecipeActor, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
+async fn update(actor: &RecipeTestClient, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
     tracked.data = actor.journal.id().to_string();
     let set = async { require_unless_timed_out(tracked.node.set(tracked.data.clone()).await) };
     if tolerate(actor.maybe_cancel(60, set).await)?.is_some() {
@@ -119,7 +119,7 @@ async fn update(actor: &RecipeActor, tracked: &mut TrackedPersistentNode) -> Sce
 
 /// Deletes or overwrites the znode of a random `PersistentNode`. Errors are ignored, because its owner may just have
 /// removed it.
-async fn interfere(actor: &RecipeActor) {
+async fn interfere(actor: &RecipeTestClient) {
     let Some(names) = actor.client.get_children(PATH).await.ok().filter(|names| !names.is_empty()) else { return };
     let path = format!("{PATH}/{}", actor.choose(&names));
     // An overwritten znode may legitimately remain, which the storm test would report as a leak.
@@ -130,14 +130,14 @@ async fn interfere(actor: &RecipeActor) {
     }
 }
 
-async fn wait_for_data(actor: &RecipeActor, tracked: &TrackedPersistentNode) -> ScenarioResult {
+async fn wait_for_data(actor: &RecipeTestClient, tracked: &TrackedPersistentNode) -> ScenarioResult {
     while read(actor, tracked.node.path()).await?.is_none_or(|data| data != tracked.data) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn remove_and_verify(actor: &RecipeActor, tracked: TrackedPersistentNode) -> ScenarioResult {
+async fn remove_and_verify(actor: &RecipeTestClient, tracked: TrackedPersistentNode) -> ScenarioResult {
     let path = tracked.node.path().to_owned();
     actor.maybe_cancel(60, async { require_unless_timed_out(tracked.node.remove().await) }).await?;
     let data = read(actor, &path).await?;
@@ -145,7 +145,7 @@ async fn remove_and_verify(actor: &RecipeActor, tracked: TrackedPersistentNode) 
     Ok(())
 }
 
-async fn read(actor: &RecipeActor, path: &str) -> ScenarioResult<Option<Bytes>> {
+async fn read(actor: &RecipeTestClient, path: &str) -> ScenarioResult<Option<Bytes>> {
     actor.client.sync(path).await?;
     match actor.client.get_data(path).await {
         Err(error) if error.is_no_node() => Ok(None),

@@ -6,7 +6,7 @@ use std::sync::Mutex;
 use std::time::Duration;
 
 use menagerie_recipes::Queue;
-use menagerie_recipes::queue::{Delivery, QueueLayout};
+use menagerie_recipes::queue::{QueueDelivery, QueueLayout};
 use tokio::time::Instant;
 
 use super::prelude::*;
@@ -43,7 +43,7 @@ impl RecipeScenario for QueueScenario {
         "queue"
     }
 
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let queue = self.queue(actor);
         let delivery = match actor.random_below(15) {
             0..5 => return self.put(actor).await,
@@ -61,7 +61,7 @@ impl RecipeScenario for QueueScenario {
         self.consume(actor, delivery).await
     }
 
-    async fn settle(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
         // A put into a full queue would block all actors.
         if self.capacity.is_none() {
             self.put(actor).await?;
@@ -69,7 +69,7 @@ impl RecipeScenario for QueueScenario {
         self.drain(actor).await
     }
 
-    async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
         if self.observations.is_none() {
             for letter in self.queue(actor).dead_letters().await? {
                 self.queue(actor).put_back(&letter).await?;
@@ -153,7 +153,7 @@ impl QueueScenario {
 
     /// Returns a queue handle that measures delays on the server's clock, because the simulation does not control the
     /// process's wall clock.
-    fn queue(&self, actor: &RecipeActor) -> Queue<QueueScenarioItemId> {
+    fn queue(&self, actor: &RecipeTestClient) -> Queue<QueueScenarioItemId> {
         let queue = Queue::at(PATH).on(&actor.client).layout(self.layout).server_clock().consumer(actor.host());
         self.max_deliveries.into_iter().fold(queue, Queue::max_deliveries)
     }
@@ -185,7 +185,7 @@ impl QueueScenario {
     }
 
     /// Puts a batch, with a priority, a delay and an id where the layout supports them.
-    async fn put(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn put(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let (id, count) = (actor.journal.id(), 1 + actor.random_below(MAX_BATCH));
         let items: Vec<QueueScenarioItemId> = (0..count).map(|index| (id, index, count)).collect();
         let queue = self.capacity.into_iter().fold(self.queue(actor), |queue, max| queue.bounded(max, actor.one_in(2)));
@@ -220,7 +220,7 @@ impl QueueScenario {
     }
 
     /// Removes the items of a recent put by their id.
-    async fn remove(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn remove(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let recent = actor.journal.facts(PUT).into_iter().rev().nth(actor.random_below(3));
         let (queue, id) = (self.queue(actor), recent.and_then(|id| id.parse().ok()).unwrap_or(0));
         let remove = async { queue.remove(&format!("put-{id}")).await.map_err(|e| actor.classify_write_error(e)) };
@@ -233,21 +233,21 @@ impl QueueScenario {
         Ok(())
     }
 
-    async fn drain(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn drain(&self, actor: &RecipeTestClient) -> ScenarioResult {
         while let Some(delivery) = take_unless_drained(actor, &self.queue(actor)).await? {
             self.consume(actor, delivery).await?;
         }
         Ok(())
     }
 
-    async fn consume(&self, actor: &RecipeActor, delivery: Delivery<QueueScenarioItemId>) -> ScenarioResult {
+    async fn consume(&self, actor: &RecipeTestClient, delivery: QueueDelivery<QueueScenarioItemId>) -> ScenarioResult {
         let (item, number) = (*delivery.payload(), item_number(delivery.payload()));
         require(self.observe(|seen| seen.check_delivery(&delivery, self.max_deliveries)).transpose())?;
         let max_ms = if actor.is_settling { 20 } else { 200 };
         record_hold(&actor.journal, &format!("queue/{number}"), 1, &*delivery, actor.idle(max_ms)).await;
         let may_move = self.observations.is_none() && !actor.is_settling;
         match actor.random_below(12) {
-            0..4 => actor.release(delivery, Delivery::nack).await,
+            0..4 => actor.release(delivery, QueueDelivery::nack).await,
             4 if may_move => actor.maybe_cancel(100, delivery.nack_after(actor.random_duration(300))).await,
             5 if may_move => actor.maybe_cancel(100, delivery.reject("by choice")).await,
             _ => {
@@ -272,9 +272,9 @@ fn item_number(&(put, index, _): &QueueScenarioItemId) -> i64 {
 /// Waits for an item, or returns `None` once the faults are over and the queue is empty. The `take` is never
 /// restarted, so a missed notification keeps the run from ending.
 async fn take_unless_drained(
-    actor: &RecipeActor,
+    actor: &RecipeTestClient,
     queue: &Queue<QueueScenarioItemId>,
-) -> ScenarioResult<Option<Delivery<QueueScenarioItemId>>> {
+) -> ScenarioResult<Option<QueueDelivery<QueueScenarioItemId>>> {
     let is_drained = async || {
         // This actor's server may not have applied the puts of the others yet.
         actor.client.sync(PATH).await?;

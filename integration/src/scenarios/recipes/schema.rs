@@ -19,7 +19,7 @@ impl RecipeScenario for SchemaScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let not_empty = |data: &Bytes| if data.is_empty() { Err("empty data".to_owned()) } else { Ok(()) };
         let schema =
             Schema::strict().rule("/schema-*", |rule| rule.ephemeral(CreateFlagRequirement::Must).data(not_empty));

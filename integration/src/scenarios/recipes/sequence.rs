@@ -19,7 +19,7 @@ impl RecipeScenario for SequenceScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let next = Sequence::next("/names").on(&actor.client).prefix("order-").into_future();
         let name = actor.record_or_cancel(NAME, (actor.journal.id(), 0), next, |name| Some(name.number as i64)).await?;
         ensure!(name.text == format!("order-{:010}", name.number), "number {} has the name {name}", name.number);

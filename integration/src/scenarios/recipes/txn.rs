@@ -1,6 +1,6 @@
 //! Transactions: transfers between accounts are serializable, applied at most once, and preserve the total.
 
-use menagerie_recipes::TxnRunner;
+use menagerie_recipes::OptimisticTxnRunner;
 
 use super::prelude::*;
 
@@ -12,17 +12,17 @@ const LAST: &str = "/txn/last";
 /// The `txn` scenario: actors transfer amounts between three accounts. The transfers must be serializable, applied at
 /// most once, and preserve the total.
 #[derive(Debug)]
-pub struct TxnScenario;
+pub struct OptimisticTxnScenario;
 
 #[async_trait]
-impl RecipeScenario for TxnScenario {
+impl RecipeScenario for OptimisticTxnScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
     /// Runs one transfer. Records the id of the preceding transaction as the call's result, which must be unique.
-    async fn act(&self, actor: &RecipeActor) -> ScenarioResult {
-        let (transactions, id) = (TxnRunner::new().on(&actor.client), actor.journal.id());
+    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+        let (transactions, id) = (OptimisticTxnRunner::new().on(&actor.client), actor.journal.id());
         let (from, amount) = (actor.random_below(ACCOUNTS.len()), 1 + actor.random_below(9) as i64);
         let to = (from + 1 + actor.random_below(ACCOUNTS.len() - 1)) % ACCOUNTS.len();
         let transfer = transactions.run(|txn| async move {
@@ -48,7 +48,7 @@ impl RecipeScenario for TxnScenario {
         Ok(())
     }
 
-    async fn finish(&self, actor: &RecipeActor) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
         let mut total = 0;
         for account in ACCOUNTS {
             total += match actor.client.get_data(account).await {

@@ -12,7 +12,7 @@ use menagerie_core::replica::read::{self, ReadRequestCaller};
 use menagerie_core::replica::{ConnId, ReplicaClientRequest, ReplyAndWatchEventSink, SharedReplicaState};
 use menagerie_core::state::auth::{AclVerdictCache, AuthConfig};
 use menagerie_core::wire::jute::{Decode, Encode};
-use menagerie_core::wire::proto::{PathWatchRequest, ReplyHeader, RequestHeader};
+use menagerie_core::wire::proto::{ReplyHeader, RequestHeader, WatchableReadRequest};
 use menagerie_core::wire::{Acl, Id, OpCode, WatchEventType, frame};
 
 use super::options::ServerSimBug;
@@ -233,7 +233,7 @@ impl SimConnection {
             // Turn the `sync` into a read, which this member answers without asking the leader.
             (Some(ServerSimBug::SyncAnsweredLocally), Some(OpCode::Sync)) => {
                 RequestHeader { xid, op: OpCode::Exists.code() }.encode(&mut buffer);
-                PathWatchRequest { path: "/".into(), watch: false }.encode(&mut buffer);
+                WatchableReadRequest { path: "/".into(), watch: false }.encode(&mut buffer);
                 buffer.freeze()
             }
             _ => frame,

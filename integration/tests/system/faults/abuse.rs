@@ -8,7 +8,7 @@
 use std::io::{Read, Write};
 use std::time::{Duration, Instant};
 
-use menagerie_core::wire::proto::{AddWatchRequest, ConnectRequest, PathWatchRequest, SetDataRequest, SetWatches2};
+use menagerie_core::wire::proto::{AddWatchRequest, ConnectRequest, SetDataRequest, SetWatches2, WatchableReadRequest};
 use menagerie_core::wire::{AddWatchMode, OpCode, frame};
 use menagerie_integration::TestResult;
 use menagerie_integration::faults::hostile::{HostileInputReport, HostileInputTest};
@@ -94,7 +94,7 @@ fn clients_that_stop_reading_replies_use_bounded_memory() -> TestResult {
     let port = fixture.server.port();
     let mut first = RawConnection::with_session(port, 10_000)?;
     first.request(1, OpCode::Create, &create_request("/big", vec![7; VALUE_BYTES]))?;
-    let read = request_frame(2, OpCode::GetData, &PathWatchRequest { path: "/big".to_owned(), watch: false });
+    let read = request_frame(2, OpCode::GetData, &WatchableReadRequest { path: "/big".to_owned(), watch: false });
     let mut readers = Vec::new();
     for _ in 0..scaled(100) {
         let mut reader = RawConnection::with_session(port, SILENT_SESSION_TIMEOUT_MS)?;

@@ -5,11 +5,11 @@ use std::thread;
 use std::time::Duration;
 
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathVersionRequest, PathWatchRequest};
+use menagerie_core::wire::proto::{MultiOp, MultiRequest, PathVersionRequest, WatchableReadRequest};
 use menagerie_integration::TestResult;
 use menagerie_integration::bench::fairness::add_distance;
 use menagerie_integration::bench::fairness::clients::{
-    self, ConcurrentGetChildrenSessions, PoliteClientLatencies, SESSION_TIMEOUT_MS,
+    self, ConcurrentGetChildrenSessions, LightClientWriteLatencies, SESSION_TIMEOUT_MS,
 };
 use menagerie_integration::harness::ensemble::ProcessEnsembleBuilder;
 use menagerie_integration::harness::raw::{RawConnection, create_request, request_frame, set_data_request};
@@ -24,7 +24,7 @@ fn beside_a_polite_client<T>(port: u16, work: impl FnOnce() -> TestResult<T>) ->
     let is_done = AtomicBool::new(false);
     let (result, writes) = thread::scope(|scope| {
         let write =
-            || PoliteClientLatencies::measure(port, Duration::from_millis(5), || is_done.load(Ordering::Relaxed));
+            || LightClientWriteLatencies::measure(port, Duration::from_millis(5), || is_done.load(Ordering::Relaxed));
         let writer = scope.spawn(write);
         let result = work();
         is_done.store(true, Ordering::Relaxed);
@@ -81,7 +81,7 @@ fn pipelined_reads_through_a_distant_follower_survive_a_growing_znode() -> TestR
     proxy.set_delay(Duration::from_millis(500));
     other.request(2, OpCode::SetData, &set_data_request("/growing", vec![7; 500_000]))?;
     let write = request_frame(1, OpCode::SetData, &set_data_request("/", ""));
-    let read = request_frame(2, OpCode::GetData, &PathWatchRequest { path: "/growing".to_owned(), watch: false });
+    let read = request_frame(2, OpCode::GetData, &WatchableReadRequest { path: "/growing".to_owned(), watch: false });
     client.send_bytes(&[write, read].concat().repeat(100))?;
     // The client reads nothing until the follower has 50 MB of replies, which is more than its queue may hold.
     let is_blocked = |mntr: String| four_letter::metric(&mntr, "menagerie_connections_write_blocked") == Some("1");

@@ -2,7 +2,7 @@
 //! sessions are accepted. ZooKeeper must pass the same test.
 
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::PathWatchRequest;
+use menagerie_core::wire::proto::WatchableReadRequest;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::raw::RawConnection;
 use menagerie_integration::harness::server::ServerProcess;
@@ -62,7 +62,7 @@ fn check_hostile_frames(server: &ServerProcess) -> TestResult {
     let mut xid = 0;
     let mut still_served = |label: &str| -> TestResult {
         xid += 1;
-        let root = PathWatchRequest { path: "/".to_owned(), watch: false };
+        let root = WatchableReadRequest { path: "/".to_owned(), watch: false };
         let (header, _) = healthy
             .request(xid, OpCode::Exists, &root)
             .map_err(|error| format!("healthy session failed after {label}: {error}"))?;

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::OpCode;
 use menagerie_core::wire::jute::{Decode, Encode};
-use menagerie_core::wire::proto::{PathOnlyMessage, PathWatchRequest, StatResponse};
+use menagerie_core::wire::proto::{PathOnlyMessage, StatResponse, WatchableReadRequest};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder, TestMemberSpec};
 use menagerie_integration::harness::mixed::ServerSoftwarePair;
@@ -65,7 +65,7 @@ fn sync(client: &mut RawConnection) -> io::Result<()> {
 }
 
 fn read_version(client: &mut RawConnection) -> io::Result<usize> {
-    let reply = call(client, OpCode::Exists, &PathWatchRequest { path: "/n".into(), watch: false })?;
+    let reply = call(client, OpCode::Exists, &WatchableReadRequest { path: "/n".into(), watch: false })?;
     Ok(StatResponse::from_bytes(&reply).map_err(raw::invalid)?.stat.version as usize)
 }
 

@@ -11,7 +11,7 @@ use menagerie_integration::check::{
 use menagerie_integration::faults::soak::chart::SoakChart;
 use menagerie_integration::faults::soak::fault::{FaultRecord, SoakFault};
 use menagerie_integration::faults::soak::history::{SoakHistory, SoakVerdict};
-use menagerie_integration::faults::soak::plant::PlantedViolation;
+use menagerie_integration::faults::soak::plant::InjectedHistoryViolation;
 use menagerie_integration::faults::soak::report::SoakReport;
 use menagerie_integration::faults::soak::timeline::LatencyTimeline;
 use menagerie_integration::sim::service::{ServerSimOptions, ServerSimWorld};
@@ -28,14 +28,14 @@ fn each_planted_violation_is_caught_by_its_rule() -> TestResult {
     world.run().map_err(|violation| format!("{violation:?}"))?;
     let correct = SoakHistory { service: world.history(), recipes: handover()? };
     assert_eq!(correct.check().violations, [""; 0]);
-    for planted in PlantedViolation::value_variants() {
+    for planted in InjectedHistoryViolation::value_variants() {
         let rule = match planted {
-            PlantedViolation::LostWrite => "acknowledged writes are durable",
-            PlantedViolation::ReorderedWrite => "writes are linearizable",
-            PlantedViolation::StaleRead => "reads match the state at their zxid",
-            PlantedViolation::LostEvent => "watch events precede newer data",
-            PlantedViolation::EarlyEvent => "a client's zxid never decreases",
-            PlantedViolation::TwoHolders => "long-lock: 2 of 1 are held",
+            InjectedHistoryViolation::LostWrite => "acknowledged writes are durable",
+            InjectedHistoryViolation::ReorderedWrite => "writes are linearizable",
+            InjectedHistoryViolation::StaleRead => "reads match the state at their zxid",
+            InjectedHistoryViolation::LostEvent => "watch events precede newer data",
+            InjectedHistoryViolation::EarlyEvent => "a client's zxid never decreases",
+            InjectedHistoryViolation::TwoHolders => "long-lock: 2 of 1 are held",
         };
         let mut record = correct.clone();
         assert!(planted.apply(&mut record).is_some(), "cannot plant {planted:?} in this history");
@@ -48,7 +48,7 @@ fn each_planted_violation_is_caught_by_its_rule() -> TestResult {
 #[test]
 fn stall_permits_overlapping_holders_but_not_a_stale_token() -> TestResult {
     let mut record = SoakHistory { service: check::ConsistencyCheckHistory::default(), recipes: handover()? };
-    PlantedViolation::TwoHolders.apply(&mut record).ok_or("cannot plant a second holder in this history")?;
+    InjectedHistoryViolation::TwoHolders.apply(&mut record).ok_or("cannot plant a second holder in this history")?;
     record.record_stall(&(-10_000_000_000..0));
     assert_eq!(record.check().violations, [""; 0]);
     record.recipes.lines.extend(["50 b long-lock wrote 1 8".parse()?, "60 a long-lock wrote 2 7".parse()?]);

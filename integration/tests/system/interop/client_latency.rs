@@ -5,7 +5,7 @@ use std::io::{Read, Write};
 use std::net::TcpStream;
 use std::time::{Duration, Instant};
 
-use menagerie_core::wire::proto::PathWatchRequest;
+use menagerie_core::wire::proto::WatchableReadRequest;
 use menagerie_core::wire::{OpCode, frame};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::raw::{connect_request, create_request, request_frame};
@@ -70,8 +70,9 @@ fn each_message_starts_a_tls_record() -> TestResult {
         stream.write_all(&request_frame(1, OpCode::Create, &create_request("/large", vec![7_u8; 100_000])))?;
         receive_message(&mut stream)?;
         let paths = ["/", "/", "/large", "/", "/large", "/large", "/", "/"];
-        let read =
-            |path: &str| request_frame(2, OpCode::GetData, &PathWatchRequest { path: path.to_owned(), watch: false });
+        let read = |path: &str| {
+            request_frame(2, OpCode::GetData, &WatchableReadRequest { path: path.to_owned(), watch: false })
+        };
         stream.write_all(&paths.map(read).concat())?;
         for path in paths {
             assert_eq!(receive_message(&mut stream)? > MAX_RECORD_BYTES, path == "/large");

@@ -13,7 +13,7 @@ use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::CuratorInstall;
 use menagerie_integration::{LONG_SESSION, TestResult};
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::election::ElectionNamingScheme;
 use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
@@ -182,10 +182,10 @@ async fn leader_selector_and_lock_revocation_are_compatible() -> TestResult {
 #[tokio::test(flavor = "multi_thread")]
 async fn shared_values_and_counters_use_the_same_encoding() -> TestResult {
     let Some(mut fixture) = CuratorFixture::start().await? else { return Ok(()) };
-    let motto = SharedValue::open_as(Text, "/motto", "brief".to_owned()).on(&fixture.client).await?;
+    let motto = SharedValue::open_as(TextCodec, "/motto", "brief".to_owned()).on(&fixture.client).await?;
     assert_eq!(fixture.run("set /motto long")?, "brief");
     assert_eq!(motto.get().await?.value, "long");
-    let count = Counter::at("/count").on(&fixture.client).layout(counter::CounterLayout::Int);
+    let count = Counter::at("/count").on(&fixture.client).layout(counter::CounterByteLayout::Int);
     count.add(-7).await?;
     assert_eq!(fixture.run("count /count 41")?, "-7");
     assert_eq!(count.add(1).await?.post, 42);
@@ -197,7 +197,7 @@ async fn shared_values_and_counters_use_the_same_encoding() -> TestResult {
 async fn queue_priorities_delays_and_ids_are_compatible() -> TestResult {
     let Some(mut fixture) = CuratorFixture::start().await? else { return Ok(()) };
     let client = fixture.client.clone();
-    let queue = |path: &str, layout| Queue::with_codec(Text, path).on(&client).layout(layout);
+    let queue = |path: &str, layout| Queue::with_codec(TextCodec, path).on(&client).layout(layout);
     let take = async |queue: &Queue<String>| {
         let delivery = queue.take().await?;
         let item = delivery.payload().clone();

@@ -17,7 +17,7 @@ use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
 use menagerie_integration::interop::frameworks::invariants::{self, JournaledResourceHold};
 use menagerie_integration::interop::frameworks::journal::{InteropJournalEvent, InteropJournalLine};
-use menagerie_integration::interop::frameworks::peers::RecipePeerGroup;
+use menagerie_integration::interop::frameworks::peers::InteropClientProcesses;
 use menagerie_integration::interop::frameworks::{CuratorInstall, registry};
 use menagerie_recipes::Counter;
 
@@ -216,7 +216,7 @@ async fn contend(
     let Some(curator) = CuratorInstall::find()? else { return Ok(None) };
     let (server, hosts) = server().await?;
     let peer = Path::new(env!("CARGO_BIN_EXE_harness"));
-    let mut peers = RecipePeerGroup::start(&curator, peer, recipe, hosts.clone())?;
+    let mut peers = InteropClientProcesses::start(&curator, peer, recipe, hosts.clone())?;
     peers.wait_for_all()?;
     for first in (0..config.kills).step_by(config.kills_per_batch) {
         let goal = config.handovers * (first + 1) / (config.kills + 1);

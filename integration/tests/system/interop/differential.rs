@@ -5,7 +5,7 @@
 use std::path::{Path, PathBuf};
 
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::interop::differential::compare::{self, Transcript};
+use menagerie_integration::interop::differential::compare::{self, DifferentialTranscript};
 use menagerie_integration::interop::differential::step::{DifferentialScript, DifferentialStepAction};
 use menagerie_integration::interop::differential::{intentional, parse, schema, transcript};
 use menagerie_integration::{TestResult, workspace};
@@ -28,7 +28,8 @@ fn menagerie_matches_a_live_zookeeper() -> TestResult {
     each_script(|file, script| {
         let softwares = [zookeeper.clone(), ServerSoftware::menagerie()?];
         let [zookeeper_transcript, menagerie_transcript] =
-            <[Transcript; 2]>::try_from(compare::play(script, &softwares)?).map_err(|_| "expected two transcripts")?;
+            <[DifferentialTranscript; 2]>::try_from(compare::play(script, &softwares)?)
+                .map_err(|_| "expected two transcripts")?;
         let recorded = recorded(file, script)?;
         check_equal(file, script, &recorded.zookeeper, &zookeeper_transcript, ["recorded", "zookeeper"])?;
         check_only_marked_steps_differ(file, script, &zookeeper_transcript, &menagerie_transcript)
@@ -147,8 +148,8 @@ fn recorded(file: &Path, script: &DifferentialScript) -> TestResult<transcript::
 fn check_equal(
     file: &Path,
     script: &DifferentialScript,
-    one: &Transcript,
-    other: &Transcript,
+    one: &DifferentialTranscript,
+    other: &DifferentialTranscript,
     names: [&str; 2],
 ) -> TestResult {
     let mismatches = compare::mismatches(script, one, other);
@@ -159,8 +160,8 @@ fn check_equal(
 fn check_only_marked_steps_differ(
     file: &Path,
     script: &DifferentialScript,
-    zookeeper_transcript: &Transcript,
-    menagerie_transcript: &Transcript,
+    zookeeper_transcript: &DifferentialTranscript,
+    menagerie_transcript: &DifferentialTranscript,
 ) -> TestResult {
     let name = file.display().to_string();
     let mismatches = compare::mismatches(script, zookeeper_transcript, menagerie_transcript);

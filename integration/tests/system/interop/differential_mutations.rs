@@ -8,7 +8,7 @@ use menagerie_core::wire::ErrorCode;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
-use menagerie_integration::interop::differential::compare::{self, Transcript};
+use menagerie_integration::interop::differential::compare::{self, DifferentialTranscript};
 use menagerie_integration::interop::differential::step::DifferentialScript;
 use menagerie_integration::interop::differential::{fuzz, parse};
 use menagerie_integration::interop::mutating_proxy::{self, FrameMutation};
@@ -38,30 +38,30 @@ a closeSession
 ";
 
 /// A mutation of server frames, and the script step at which it must be detected.
-struct PlantedFrameMutation {
+struct FrameMutationTestCase {
     name: &'static str,
     step: &'static str,
     /// Mutates the frame in place. Returns `false` to drop the frame.
     mutate: fn(&mut Vec<u8>) -> bool,
 }
 
-const MUTATIONS: &[PlantedFrameMutation] = &[
-    PlantedFrameMutation {
+const MUTATIONS: &[FrameMutationTestCase] = &[
+    FrameMutationTestCase {
         name: "another error code",
         step: "a create /x \"data\" open persistent",
         mutate: |frame| replace_int(frame, ERR, ErrorCode::NodeExists.code(), ErrorCode::NoNode.code()),
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "no error",
         step: "b getACL /x",
         mutate: |frame| replace_int(frame, ERR, ErrorCode::NoNode.code(), 0),
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "a zxid that is one too high",
         step: "a setData /x \"more\" any",
         mutate: |frame| replace_int(frame, ZXID + 4, 5, 6),
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "one bit of the data",
         step: "a getData /x -",
         mutate: |frame| {
@@ -71,7 +71,7 @@ const MUTATIONS: &[PlantedFrameMutation] = &[
             true
         },
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "a version in a Stat",
         step: "a setData /x \"more\" any",
         mutate: |frame| {
@@ -79,7 +79,7 @@ const MUTATIONS: &[PlantedFrameMutation] = &[
             if frame.len() == BODY + 68 { replace_int(frame, BODY + 32, 1, 2) } else { true }
         },
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "an owner in a Stat",
         step: "b exists /x/c -",
         mutate: |frame| {
@@ -90,7 +90,7 @@ const MUTATIONS: &[PlantedFrameMutation] = &[
             true
         },
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "a time in a Stat",
         step: "b getData /x watch",
         mutate: |frame| {
@@ -101,7 +101,7 @@ const MUTATIONS: &[PlantedFrameMutation] = &[
             true
         },
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "a child",
         step: "b getChildren2 /x watch",
         mutate: |frame| {
@@ -111,14 +111,14 @@ const MUTATIONS: &[PlantedFrameMutation] = &[
             true
         },
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "the kind of an event",
         step: "a setData /x \"more\" any",
         mutate: |frame| {
             if is_reply(frame) { true } else { replace_int(frame, BODY, 3, 2) }
         },
     },
-    PlantedFrameMutation {
+    FrameMutationTestCase {
         name: "no event",
         step: "a delete /x/c any",
         mutate: |frame| is_reply(frame) || frame[BODY + 3] != 4,
@@ -226,7 +226,10 @@ fn in_place(mutate: impl Fn(&mut Vec<u8>) -> bool + Send + Sync + 'static) -> Ar
 }
 
 /// Runs `script` against a fresh Menagerie server through a mutating proxy, and returns the transcript.
-fn play_through_proxy(script: &DifferentialScript, mutate: Arc<FrameMutation>) -> std::io::Result<Transcript> {
+fn play_through_proxy(
+    script: &DifferentialScript,
+    mutate: Arc<FrameMutation>,
+) -> std::io::Result<DifferentialTranscript> {
     let server = ServerProcess::start_with(ServerSoftware::menagerie()?, compare::SETTINGS)?;
     let port = mutating_proxy::start(server.port(), mutate)?;
     Ok(compare::play_on(script, &[port])?.swap_remove(0))

@@ -10,7 +10,7 @@ use menagerie_core::wire::jute::{Decode, Encode, JuteReader};
 use menagerie_core::wire::proto::{
     AuthPacket, ChildrenPageRequest, ChildrenPageResponse, CreateRequest, GetChildren2Response,
     KEEPER_FEATURE_FLAGS_PATH, MultiHeader, MultiOp, MultiRequest, MultiResponse, MultiResult, PathOnlyMessage,
-    PathVersionRequest, PathWatchRequest, RemoveRecursiveRequest, xid,
+    PathVersionRequest, RemoveRecursiveRequest, WatchableReadRequest, xid,
 };
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms, Stat};
 use menagerie_integration::TestResult;
@@ -291,8 +291,8 @@ fn has_flags(connection: &mut RawConnection) -> TestResult<bool> {
     Ok(header.err == 0 && Option::<Bytes>::from_bytes(&body)?.is_some_and(|flags| flags.starts_with(&[0b1111_1000])))
 }
 
-fn read(path: &str) -> PathWatchRequest {
-    PathWatchRequest { path: path.into(), watch: false }
+fn read(path: &str) -> WatchableReadRequest {
+    WatchableReadRequest { path: path.into(), watch: false }
 }
 
 fn create(path: &str) -> MultiOp {

@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::{CreateRequest, PathWatchRequest};
+use menagerie_core::wire::proto::{CreateRequest, WatchableReadRequest};
 use menagerie_integration::harness::raw::{EmptyBody, RawConnection, create_request, set_data_request};
 use menagerie_integration::harness::server::ServerProcess;
 use menagerie_integration::harness::software::ServerSoftware;
@@ -149,7 +149,7 @@ impl FourLetterFixture {
         four_letter::send(server.port(), "srst")?;
         let [mut first, mut second] = [RawConnection::open(server.port())?, RawConnection::open(server.port())?];
         let ids = [first.open_session(SESSION_MS)?.session_id, second.open_session(SESSION_MS)?.session_id];
-        let path = |path: &str, watch| PathWatchRequest { path: path.to_owned(), watch };
+        let path = |path: &str, watch| WatchableReadRequest { path: path.to_owned(), watch };
         first.request(1, OpCode::Create, &create("/app", 0))?;
         first.request(2, OpCode::Create2, &create("/app/mine", 1))?;
         second.request(1, OpCode::GetData, &path("/app", true))?;

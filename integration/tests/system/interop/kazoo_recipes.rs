@@ -12,7 +12,7 @@ use menagerie_core::embedded::Server;
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::process::KillOnDrop;
 use menagerie_integration::interop::frameworks::KazooInstall;
-use menagerie_recipes::codec::Text;
+use menagerie_recipes::codec::TextCodec;
 use menagerie_recipes::queue::{Queue, QueueLayout};
 use menagerie_recipes::testing::{eventually, soon};
 use menagerie_recipes::{Lock, LockNaming};
@@ -72,7 +72,7 @@ async fn kazoo_locking_queue_shares_items_even_after_being_empty() -> TestResult
     const ITEMS: usize = 40;
     let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };
     let (server, client) = start().await?;
-    let queue = Queue::with_codec(Text, QUEUE).on(&client).layout(QueueLayout::Kazoo);
+    let queue = Queue::with_codec(TextCodec, QUEUE).on(&client).layout(QueueLayout::Kazoo);
     let put = async |item: &str| queue.put(&item.to_owned()).await;
     let mut peer = KazooProcess::start(kazoo, &server, Path::new("-"))?;
 
@@ -121,7 +121,7 @@ async fn kazoo_locking_queue_shares_items_even_after_being_empty() -> TestResult
 async fn kazoo_plain_queue_shares_items_and_priorities() -> TestResult {
     let Some(kazoo) = KazooInstall::find()? else { return Ok(()) };
     let (server, client) = start().await?;
-    let queue = Queue::with_codec(Text, format!("{QUEUE}-plain")).on(&client).layout(QueueLayout::KazooPlain);
+    let queue = Queue::with_codec(TextCodec, format!("{QUEUE}-plain")).on(&client).layout(QueueLayout::KazooPlain);
     let mut peer = KazooProcess::start(kazoo, &server, Path::new("-"))?;
     queue.put(&"ours".to_owned()).await?;
     peer.send("plain-put theirs 7")?;

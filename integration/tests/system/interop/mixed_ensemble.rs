@@ -10,7 +10,7 @@ use menagerie_core::client::{Client, Version};
 use menagerie_integration::harness::ensemble::ProcessEnsemble;
 use menagerie_integration::harness::ensemble::client::write_past_digest;
 use menagerie_integration::harness::mixed::{MIXED_LAYOUTS, MixedEnsembleLayout, ServerSoftwarePair, letter};
-use menagerie_integration::interop::differential::compare::{self, Transcript};
+use menagerie_integration::interop::differential::compare::{self, DifferentialTranscript};
 use menagerie_integration::interop::differential::parse;
 use menagerie_integration::interop::differential::step::{DifferentialScript, DifferentialScriptStep};
 use menagerie_integration::{LONG_SESSION, TestResult, workspace};
@@ -40,7 +40,7 @@ const LOCAL_SESSIONS: [(&str, &str); 2] = [("localSessionsEnabled", "true"), ("l
 /// Cached baseline transcripts from ensembles that have only ZooKeeper members. The first entry is recorded through a
 /// follower, the second through an observer, and the other two likewise with local sessions. The first test that needs
 /// an entry records it while the others wait.
-static RECORDED: [Mutex<Option<Arc<Vec<Transcript>>>>; 4] = [const { Mutex::new(None) }; 4];
+static RECORDED: [Mutex<Option<Arc<Vec<DifferentialTranscript>>>>; 4] = [const { Mutex::new(None) }; 4];
 
 #[tokio::test(flavor = "multi_thread")]
 async fn zookeeper_follower_of_a_menagerie_leader_in_a_zookeeper_majority() -> TestResult {
@@ -153,7 +153,7 @@ fn record_zookeeper_baseline(
     zookeeper_only: &MixedEnsembleLayout,
     settings: &[(&str, &str)],
     scripts: &[(PathBuf, DifferentialScript)],
-) -> TestResult<Vec<Transcript>> {
+) -> TestResult<Vec<DifferentialTranscript>> {
     let mut ensemble = zookeeper_only.start(zookeeper_only.builder(pair)?.set_all(settings))?;
     let leader = ensemble.wait_for_leader()?;
     let entry_member = ensemble.ids().into_iter().rfind(|id| *id != leader).ok_or("the ensemble has no learner")?;
@@ -165,7 +165,7 @@ fn play_all(
     ensemble: &mut ProcessEnsemble,
     id: i64,
     scripts: &[(PathBuf, DifferentialScript)],
-) -> TestResult<Vec<Transcript>> {
+) -> TestResult<Vec<DifferentialTranscript>> {
     let port = ensemble.member(id).spec().client;
     let hosts = ensemble.member(id).connect_string();
     let leader = ensemble.wait_for_leader()?;

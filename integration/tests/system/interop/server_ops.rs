@@ -3,7 +3,7 @@
 
 use menagerie_core::wire::proto::{
     CreateRequest, CreateTtlRequest, GetEphemeralsRequest, MultiOp, MultiRequest, PathOnlyMessage, PathVersionRequest,
-    PathWatchRequest, ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest,
+    ReconfigRequest, SaslToken, SetAclRequest, SetDataRequest, WatchableReadRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Perms};
 use menagerie_integration::TestResult;
@@ -189,7 +189,7 @@ fn enforced_auth_rejects_unauthenticated_clients() -> TestResult {
     let settings =
         [("enforce.auth.enabled", "true"), ("enforce.auth.schemes", "digest"), ("session.bindIdentity", "false")];
     let lines = compare(&settings, |steps| {
-        let get = PathWatchRequest { path: "/".into(), watch: false };
+        let get = WatchableReadRequest { path: "/".into(), watch: false };
         for (label, op) in [("get", OpCode::GetData), ("create", OpCode::Create), ("whoAmI", OpCode::WhoAmI)] {
             steps.send_expecting_close(label, op.code(), &get)?;
         }
@@ -254,7 +254,7 @@ fn every_op_requires_the_same_permission_as_on_zookeeper() -> TestResult {
 }
 
 fn run_every_op(steps: &mut ReplyComparisonScript, path: &str) -> TestResult {
-    let read = PathWatchRequest { path: path.into(), watch: false };
+    let read = WatchableReadRequest { path: path.into(), watch: false };
     let only = PathOnlyMessage { path: path.into() };
     let (child, none, created) = (format!("{path}/child"), format!("{path}/none"), format!("{path}/made"));
     let at = |path: &str, version| PathVersionRequest { path: path.into(), version };

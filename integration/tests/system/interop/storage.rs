@@ -188,7 +188,7 @@ fn check_files(data_dir: &Path, count: usize) -> TestResult<String> {
     Ok(digest.clone())
 }
 
-struct RebuiltSnapshot {
+struct SnapshotRebuiltFromLog {
     /// The stopped server, kept so that its temporary data directory is not deleted.
     _server: ServerProcess,
     file: PathBuf,
@@ -196,7 +196,11 @@ struct RebuiltSnapshot {
 }
 
 /// Starts `software` on only the transaction logs of `data_dir`, and returns the snapshot that it writes.
-fn rebuild_snapshot(software: &ServerSoftware, data_dir: &Path, snap_count: &str) -> TestResult<RebuiltSnapshot> {
+fn rebuild_snapshot(
+    software: &ServerSoftware,
+    data_dir: &Path,
+    snap_count: &str,
+) -> TestResult<SnapshotRebuiltFromLog> {
     let mut settings = settings(snap_count).to_vec();
     settings.push(("snapshot.trust.empty", "true"));
     let mut server = ServerProcess::start_from(software.clone(), &settings, &files(data_dir, "log.")?)?;
@@ -204,7 +208,7 @@ fn rebuild_snapshot(software: &ServerSoftware, data_dir: &Path, snap_count: &str
     let file = files(&server.data_dir(), "snapshot.")?.pop().ok_or("no snapshot was written")?;
     let found = run_json(&["snapshot", "verify"], &[&file])?;
     let digest = found.first().and_then(|found| found["digest"].as_str()).ok_or("no digest")?.to_owned();
-    Ok(RebuiltSnapshot { _server: server, file, digest })
+    Ok(SnapshotRebuiltFromLog { _server: server, file, digest })
 }
 
 /// Creates `count` znodes (rounded down to whole batches) below `top`, in multis of `BATCH` creates. Each batch also

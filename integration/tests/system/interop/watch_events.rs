@@ -5,8 +5,8 @@
 //! tests do not cover several watch modes on one path, or `checkWatches` for them.
 
 use menagerie_core::wire::proto::{
-    AddWatchRequest, CheckOrRemoveWatchesRequest, MultiOp, MultiRequest, PathVersionRequest, PathWatchRequest,
-    SetAclRequest, SetWatches, SetWatches2,
+    AddWatchRequest, CheckOrRemoveWatchesRequest, MultiOp, MultiRequest, PathVersionRequest, SetAclRequest, SetWatches,
+    SetWatches2, WatchableReadRequest,
 };
 use menagerie_core::wire::{Acl, OpCode, Zxid};
 use menagerie_integration::TestResult;
@@ -14,7 +14,7 @@ use menagerie_integration::harness::probe::{ReplyComparisonScript, compare};
 use menagerie_integration::harness::raw::{create_request, set_data_request};
 
 fn read(steps: &mut ReplyComparisonScript, op: OpCode, path: &str) -> TestResult {
-    steps.send(&format!("{op:?} {path}"), op, &PathWatchRequest { path: path.into(), watch: true })
+    steps.send(&format!("{op:?} {path}"), op, &WatchableReadRequest { path: path.into(), watch: true })
 }
 
 fn add_watch(steps: &mut ReplyComparisonScript, path: &str, mode: i32) -> TestResult {

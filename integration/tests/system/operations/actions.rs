@@ -3,7 +3,7 @@
 use std::time::{Duration, Instant};
 
 use menagerie_core::client::{Client, SessionState};
-use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, PathWatchRequest, xid};
+use menagerie_core::wire::proto::{OperatorAction, OperatorActionResponse, WatchableReadRequest, xid};
 use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
 use menagerie_integration::harness::binary::{self, CargoProfile};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, WAIT_TIMEOUT};
@@ -206,7 +206,7 @@ async fn pings_and_close_pass_a_limit() -> TestResult {
     assert_eq!(squatted.err().and_then(|error| error.code()), Some(ErrorCode::NoAuth));
     assert_eq!(act(&server.connect_string(), limit("ip:127.0.0.1", 1)).await?.err, 0);
     let mut raw = RawConnection::with_session(server.port(), 30_000)?;
-    let exists = PathWatchRequest { path: "/".into(), watch: false };
+    let exists = WatchableReadRequest { path: "/".into(), watch: false };
     let backlog: Vec<u8> = (1..=1_000).flat_map(|xid| request_frame(xid, OpCode::Exists, &exists)).collect();
     raw.send_bytes(&[&backlog[..], &request_frame(xid::PING, OpCode::Ping, &EmptyBody)].concat())?;
     let mut answered = 0;

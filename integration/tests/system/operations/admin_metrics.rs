@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::client::Version;
 use menagerie_core::wire::OpCode;
-use menagerie_core::wire::proto::PathWatchRequest;
+use menagerie_core::wire::proto::WatchableReadRequest;
 use menagerie_integration::harness::ensemble::client::create_with_retry;
 use menagerie_integration::harness::http::{self, AdminHttpClient, HttpResponse};
 use menagerie_integration::harness::raw::RawConnection;
@@ -77,7 +77,7 @@ fn a_scrape_every_second_uses_under_one_percent_cpu_with_10_000_sessions() -> Te
     let mut sessions = Vec::new();
     for session in 0..SESSIONS {
         let mut connection = RawConnection::with_session(leader.spec().client, 3_600_000)?;
-        connection.request(1, OpCode::Exists, &PathWatchRequest { path: format!("/{session}"), watch: true })?;
+        connection.request(1, OpCode::Exists, &WatchableReadRequest { path: format!("/{session}"), watch: true })?;
         sessions.push(connection);
     }
     let pid = leader.pid().ok_or("the leader has exited")?;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use menagerie_core::wire::proto::PathWatchRequest;
+use menagerie_core::wire::proto::WatchableReadRequest;
 use menagerie_core::wire::{Acl, ErrorCode, Id, OpCode, Perms};
 use menagerie_integration::TestResult;
 use menagerie_integration::harness::binary::{self, CargoProfile};
@@ -104,8 +104,11 @@ fn clients_behind_a_proxy_have_their_own_watch_budgets() -> TestResult {
         for (client, expected) in clients.iter_mut().zip(expected) {
             let mut watches = 0;
             for xid in 1..=5 {
-                let (reply, _) =
-                    client.request(xid, OpCode::Exists, &PathWatchRequest { path: format!("/{xid}"), watch: true })?;
+                let (reply, _) = client.request(
+                    xid,
+                    OpCode::Exists,
+                    &WatchableReadRequest { path: format!("/{xid}"), watch: true },
+                )?;
                 watches += usize::from(reply.err == ErrorCode::NoNode.code());
             }
             assert_eq!(watches, expected, "proxyAddresses={proxies:?}");

@@ -5,7 +5,7 @@ use std::time::{Duration, Instant};
 
 use menagerie_core::wire::{Acl, CreateMode};
 use menagerie_integration::TestResult;
-use menagerie_integration::faults::incident::{SlowEnsembleFixture, SlownessIncidentKind};
+use menagerie_integration::faults::incident::{InjectedSlowdownKind, SlowEnsembleFixture};
 use menagerie_integration::harness::binary::{CargoProfile, binary};
 use menagerie_integration::harness::ensemble::{ProcessEnsembleBuilder, WAIT_TIMEOUT};
 use menagerie_integration::harness::mixed::ServerSoftwarePair;
@@ -47,7 +47,7 @@ fn column<'a>(list: &'a Value, name: &str) -> Vec<&'a str> {
 
 /// Plants `incident`, and waits until `menagerie top` and the console both name its cause. The detection times are only
 /// printed, so that a slow machine does not fail the test.
-fn check_incident(incident: SlownessIncidentKind, kind: &str, title: &str, details: &[&str]) -> TestResult {
+fn check_incident(incident: InjectedSlowdownKind, kind: &str, title: &str, details: &[&str]) -> TestResult {
     let mut scene = SlowEnsembleFixture::start()?;
     // Fill the activity report's five-second window with normal load, which the incident then has to outweigh.
     std::thread::sleep(Duration::from_secs(6));
@@ -80,7 +80,7 @@ fn check_incident(incident: SlownessIncidentKind, kind: &str, title: &str, detai
 #[test]
 fn polling_client_is_named() -> TestResult {
     check_incident(
-        SlownessIncidentKind::PollingClient,
+        InjectedSlowdownKind::PollingClient,
         "polling_client",
         "Polling client",
         &["digest:billing", " getData/s"],
@@ -89,17 +89,17 @@ fn polling_client_is_named() -> TestResult {
 
 #[test]
 fn watch_storm_is_named() -> TestResult {
-    check_incident(SlownessIncidentKind::WatchStorm, "watch_storm", "Watch storm", &["digest:deploy", " watchers"])
+    check_incident(InjectedSlowdownKind::WatchStorm, "watch_storm", "Watch storm", &["digest:deploy", " watchers"])
 }
 
 #[test]
 fn slow_disk_of_a_follower_is_named() -> TestResult {
-    check_incident(SlownessIncidentKind::SlowDisk, "slow_disk", "Slow disk", &["per fsync, against "])
+    check_incident(InjectedSlowdownKind::SlowDisk, "slow_disk", "Slow disk", &["per fsync, against "])
 }
 
 #[test]
 fn stuck_lock_holder_is_named() -> TestResult {
-    check_incident(SlownessIncidentKind::StuckLock, "stuck_lock", "Stuck lock", &["digest:billing", "3 waiters"])
+    check_incident(InjectedSlowdownKind::StuckLock, "stuck_lock", "Stuck lock", &["digest:billing", "3 waiters"])
 }
 
 #[tokio::test(flavor = "multi_thread")]

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use menagerie_core::client::{Client, CreateOptions, SessionState, Version};
-use menagerie_core::wire::proto::{CreateRequest, PathWatchRequest};
+use menagerie_core::wire::proto::{CreateRequest, WatchableReadRequest};
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_integration::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use menagerie_integration::harness::jaas::{JAAS_CONFIG_KEY, SASL_PROVIDER, TempJaasFile};
@@ -69,7 +69,7 @@ fn sasl_replies_match_zookeeper() -> TestResult {
 #[test]
 fn required_sasl_rejects_unauthenticated_clients() -> TestResult {
     let script = |steps: &mut ReplyComparisonScript| {
-        let get = PathWatchRequest { path: "/".into(), watch: false };
+        let get = WatchableReadRequest { path: "/".into(), watch: false };
         for (label, op) in
             [("get", OpCode::GetData), ("whoAmI", OpCode::WhoAmI), ("closeSession", OpCode::CloseSession)]
         {

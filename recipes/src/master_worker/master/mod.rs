@@ -24,13 +24,13 @@ use self::term::MasterTerm;
 use super::event::{MasterEvent, MasterWorkerEventCallback};
 use super::paths::MasterWorkerPaths;
 use super::record::{MAX_DURATION, check_word, default_name};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{Backoff, pause_after, until_answered};
 use crate::common::server_clock::ServerTimeEstimator;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::flush;
 use crate::guard::held::GuardLifetimeOptions;
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::next_session;
 use crate::wait_queue::exclusive::{AcquiredEphemeralNode, EphemeralNodeClaimParams};
@@ -143,7 +143,7 @@ impl Master {
         while !shutdown.is_requested() {
             match self.run_term(&session, &paths, &shutdown).await {
                 Err(Error::SessionExpired) => session = next_session(&client)?,
-                Err(Error::Lost { loss, .. }) if loss != LossReason::SessionClosed => {}
+                Err(Error::Lost { loss, .. }) if loss != GuardLossReason::SessionClosed => {}
                 Err(Error::Client(error)) if error.is_no_node() => {
                     warn!(name = self.name, %error, "master-worker directories were deleted; recreating them");
                     backoff.pause().await;
@@ -168,7 +168,7 @@ impl Master {
             client: client.clone(),
             path: paths.master.clone(),
             payload: self.name.clone().into(),
-            parents: ParentPolicy::Require,
+            parents: MissingParentPolicy::Require,
             counter_path: Some(paths.assign.clone()),
         };
         let election = async {

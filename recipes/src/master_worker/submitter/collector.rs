@@ -7,7 +7,7 @@ use menagerie_core::client::{self, Client, OneshotWatch};
 use tokio::sync::{mpsc, oneshot};
 use tracing::warn;
 
-use super::receipt::ObsoleteReceiptZnodes;
+use super::receipt::ObsoleteTaskSubmitReceipts;
 use crate::common::retry::until_answered;
 use crate::master_worker::batch::{
     MAX_READ_ITEMS, MAX_WRITE_ITEMS, MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter,
@@ -46,7 +46,7 @@ pub(super) async fn read_statuses(client: &Client, mut requests: mpsc::Unbounded
 pub(super) async fn delete_tasks(
     client: &Client,
     paths: &MasterWorkerPaths,
-    receipts: &ObsoleteReceiptZnodes,
+    receipts: &ObsoleteTaskSubmitReceipts,
     mut requests: mpsc::UnboundedReceiver<TaskDeleteRequest>,
 ) {
     let (mut writer, mut received) = (SizeLimitedMultiWriter::new(), Vec::new());
@@ -75,7 +75,7 @@ type FinishedTaskDeleteQueue = VecDeque<([MasterWorkerMultiOp; 2], TaskDeleteReq
 async fn delete_batch(
     client: &Client,
     paths: &MasterWorkerPaths,
-    receipts: &ObsoleteReceiptZnodes,
+    receipts: &ObsoleteTaskSubmitReceipts,
     writer: &mut SizeLimitedMultiWriter,
     queue: &mut FinishedTaskDeleteQueue,
 ) -> Result<(), client::Error> {

@@ -10,8 +10,8 @@ use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
 
-use super::receipt::{self, ObsoleteReceiptZnodes, UnconfirmedMultiOutcome};
-use crate::common::error::{Error, LossReason, is_session_over};
+use super::receipt::{self, ObsoleteTaskSubmitReceipts, UnconfirmedMultiOutcome};
+use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::number::{SequenceNumber, synthetic_number};
 use crate::common::retry::{pause_after, until_answered};
 use crate::master_worker::batch::{
@@ -51,7 +51,7 @@ pub(super) struct TaskCreateRequest {
 pub(super) struct TaskZnodeCreator<'a> {
     client: &'a Client,
     paths: &'a MasterWorkerPaths,
-    receipts: &'a ObsoleteReceiptZnodes,
+    receipts: &'a ObsoleteTaskSubmitReceipts,
     queue: VecDeque<TaskCreateRequest>,
     writer: SizeLimitedMultiWriter,
     counter: Option<SequenceLowerBound>,
@@ -71,7 +71,11 @@ struct SequenceLowerBound {
 }
 
 impl<'a> TaskZnodeCreator<'a> {
-    pub(super) fn new(client: &'a Client, paths: &'a MasterWorkerPaths, receipts: &'a ObsoleteReceiptZnodes) -> Self {
+    pub(super) fn new(
+        client: &'a Client,
+        paths: &'a MasterWorkerPaths,
+        receipts: &'a ObsoleteTaskSubmitReceipts,
+    ) -> Self {
         let (queue, writer) = (VecDeque::new(), SizeLimitedMultiWriter::new());
         TaskZnodeCreator {
             client,
@@ -268,7 +272,7 @@ impl<'a> TaskZnodeCreator<'a> {
             }
             // If some tasks have already finished and been deleted, the others are recognized by their content.
             let task = found.pop_front_if(|(_, data)| is_complete || is_same_task(data, &request.data));
-            task.map(|(name, _)| name).ok_or_else(|| Error::lost(&paths.tasks, LossReason::NodeDeleted))
+            task.map(|(name, _)| name).ok_or_else(|| Error::lost(&paths.tasks, GuardLossReason::NodeDeleted))
         });
     }
 

@@ -9,8 +9,8 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::collector::{TaskDeleteRequest, TaskOutcomeReadRequest, delete_tasks, read_statuses};
 use super::creator::{TaskCreateRequest, TaskZnodeCreator};
-use super::receipt::ObsoleteReceiptZnodes;
-use crate::common::error::{Error, LossReason};
+use super::receipt::ObsoleteTaskSubmitReceipts;
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::common::weak_registry::WeakRegistry;
 use crate::master_worker::batch::optional;
@@ -76,7 +76,7 @@ impl TaskBatcherHandle {
         client.spawn(async move { is_alive.closed().await });
         // On the session's own thread, a request needs no more thread switches than a direct call.
         driver.client.spawn_on_session_thread(async move {
-            let receipts = ObsoleteReceiptZnodes::default();
+            let receipts = ObsoleteTaskSubmitReceipts::default();
             let serve = futures_util::future::join3(
                 TaskZnodeCreator::new(&client, &paths, &receipts).run(create_requests),
                 read_statuses(&client, read_requests),
@@ -157,7 +157,7 @@ impl TaskBatcherHandle {
 
     /// Returns the error for a request that the background task no longer serves.
     fn ended(&self) -> Error {
-        let closed = || Error::lost(&self.paths.tasks, LossReason::SessionClosed);
+        let closed = || Error::lost(&self.paths.tasks, GuardLossReason::SessionClosed);
         self.client.current_session().err().map_or_else(closed, Error::from)
     }
 }

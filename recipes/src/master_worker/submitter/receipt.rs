@@ -31,9 +31,9 @@ pub(super) fn new_path(paths: &MasterWorkerPaths) -> String {
 
 /// The receipts that are no longer needed. Deleting them along with another write saves a transaction.
 #[derive(Debug, Default)]
-pub(super) struct ObsoleteReceiptZnodes(Mutex<Vec<String>>);
+pub(super) struct ObsoleteTaskSubmitReceipts(Mutex<Vec<String>>);
 
-impl ObsoleteReceiptZnodes {
+impl ObsoleteTaskSubmitReceipts {
     pub(super) fn add(&self, path: String) {
         self.paths().push(path);
     }

@@ -22,12 +22,12 @@ use tracing::{debug, warn};
 use super::Worker;
 use super::context::{TaskAttempt, TaskContext, WorkerRegistrationContext};
 use super::handler::{TaskHandlerResult, execute};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{Backoff, until_answered};
 use crate::execution::attempt::panic_error;
 use crate::execution::drain::DrainableJobConsumer;
 use crate::execution::slots::TaskHandlerLimiter;
-use crate::guard::monitor::LossSignal;
+use crate::guard::monitor::GuardLossSignal;
 use crate::master_worker::batch::{
     MasterWorkerMultiOp, MasterWorkerMultiOutcome, SizeLimitedMultiWriter, ZnodeBatchReader, ZnodeReadResult, optional,
 };
@@ -35,7 +35,7 @@ use crate::master_worker::event::WorkerEvent;
 use crate::master_worker::paths::{ensure_directory, relative};
 use crate::master_worker::record::{TaskRecord, WorkerRecord, encode_progress};
 use crate::master_worker::transition::{
-    PreparedAssignmentEnd, TaskAssignment, is_finished, is_obsolete, make_room_for_dead_letter,
+    EndTaskAssignmentWrite, TaskAssignment, is_finished, is_obsolete, make_room_for_dead_letter,
 };
 
 /// The minimum time between two writes of progress.
@@ -45,7 +45,7 @@ pub(super) struct AssignmentInbox<'a> {
     worker: &'a Worker,
     registration: Arc<WorkerRegistrationContext>,
     /// The loss of the registration, which stops the handlers. A regained registration has a new signal.
-    pub(super) lost: LossSignal,
+    pub(super) lost: GuardLossSignal,
     path: String,
     slots: &'a TaskHandlerLimiter,
     abandoned: watch::Receiver<usize>,
@@ -78,7 +78,7 @@ struct AssignmentInboxEntry {
 enum TaskAssignmentPhase {
     /// The handler is running or waiting for a slot.
     Active(ActiveTaskAttempt),
-    Ending(Box<PreparedAssignmentEnd>),
+    Ending(Box<EndTaskAssignmentWrite>),
 }
 
 /// An attempt whose handler is running or waiting for a slot. Dropping it cancels the handler.
@@ -159,7 +159,7 @@ impl<'a> AssignmentInbox<'a> {
     pub(super) fn new(
         worker: &'a Worker,
         registration: WorkerRegistrationContext,
-        lost: LossSignal,
+        lost: GuardLossSignal,
         record: &WorkerRecord,
         slots: &'a TaskHandlerLimiter,
     ) -> Self {
@@ -301,7 +301,7 @@ impl<'a> AssignmentInbox<'a> {
         self.drop_entry(task);
         let (worker, task) = (self.worker.name.clone(), task.to_owned());
         let Some((record, stat)) = unfinished else {
-            let phase = TaskAssignmentPhase::Ending(Box::new(PreparedAssignmentEnd::unassign(
+            let phase = TaskAssignmentPhase::Ending(Box::new(EndTaskAssignmentWrite::unassign(
                 &self.registration.paths,
                 &worker,
                 &task,
@@ -437,7 +437,7 @@ impl<'a> AssignmentInbox<'a> {
                 self.advertised = self.advertised.filter(|_| prefix.is_empty());
             }
             MasterWorkerMultiOutcome::PrefixRejected { error, .. } if error.is_no_node() => {
-                return Err(Error::lost(paths.worker(&self.worker.name), LossReason::NodeDeleted));
+                return Err(Error::lost(paths.worker(&self.worker.name), GuardLossReason::NodeDeleted));
             }
             MasterWorkerMultiOutcome::PrefixRejected { error, .. } => {
                 warn!(%error, "cannot update the worker's registration; the master keeps the old slot count");

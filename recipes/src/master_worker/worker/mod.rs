@@ -25,14 +25,14 @@ use super::event::{MasterWorkerEventCallback, WorkerEvent};
 use super::kind::{self, TaskKind};
 use super::paths::MasterWorkerPaths;
 use super::record::{WorkerRecord, check_word, default_name};
-use crate::common::error::{Error, LossReason};
+use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::Backoff;
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::drain::{DEFAULT_GRACE_PERIOD, DrainableJobConsumer, flush, run_and_drain};
 use crate::execution::error::HandlerError;
 use crate::execution::slots::TaskHandlerLimiter;
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
-use crate::reliable_write::parents::ParentPolicy;
+use crate::reliable_write::parents::MissingParentPolicy;
 use crate::session::ambient::{self, on_client};
 use crate::session::binding::next_session;
 use crate::wait_queue::exclusive::EphemeralNodeClaimParams;
@@ -236,7 +236,7 @@ impl Worker {
             match self.work(&session, &paths, &slots, &shutdown).await {
                 Err(Error::SessionExpired) if shutdown.is_requested() => {}
                 Err(Error::SessionExpired) => session = next_session(&client)?,
-                Err(Error::Lost { loss, .. }) if loss != LossReason::SessionClosed => {}
+                Err(Error::Lost { loss, .. }) if loss != GuardLossReason::SessionClosed => {}
                 end => end?,
             }
         }
@@ -271,7 +271,7 @@ impl Worker {
                 loss = held.lost() => loss,
                 end = run_and_drain(&mut inbox, shutdown, self.grace_period) => break end,
             };
-            if loss != LossReason::DeadlinePassed {
+            if loss != GuardLossReason::DeadlinePassed {
                 break Err(Error::lost(held.path(), loss));
             }
             // The session may still be alive, for example after an outage of all servers. Try to keep the registration,
@@ -284,7 +284,7 @@ impl Worker {
                 None => break Err(Error::lost(held.path(), loss)),
             }
         };
-        let has_timed_out = matches!(end, Err(Error::Lost { loss: LossReason::DeadlinePassed, .. }));
+        let has_timed_out = matches!(end, Err(Error::Lost { loss: GuardLossReason::DeadlinePassed, .. }));
         if has_timed_out && inbox.has_started_jobs() {
             warn!(worker = self.name, "shutdown timed out before all task outcomes were stored; tasks may run again");
         }
@@ -316,7 +316,7 @@ impl Worker {
             client: client.clone(),
             path: paths.worker(&self.name),
             payload: record.encode(),
-            parents: ParentPolicy::Require,
+            parents: MissingParentPolicy::Require,
             counter_path: None,
         };
         let mut backoff = Backoff::new();

@@ -5,11 +5,11 @@
 //! ```no_run
 //! # async fn test() -> menagerie_recipes::testing::Result {
 //! use menagerie_recipes::testing::container::DockerEnsemble;
-//! use menagerie_recipes::{Lock, LossPolicy};
+//! use menagerie_recipes::{Lock, GuardLossPolicy};
 //!
 //! let ensemble = DockerEnsemble::start(3).await?;
 //! let client = ensemble.service().client().await?;
-//! let guard = Lock::acquire("/lock").on(&client).loss_policy(LossPolicy::Expired).await?;
+//! let guard = Lock::acquire("/lock").on(&client).loss_policy(GuardLossPolicy::Expired).await?;
 //! ensemble.kill(ensemble.leader().await?).await?;
 //! guard.release().await?;
 //! # Ok(())

@@ -15,7 +15,7 @@ use serde::Serialize;
 
 use super::super::contents::is_denied;
 use super::super::format;
-use super::super::json::DataJson;
+use super::super::json::ZnodeDataJson;
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
 use crate::text::{hex, java_time};
@@ -41,7 +41,7 @@ struct RecipeEntryJson<'a> {
     #[serde(skip_serializing_if = "str::is_empty")]
     details: &'a str,
     #[serde(flatten)]
-    data: DataJson,
+    data: ZnodeDataJson,
 }
 
 impl ShellCommandRunner<'_> {
@@ -207,7 +207,7 @@ fn entry_json<'a>(
         address,
         since: entry.stat.ctime,
         details: &entry.details,
-        data: DataJson::of(&entry.data),
+        data: ZnodeDataJson::of(&entry.data),
     }
 }
 

@@ -8,7 +8,7 @@ use serde_json::json;
 
 use super::super::command::{ShellCommand, ZnodeDataFormat};
 use super::super::format;
-use super::super::json::{self, DataJson, StatJson, ZnodeJson};
+use super::super::json::{self, StatJson, ZnodeDataJson, ZnodeJson};
 use super::super::watches::WatchedChangeKind;
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::output::{OutputWriter, ShellOutputSettings};
@@ -36,9 +36,9 @@ impl ShellCommandRunner<'_> {
                 let (data, node) = self.data(path, *watch).await?;
                 if self.format.json {
                     let data = if *data_format == ZnodeDataFormat::Text {
-                        DataJson::of(&data)
+                        ZnodeDataJson::of(&data)
                     } else {
-                        DataJson::base64(&data)
+                        ZnodeDataJson::base64(&data)
                     };
                     let data = Some(data);
                     return print_json(ZnodeJson { path, data, ..ZnodeJson::default() }, *stat, &node, out);

@@ -72,7 +72,7 @@ pub(super) struct SessionPacketRateSample {
 type MemberStatuses = BTreeMap<ServerId, MemberStatusQueryResult>;
 
 /// Queries the members and caches their answers. The methods block while they query.
-pub(super) struct MemberQueryCache {
+pub(super) struct MemberStatusCache {
     /// `None` on a standalone server.
     peers: Option<PeerDiagnosticsExchange>,
     /// The latest statuses, and their monotonic expiry time in milliseconds.
@@ -96,7 +96,7 @@ enum RawMemberStatusReply {
     Word(String),
 }
 
-impl MemberQueryCache {
+impl MemberStatusCache {
     /// Creates the cache, and starts answering the other members' queries. These do not use the HTTP port, so they are
     /// answered even if this member has none.
     pub(super) fn new(context: &Arc<ServerContext>, peers: Option<PeerDiagnosticsExchange>) -> Self {
@@ -113,7 +113,7 @@ impl MemberQueryCache {
         if let Some(peers) = &peers {
             peers.serve(Box::new(source));
         }
-        MemberQueryCache {
+        MemberStatusCache {
             peers,
             statuses: Mutex::default(),
             sessions: Mutex::default(),

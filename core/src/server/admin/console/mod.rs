@@ -44,7 +44,7 @@ pub(super) struct WebConsole {
     context: Arc<ServerContext>,
     logins: logins::ConsoleLogins,
     scans: scan::TreeScanCache,
-    members: members::MemberQueryCache,
+    members: members::MemberStatusCache,
     rendering: Arc<Semaphore>,
     writing: Arc<Semaphore>,
     /// Number of sessions opened for writes so far. Used to assign connection ids.
@@ -57,7 +57,7 @@ impl WebConsole {
             context: Arc::clone(context),
             logins: logins::ConsoleLogins::default(),
             scans: scan::TreeScanCache::default(),
-            members: members::MemberQueryCache::new(context, peers),
+            members: members::MemberStatusCache::new(context, peers),
             rendering: Arc::new(Semaphore::new(MAX_CONCURRENCY)),
             writing: Arc::new(Semaphore::new(MAX_CONCURRENCY)),
             write_session_count: AtomicU64::new(0),

@@ -22,7 +22,7 @@ use std::fs;
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 
-use quorum_auth_keys::QuorumAuthDraft;
+use quorum_auth_keys::QuorumAuthConfigDraft;
 use sasl_keys::SaslConfigDraft;
 
 use super::{ConfigError, ConfigWarning, ServerConfig};
@@ -153,7 +153,7 @@ struct ServerConfigDraft {
     enforce_auth: bool,
     admin: AdminConfigDraft,
     sasl: SaslConfigDraft,
-    quorum_auth: QuorumAuthDraft,
+    quorum_auth: QuorumAuthConfigDraft,
     dynamic_config_file: Option<PathBuf>,
     /// The `server.N`, `group.N` and `weight.N` lines of the main file.
     members: Vec<PropertyEntry>,
@@ -183,7 +183,7 @@ impl ServerConfigDraft {
             enforce_auth: false,
             admin: AdminConfigDraft::default(),
             sasl: SaslConfigDraft::default(),
-            quorum_auth: QuorumAuthDraft::default(),
+            quorum_auth: QuorumAuthConfigDraft::default(),
             dynamic_config_file: None,
             members: Vec::new(),
             misspelled_member: None,

@@ -34,7 +34,7 @@ fn allowed_observers(value: RawConfigValue<'_>) -> Result<BTreeMap<i64, String>,
 
 /// Values of the `quorum.auth.*` keys, before validation.
 #[derive(Default)]
-pub(super) struct QuorumAuthDraft {
+pub(super) struct QuorumAuthConfigDraft {
     enabled: bool,
     authenticate_outgoing: bool,
     is_required: bool,

@@ -20,11 +20,11 @@ pub(super) struct TlsHandshakeLimiter {
     max_total: usize,
     all: Arc<Semaphore>,
     max_per_address: usize,
-    by_address: Mutex<BTreeMap<IpAddr, AddressHandshakePermits>>,
+    by_address: Mutex<BTreeMap<IpAddr, PerIpTlsHandshakePermits>>,
 }
 
 #[derive(Clone)]
-struct AddressHandshakePermits {
+struct PerIpTlsHandshakePermits {
     permits: Arc<Semaphore>,
     /// Held while a handshake waits for a global permit, so that addresses take these permits in rotation.
     global_waiter: Arc<tokio::sync::Mutex<()>>,
@@ -55,11 +55,11 @@ impl TlsHandshakeLimiter {
 
     /// Waits for a handshake permit. Cancel safe.
     pub(super) async fn acquire(&self, address: IpAddr) -> TlsHandshakePermit<'_> {
-        let new_limits = || AddressHandshakePermits {
+        let new_limits = || PerIpTlsHandshakePermits {
             permits: Arc::new(Semaphore::new(self.max_per_address)),
             global_waiter: Arc::default(),
         };
-        let AddressHandshakePermits { permits: per_address, global_waiter } =
+        let PerIpTlsHandshakePermits { permits: per_address, global_waiter } =
             self.lock().entry(address).or_insert_with(new_limits).clone();
         // Create the guard before waiting, so that its `Drop` cleans up the address entry on cancellation too.
         let mut guard = TlsHandshakePermit { limiter: self, address, permits: None };
@@ -72,7 +72,7 @@ impl TlsHandshakeLimiter {
         guard
     }
 
-    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, AddressHandshakePermits>> {
+    fn lock(&self) -> MutexGuard<'_, BTreeMap<IpAddr, PerIpTlsHandshakePermits>> {
         self.by_address.lock().unwrap_or_else(PoisonError::into_inner)
     }
 }

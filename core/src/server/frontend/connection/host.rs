@@ -24,7 +24,7 @@ use crate::server::telemetry::metrics::{
 };
 use crate::state::auth;
 use crate::state::tree::DataTree;
-use crate::wire::jute::BytesPacker;
+use crate::wire::jute::ChunkedJuteEncoder;
 use crate::wire::{ErrorCode, Id, OpCode, Zxid, frame};
 
 /// Maximum size of an allocation that the bodies of several pending requests share.
@@ -91,7 +91,7 @@ pub(super) struct ConnectionPipelineHost {
     /// The permits of the current batch of replies, merged so that they are released in one operation.
     finished_permits: WritePermit,
     /// Shared allocation for the small request bodies that this iteration copies out of `input`.
-    body_arena: Option<BytesPacker>,
+    body_arena: Option<ChunkedJuteEncoder>,
     /// Metric updates of this iteration, published when it ends.
     metrics: ReplyBatchMetrics,
     activity: ConnectionActivityCounts,
@@ -265,7 +265,7 @@ impl RequestPipelineHost for ConnectionPipelineHost {
         // A small slice would keep the whole input allocation alive for as long as the request is pending.
         if REQUEST_HEADER_BYTES + body.len() < self.input_capacity / 2 {
             let arena_bytes = (body.len() + self.input.len()).min(MAX_SHARED_BODY_BYTES);
-            let arena = self.body_arena.get_or_insert_with(|| BytesPacker::new(arena_bytes));
+            let arena = self.body_arena.get_or_insert_with(|| ChunkedJuteEncoder::new(arena_bytes));
             *body = arena.pack(body.len(), |out| out.extend_from_slice(body));
         }
         let large_request = self.large_request.take();

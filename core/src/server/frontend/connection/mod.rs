@@ -30,7 +30,7 @@ use crate::wire::{ErrorCode, Zxid, frame};
 use gate::RequestRateLimitGate;
 use host::{ConnectionPipelineHost, PendingRequestContext};
 use login::SaslLoginState;
-pub(super) use resume::{ResumeIdentityDecision, catch_up_for_resume, check_resume};
+pub(super) use resume::{SessionResumeAuthDecision, catch_up_for_resume, check_resume};
 use socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES};
 
 /// Size of the length prefix of a frame.

@@ -27,7 +27,7 @@ const MIN_POLL_INTERVAL: Duration = Duration::from_millis(1);
 const MAX_POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The next step for a connect request.
-pub(crate) enum ResumeIdentityDecision {
+pub(crate) enum SessionResumeAuthDecision {
     /// Pass the request to the replica.
     Proceed,
     /// Send this provisional response, then call [`ClientConnection::establish`] with the request.
@@ -38,7 +38,7 @@ pub(crate) enum ResumeIdentityDecision {
 
 /// How a connection's identities relate to the identity of a session.
 #[derive(PartialEq, Eq)]
-enum SessionIdentityVerdict {
+enum SessionIdentityMatch {
     Proved,
     /// A later login may still prove the identity.
     Undecided,
@@ -94,7 +94,7 @@ pub(crate) fn check_resume(
     context: &ServerContext,
     request: &mut ConnectRequest,
     ids: &[Id],
-) -> ResumeIdentityDecision {
+) -> SessionResumeAuthDecision {
     let (session, config) = (request.session_id, &context.config);
     // The replica rejects a wrong password or an ended session, without any effect.
     if session == 0 || !context.shared.has_session(session) {
@@ -102,7 +102,7 @@ pub(crate) fn check_resume(
         if context.is_read_only() && requires_identity(context) {
             request.password = None;
         }
-        return ResumeIdentityDecision::Proceed;
+        return SessionResumeAuthDecision::Proceed;
     }
     if !context.shared.accepts_password(request) {
         // If a ZooKeeper server joins before the replica checks the password, ZooKeeper's guessable password becomes
@@ -110,19 +110,19 @@ pub(crate) fn check_resume(
         if config.bind_session_identity && HashedSessionIdentity::recorded(&context.shared, session).is_some() {
             request.password = None;
         }
-        return ResumeIdentityDecision::Proceed;
+        return SessionResumeAuthDecision::Proceed;
     }
     match match_identity(context, session, ids) {
-        SessionIdentityVerdict::Proved => ResumeIdentityDecision::Proceed,
-        SessionIdentityVerdict::Different => {
+        SessionIdentityMatch::Proved => SessionResumeAuthDecision::Proceed,
+        SessionIdentityMatch::Different => {
             tracing::warn!(
                 remote = ids.iter().find(|id| id.scheme == "ip").map(|id| id.id.as_str()),
                 session = format_args!("0x{session:x}"),
                 "refusing to resume session: the client did not present the certificate that owns it"
             );
-            ResumeIdentityDecision::Refuse
+            SessionResumeAuthDecision::Refuse
         }
-        SessionIdentityVerdict::Undecided => {
+        SessionIdentityMatch::Undecided => {
             let is_serving = match context.mode() {
                 None | Some("read-only") => false,
                 Some("leader") => config.quorum.leader_serves,
@@ -131,7 +131,7 @@ pub(crate) fn check_resume(
             // Only the replica can decide about a zxid that marks the start of an epoch.
             let seen = request.last_zxid_seen;
             if !is_serving || (seen.counter() != 0 && seen > context.shared.tree().last_zxid()) {
-                return ResumeIdentityDecision::Refuse;
+                return SessionResumeAuthDecision::Refuse;
             }
             let [min, max] = [config.min_session_timeout_ms, config.max_session_timeout_ms]
                 .map(|ms| i32::try_from(ms).unwrap_or(i32::MAX));
@@ -140,29 +140,29 @@ pub(crate) fn check_resume(
             let response = accept_response(password, session, timeout_ms, request.read_only);
             // The client adopts this password. `ClientConnection::resume` checks that it is still the current one.
             request.password.clone_from(&response.password);
-            ResumeIdentityDecision::AwaitLogin(response)
+            SessionResumeAuthDecision::AwaitLogin(response)
         }
     }
 }
 
 /// Compares `ids` with the recorded identity of `session`. If there is no record, or sessions are not bound to
 /// identities, any required authentication suffices.
-fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionIdentityVerdict {
+fn match_identity(context: &ServerContext, session: i64, ids: &[Id]) -> SessionIdentityMatch {
     let recorded = HashedSessionIdentity::recorded(&context.shared, session);
     let Some(recorded) = recorded.filter(|_| context.config.bind_session_identity) else {
         return if context.auth.has_required_auth(ids) {
-            SessionIdentityVerdict::Proved
+            SessionIdentityMatch::Proved
         } else {
-            SessionIdentityVerdict::Undecided
+            SessionIdentityMatch::Undecided
         };
     };
     // A certificate cannot be added later. Clients log in once with SASL, but may send several digest credentials.
     if recorded.is_among(ids) {
-        SessionIdentityVerdict::Proved
+        SessionIdentityMatch::Proved
     } else if recorded.has_scheme("x509") || (recorded.has_scheme("sasl") && ids.iter().any(|id| id.scheme == "sasl")) {
-        SessionIdentityVerdict::Different
+        SessionIdentityMatch::Different
     } else {
-        SessionIdentityVerdict::Undecided
+        SessionIdentityMatch::Undecided
     }
 }
 
@@ -222,8 +222,8 @@ impl ClientConnection {
                 self.finish_login_step().await;
             }
             match match_identity(&self.host.context, self.host.session, &self.host.ids) {
-                SessionIdentityVerdict::Proved if !self.pipeline.is_closing() => return Ok(()),
-                SessionIdentityVerdict::Different => {
+                SessionIdentityMatch::Proved if !self.pipeline.is_closing() => return Ok(()),
+                SessionIdentityMatch::Different => {
                     self.log_refused_resume();
                     return Err(ConnectionCloseInitiator::Server);
                 }

@@ -24,7 +24,7 @@ use crate::server::telemetry::metrics::ServerMetrics;
 use crate::state::auth::AuthConfig;
 use crate::state::tree::DataTree;
 use crate::wire::jute::{Decode, Encode};
-use crate::wire::proto::{AuthPacket, PathWatchRequest, ReplyHeader, RequestHeader, SetDataRequest};
+use crate::wire::proto::{AuthPacket, ReplyHeader, RequestHeader, SetDataRequest, WatchableReadRequest};
 use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, OpCode};
 
@@ -125,7 +125,7 @@ fn request(xid: i32, op: OpCode, body: &[u8]) -> Bytes {
 }
 
 pub(super) fn read_request(xid: i32) -> Bytes {
-    request(xid, OpCode::GetData, &PathWatchRequest { path: "/".into(), watch: false }.to_bytes())
+    request(xid, OpCode::GetData, &WatchableReadRequest { path: "/".into(), watch: false }.to_bytes())
 }
 
 fn write_request(xid: i32) -> Bytes {
@@ -258,7 +258,7 @@ async fn pause_before_a_huge_write_is_limited_by_the_session_timeout() {
 
 /// Returns a `getData` that is expensive because of its long path.
 fn expensive_read(xid: i32) -> Bytes {
-    request(xid, OpCode::GetData, &PathWatchRequest { path: "/a".repeat(40_000), watch: false }.to_bytes())
+    request(xid, OpCode::GetData, &WatchableReadRequest { path: "/a".repeat(40_000), watch: false }.to_bytes())
 }
 
 pub(super) async fn receive_xid(client: &mut TcpStream) -> i32 {

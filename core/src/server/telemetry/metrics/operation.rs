@@ -148,7 +148,7 @@ impl BoundedZnodePath {
 mod tests {
     use super::*;
     use crate::wire::jute::Encode;
-    use crate::wire::proto::{MultiOp, MultiRequest, PathVersionRequest, PathWatchRequest};
+    use crate::wire::proto::{MultiOp, MultiRequest, PathVersionRequest, WatchableReadRequest};
 
     #[test]
     fn long_deep_and_invalid_paths_count_for_an_ancestor() {
@@ -174,7 +174,7 @@ mod tests {
     #[test]
     fn path_is_found_in_a_request_and_in_a_multi() {
         let path = |op: OpCodeMetricGroup, record: &[u8]| op.path_in(record).map(|found| found.path);
-        let read = PathWatchRequest { path: "/a".into(), watch: false }.to_bytes();
+        let read = WatchableReadRequest { path: "/a".into(), watch: false }.to_bytes();
         let multi = MultiRequest { ops: vec![MultiOp::Delete(PathVersionRequest { path: "/b".into(), version: -1 })] };
         assert_eq!(path(OpCodeMetricGroup::GetData, &read), Some("/a".into()));
         assert_eq!(path(OpCodeMetricGroup::Multi, &multi.to_bytes()), Some("/b".into()));

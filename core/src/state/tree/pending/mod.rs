@@ -75,7 +75,7 @@ struct UndoRecord {
 
 /// An overlay on a `DataTree` that holds the changes that are proposed but not yet applied.
 #[derive(Debug)]
-pub struct PendingTree {
+pub struct PendingTreeOverlay {
     entries: Slab<PendingPathState>,
     index: HashTable<usize>,
     hasher: FixedState,
@@ -101,10 +101,10 @@ pub struct PendingTree {
     quotas: PendingQuotas,
 }
 
-impl PendingTree {
+impl PendingTreeOverlay {
     /// Creates an empty overlay on `tree`.
     pub fn new(tree: &DataTree) -> Self {
-        PendingTree {
+        PendingTreeOverlay {
             entries: Slab::new(),
             index: HashTable::new(),
             hasher: tree.arena.hasher(),
@@ -145,7 +145,7 @@ impl PendingTree {
         }
     }
 
-    /// Returns the number of pending changes, which determines the cost of [`PendingTree::created_below`].
+    /// Returns the number of pending changes, which determines the cost of [`PendingTreeOverlay::created_below`].
     pub fn change_count(&self) -> usize {
         self.by_zxid.len()
     }
@@ -174,7 +174,7 @@ impl PendingTree {
         self.quotas.begin();
     }
 
-    /// Undoes all changes since [`PendingTree::begin`].
+    /// Undoes all changes since [`PendingTreeOverlay::begin`].
     pub fn roll_back(&mut self) {
         for UndoRecord { key, entry } in std::mem::take(&mut self.undo).into_iter().rev() {
             self.by_zxid.pop_back();
@@ -305,7 +305,7 @@ impl PendingTree {
 
 /// A `TxnApplyTarget` that records one proposal's changes in the overlay.
 struct PendingTreeWriter<'a> {
-    pending: &'a mut PendingTree,
+    pending: &'a mut PendingTreeOverlay,
     tree: &'a DataTree,
     zxid: Zxid,
 }

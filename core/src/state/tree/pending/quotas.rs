@@ -5,7 +5,7 @@
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 
-use super::{PendingTree, PendingTreeWriter};
+use super::{PendingTreeOverlay, PendingTreeWriter};
 use crate::state::tree::quota::nearest_subject;
 use crate::state::tree::{DataTree, QuotaLimitsAndUsage};
 use crate::wire::Zxid;
@@ -20,7 +20,7 @@ pub(super) struct PendingQuotas {
     by_zxid: VecDeque<(Zxid, Arc<str>)>,
     /// The number of entries that the write being validated has added.
     new_states: usize,
-    /// See [`PendingTree::recounted_znodes`].
+    /// See [`PendingTreeOverlay::recounted_znodes`].
     recounted_znodes: u64,
 }
 
@@ -113,9 +113,9 @@ impl PendingQuotas {
     }
 }
 
-impl PendingTree {
-    /// Returns the total size, in znodes, of the subtrees that were counted for quotas since [`PendingTree::begin`]. A
-    /// rollback does not reset it.
+impl PendingTreeOverlay {
+    /// Returns the total size, in znodes, of the subtrees that were counted for quotas since
+    /// [`PendingTreeOverlay::begin`]. A rollback does not reset it.
     pub fn recounted_znodes(&self) -> u64 {
         self.quotas.recounted_znodes
     }

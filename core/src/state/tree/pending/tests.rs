@@ -13,7 +13,7 @@ fn header(zxid: i64, session: i64, txn: &Txn) -> TxnHeader {
     TxnHeader { client_id: session, cxid: 0, zxid: Zxid(zxid), time_ms: 1_000 + zxid, kind: txn.kind().code() }
 }
 
-fn create(tree: &DataTree, pending: &PendingTree, path: &str, ephemeral: bool) -> Option<Txn> {
+fn create(tree: &DataTree, pending: &PendingTreeOverlay, path: &str, ephemeral: bool) -> Option<Txn> {
     let (parent, _) = path.rsplit_once('/')?;
     let parent_cversion = pending.node(tree, parent)?.stat.cversion + 1;
     let acl = Acl::open();
@@ -22,7 +22,7 @@ fn create(tree: &DataTree, pending: &PendingTree, path: &str, ephemeral: bool) -
 }
 
 /// Generates a random transaction that would pass validation.
-fn random_txn(random: &mut Pcg32, tree: &DataTree, pending: &PendingTree) -> Option<Txn> {
+fn random_txn(random: &mut Pcg32, tree: &DataTree, pending: &PendingTreeOverlay) -> Option<Txn> {
     let path = PATHS[random.next_u32() as usize % PATHS.len()];
     let node = pending.node(tree, path);
     match random.next_u32() % 5 {
@@ -44,8 +44,8 @@ fn random_txn(random: &mut Pcg32, tree: &DataTree, pending: &PendingTree) -> Opt
 }
 
 /// Asserts that `pending` on top of `tree` has the same znodes and digest as `applied`.
-fn assert_predicts(tree: &DataTree, pending: &PendingTree, applied: &DataTree) {
-    let empty_overlay = PendingTree::new(applied);
+fn assert_predicts(tree: &DataTree, pending: &PendingTreeOverlay, applied: &DataTree) {
+    let empty_overlay = PendingTreeOverlay::new(applied);
     for path in PATHS {
         assert_eq!(pending.node(tree, path), empty_overlay.node(applied, path), "{path}");
     }
@@ -58,7 +58,7 @@ fn pending_tree_predicts_random_transactions_with_rollbacks() {
     for seed in 0..200 {
         let mut random = Pcg32::new(seed, 0);
         let (mut tree, mut applied) = (DataTree::new(), DataTree::new());
-        let mut pending = PendingTree::new(&tree);
+        let mut pending = PendingTreeOverlay::new(&tree);
         let mut waiting = VecDeque::new();
         for zxid in 1..200 {
             pending.begin();
@@ -91,8 +91,8 @@ fn pending_tree_predicts_random_transactions_with_rollbacks() {
 #[test]
 fn close_deletes_applied_and_pending_ephemerals() {
     let mut tree = DataTree::new();
-    let mut pending = PendingTree::new(&tree);
-    let propose = |tree: &DataTree, pending: &mut PendingTree, zxid, session, txn: Txn| {
+    let mut pending = PendingTreeOverlay::new(&tree);
+    let propose = |tree: &DataTree, pending: &mut PendingTreeOverlay, zxid, session, txn: Txn| {
         pending.begin();
         let header = header(zxid, session, &txn);
         pending.stage(tree, &header, &txn);
@@ -122,7 +122,7 @@ fn close_deletes_applied_and_pending_ephemerals() {
 }
 
 /// Generates a valid write to one of the znodes of the quotas on `/a` and `/a/b`.
-fn random_quota_txn(random: &mut Pcg32, tree: &DataTree, pending: &PendingTree) -> Txn {
+fn random_quota_txn(random: &mut Pcg32, tree: &DataTree, pending: &PendingTreeOverlay) -> Txn {
     let subject = ["/a", "/a/b"][random.next_u32() as usize % 2];
     let name = ["zookeeper_limits", "zookeeper_stats"][random.next_u32() as usize % 2];
     let path = format!("/zookeeper/quota{subject}/{name}");
@@ -141,7 +141,7 @@ fn pending_tree_predicts_quota_limits_and_usage() {
     let with_quota_parents = || {
         let mut tree = DataTree::new();
         for path in ["/zookeeper/quota/a", "/zookeeper/quota/a/b"] {
-            let txn = create(&tree, &PendingTree::new(&tree), path, false).unwrap();
+            let txn = create(&tree, &PendingTreeOverlay::new(&tree), path, false).unwrap();
             tree.apply(&header(1, 1, &txn), &txn, &mut Vec::new());
         }
         tree
@@ -149,7 +149,7 @@ fn pending_tree_predicts_quota_limits_and_usage() {
     for seed in 0..100 {
         let mut random = Pcg32::new(seed, 0);
         let (mut tree, mut applied) = (with_quota_parents(), with_quota_parents());
-        let mut pending = PendingTree::new(&tree);
+        let mut pending = PendingTreeOverlay::new(&tree);
         let mut waiting = VecDeque::new();
         for zxid in 2..200 {
             pending.begin();
@@ -183,9 +183,9 @@ fn pending_tree_predicts_quota_limits_and_usage() {
 #[test]
 fn recount_reports_the_overlay_entries_of_its_subtree() {
     let tree = DataTree::new();
-    let mut pending = PendingTree::new(&tree);
-    let stage = |pending: &mut PendingTree, txn: Txn| pending.stage(&tree, &header(1, 1, &txn), &txn);
-    let add = |pending: &mut PendingTree, path: &str| {
+    let mut pending = PendingTreeOverlay::new(&tree);
+    let stage = |pending: &mut PendingTreeOverlay, txn: Txn| pending.stage(&tree, &header(1, 1, &txn), &txn);
+    let add = |pending: &mut PendingTreeOverlay, path: &str| {
         let txn = create(&tree, pending, path, false).unwrap();
         stage(pending, txn);
     };

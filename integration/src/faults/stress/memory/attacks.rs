@@ -6,8 +6,8 @@ use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use menagerie_core::wire::proto::{
-    AddWatchRequest, AuthPacket, ConnectRequest, MultiOp, MultiRequest, PathVersionRequest, PathWatchRequest,
-    SetDataRequest, SetWatches2,
+    AddWatchRequest, AuthPacket, ConnectRequest, MultiOp, MultiRequest, PathVersionRequest, SetDataRequest,
+    SetWatches2, WatchableReadRequest,
 };
 use menagerie_core::wire::{Acl, AddWatchMode, Id, OpCode, Perms, frame};
 
@@ -50,7 +50,7 @@ fn watches(attacker: &mut MemoryAttacker) -> TestResult<String> {
     let mut refused = 0;
     for number in 0..300 {
         let path = format!("/{number}{}", "7".repeat(LARGE_LEN));
-        let (header, _) = first.request(number, OpCode::Exists, &PathWatchRequest { path, watch: true })?;
+        let (header, _) = first.request(number, OpCode::Exists, &WatchableReadRequest { path, watch: true })?;
         refused += usize::from(header.err != menagerie_core::wire::ErrorCode::NoNode.code());
     }
     Ok(format!("300 on paths of 1 MB, {refused} refused"))
@@ -119,7 +119,7 @@ fn multis(attacker: &mut MemoryAttacker) -> TestResult<String> {
 /// Reads a large znode many times without receiving the replies.
 fn replies(attacker: &mut MemoryAttacker) -> TestResult<String> {
     attacker.first()?.request(1, OpCode::Create, &create_request("/big", large_payload()))?;
-    let read = request_frame(1, OpCode::GetData, &PathWatchRequest { path: "/big".into(), watch: false });
+    let read = request_frame(1, OpCode::GetData, &WatchableReadRequest { path: "/big".into(), watch: false });
     attacker.flood(1, &read.repeat(5000))?;
     attacker.open()?.request(1, OpCode::Delete, &PathVersionRequest { path: "/big".into(), version: -1 })?;
     Ok(format!("{} GB requested and not read", CONNECTIONS * 5000 * LARGE_LEN / 1_000_000_000))
