@@ -22,11 +22,11 @@ pub type Result<T = ()> = std::result::Result<T, Box<dyn Error + Send + Sync>>;
 type SnippetFuture<'a> = Pin<Box<dyn Future<Output = Result> + 'a>>;
 
 /// A snippet that takes an argument of type `T`.
-type BoxedSnippet<'a, T> = Box<dyn FnOnce(T) -> SnippetFuture<'a> + 'a>;
+type BookSnippetFn<'a, T> = Box<dyn FnOnce(T) -> SnippetFuture<'a> + 'a>;
 
 /// Starts a fresh server and runs `snippet` with a connected client.
 pub fn with_client(snippet: impl AsyncFnOnce(Client) -> Result) -> Result {
-    fn inner(snippet: BoxedSnippet<'_, Client>) -> Result {
+    fn inner(snippet: BookSnippetFn<'_, Client>) -> Result {
         with_server(async |hosts| {
             let client = Client::connect(hosts).await?;
             snippet(client.clone()).await?;
@@ -57,7 +57,7 @@ pub fn run(snippet: impl Future<Output = Result>) -> Result {
 
 /// Starts a fresh server and runs `snippet` with its connect string.
 pub fn with_server(snippet: impl AsyncFnOnce(String) -> Result) -> Result {
-    fn inner(snippet: BoxedSnippet<'_, String>) -> Result {
+    fn inner(snippet: BookSnippetFn<'_, String>) -> Result {
         run(async {
             let server = Server::start().await?;
             snippet(server.connect_string()).await?;

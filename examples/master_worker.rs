@@ -74,7 +74,7 @@ fn master(client: &Client, name: &str, report: Arc<DemoEventReporter>) -> Master
 
 /// Submits the demo's tasks and checks their results. Along the way, kills a worker, the active master and the leading
 /// server.
-async fn square_numbers(tasks: &TaskClient, cluster: &mut DemoCluster, bar: &ProgressBar) -> Result {
+async fn square_numbers(tasks: &TaskClient, cluster: &mut MasterWorkerDemo, bar: &ProgressBar) -> Result {
     // On an overloaded machine, live workers can lose their short sessions too, and that can use up attempts.
     let mut results = tasks.submit_all((1..=TASKS).map(SquareTask)).max_attempts(10).await?;
     cluster.report.print(format!("{TASKS} tasks submitted"));
@@ -123,7 +123,7 @@ async fn show_progress(tasks: &TaskClient, bars: &MultiProgress, style: &Progres
 
 async fn demo() -> Result {
     let report = Arc::new(DemoEventReporter::default());
-    let mut cluster = DemoCluster::start(Arc::clone(&report)).await?;
+    let mut cluster = MasterWorkerDemo::start(Arc::clone(&report)).await?;
     let client = Client::builder().hosts(cluster.ensemble.connect_string()).session_timeout(DEMO_TIMEOUT);
     let client = client.connect().await?;
     let tasks = TaskClient::new().on(&client);
@@ -204,13 +204,13 @@ impl DemoEventReporter {
 }
 
 /// The servers, masters and workers of the demo.
-struct DemoCluster {
+struct MasterWorkerDemo {
     ensemble: Ensemble,
     processes: BTreeMap<&'static str, DemoMasterOrWorker>,
     report: Arc<DemoEventReporter>,
 }
 
-impl DemoCluster {
+impl MasterWorkerDemo {
     async fn start(report: Arc<DemoEventReporter>) -> Result<Self> {
         let ensemble = Ensemble::builder(3).tick_time(Duration::from_millis(200)).max_session_timeout(DEMO_TIMEOUT);
         let ensemble = ensemble.start().await?;
@@ -227,7 +227,7 @@ impl DemoCluster {
             processes
                 .insert(name, DemoMasterOrWorker::start(&hosts, move |client| worker(client, name, report).run())?);
         }
-        Ok(DemoCluster { ensemble, processes, report })
+        Ok(MasterWorkerDemo { ensemble, processes, report })
     }
 
     fn kill(&mut self, name: &str) {

@@ -17,7 +17,7 @@ use std::fmt::Write;
 use std::fs;
 use std::process::{Command, ExitCode};
 
-use operations::{ALL, BenchFn, Benchmark};
+use operations::{ALL, BenchFn, Microbenchmark};
 
 const BASELINE_PATH: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/benches/instructions.txt");
 
@@ -88,7 +88,7 @@ fn compare() -> Result<ExitCode, Box<dyn Error>> {
 }
 
 /// Returns the average instruction count for one run of the operation.
-fn count(benchmark: &Benchmark) -> Result<u64, Box<dyn Error>> {
+fn count(benchmark: &Microbenchmark) -> Result<u64, Box<dyn Error>> {
     let mut valgrind = Command::new("valgrind");
     valgrind.args(["--tool=callgrind", "--callgrind-out-file=/dev/null", "--toggle-collect=*counted*"]);
     // Environment variables are stored on the stack, so a different environment would shift stack addresses.

@@ -131,9 +131,9 @@ pub(crate) fn requests(bytes: &[u8]) {
     member.check_invariants();
 }
 
-struct NullSink;
+struct NullReplySink;
 
-impl ReplyAndWatchEventSink for NullSink {
+impl ReplyAndWatchEventSink for NullReplySink {
     fn deliver(&self, _: WatchEventType, _: &[u64], _: &Arc<[Acl]>, _: &mut AclVerdictCache, _: Bytes) {}
 
     fn reply(&self, _: u64, _: Bytes, _: bool) {}
@@ -159,7 +159,7 @@ impl ReplicaHarness {
             auth: auth.clone(),
             ..ReplicaConfig::new(1)
         };
-        let shared = Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullSink)));
+        let shared = Arc::new(SharedReplicaState::new(DataTree::new(), BTreeMap::new(), Box::new(NullReplySink)));
         let now = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1_000 };
         let ids = vec![Id::new("ip", "127.0.0.1"), Id::new("digest", "bob:fyVmFCwVbTJYrznoSu1koqYEYF0=")].into();
         let replica = Replica::new(config, Arc::clone(&shared), now);

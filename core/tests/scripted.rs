@@ -29,7 +29,7 @@ pub struct ScriptedConnection<S = TcpStream> {
     pub input: BytesMut,
 }
 
-pub struct ReceivedRequest {
+pub struct ScriptedServerRequest {
     pub xid: i32,
     pub op: OpCode,
     pub record: Bytes,
@@ -95,7 +95,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedConnection<S> {
     }
 
     /// Returns the next request, answering any pings that precede it.
-    pub async fn request(&mut self) -> ReceivedRequest {
+    pub async fn request(&mut self) -> ScriptedServerRequest {
         loop {
             let frame = self.frame().await.unwrap();
             let mut reader = JuteReader::new(&frame);
@@ -103,12 +103,12 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedConnection<S> {
             if xid == xid::PING {
                 self.reply(xid, 0, 0, &[]).await;
             } else {
-                return ReceivedRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() };
+                return ScriptedServerRequest { xid, op: OpCode::from_i32(op).unwrap(), record: reader.rest() };
             }
         }
     }
 
-    pub async fn expect(&mut self, op: OpCode) -> ReceivedRequest {
+    pub async fn expect(&mut self, op: OpCode) -> ScriptedServerRequest {
         let request = self.request().await;
         assert_eq!(request.op, op);
         request
@@ -138,7 +138,7 @@ impl<S: AsyncRead + AsyncWrite + Unpin> ScriptedConnection<S> {
         self.stream.write_all(&out).await.unwrap();
     }
 
-    pub async fn answer(&mut self, request: &ReceivedRequest, zxid: i64, record: &impl Encode) {
+    pub async fn answer(&mut self, request: &ScriptedServerRequest, zxid: i64, record: &impl Encode) {
         self.reply(request.xid, zxid, 0, &record.to_bytes()).await;
     }
 

@@ -28,12 +28,12 @@ fn join_immediately(client: &Client, path: &str, id: &str, count: usize) -> Part
     Partitioner::join(path, id, items(count)).on(client).rebalance_delay(Duration::ZERO).release_within(None)
 }
 
-type HeldItemFencingTokens = BTreeMap<String, FencingToken>;
+type PartitionItemFencingTokens = BTreeMap<String, FencingToken>;
 
 /// A partition member whose work holds each item until it is recalled.
-struct PartitionWorker {
+struct PartitionTestMember {
     /// The items that the work currently holds.
-    holding: Arc<Mutex<HeldItemFencingTokens>>,
+    holding: Arc<Mutex<PartitionItemFencingTokens>>,
     /// Every item that the work has held, in order.
     history: Arc<Mutex<Vec<(String, FencingToken)>>>,
     assignment: watch::Receiver<MemberPartitionAssignment>,
@@ -42,7 +42,7 @@ struct PartitionWorker {
 }
 
 /// Removes an item from the held set when its work finishes or is cancelled.
-struct HeldPartitionItemGuard(Arc<Mutex<HeldItemFencingTokens>>, String);
+struct HeldPartitionItemGuard(Arc<Mutex<PartitionItemFencingTokens>>, String);
 
 impl Drop for HeldPartitionItemGuard {
     fn drop(&mut self) {
@@ -50,9 +50,9 @@ impl Drop for HeldPartitionItemGuard {
     }
 }
 
-impl PartitionWorker {
+impl PartitionTestMember {
     fn start(mut shares: PartitionShareStream) -> Self {
-        let (holding, history) = (Arc::<Mutex<HeldItemFencingTokens>>::default(), Arc::<Mutex<Vec<_>>>::default());
+        let (holding, history) = (Arc::<Mutex<PartitionItemFencingTokens>>::default(), Arc::<Mutex<Vec<_>>>::default());
         let (assignment, (stop, stopped)) = (shares.assignment(), oneshot::channel());
         let (now, ever) = (Arc::clone(&holding), Arc::clone(&history));
         let task = tokio::spawn(async move {
@@ -76,10 +76,10 @@ impl PartitionWorker {
             }
             shares.leave().await
         });
-        PartitionWorker { holding, history, assignment, stop, task }
+        PartitionTestMember { holding, history, assignment, stop, task }
     }
 
-    fn holding(&self) -> HeldItemFencingTokens {
+    fn holding(&self) -> PartitionItemFencingTokens {
         lock_ignoring_poison(&self.holding).clone()
     }
 
@@ -90,9 +90,12 @@ impl PartitionWorker {
 }
 
 /// Waits until each of the `count` items is held by exactly one of the workers.
-async fn wait_until_stable(workers: &[&PartitionWorker], count: usize) -> TestResult<Vec<HeldItemFencingTokens>> {
+async fn wait_until_stable(
+    workers: &[&PartitionTestMember],
+    count: usize,
+) -> TestResult<Vec<PartitionItemFencingTokens>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
-    let is_complete = |held: &Vec<HeldItemFencingTokens>| {
+    let is_complete = |held: &Vec<PartitionItemFencingTokens>| {
         let mut all: Vec<_> = held.iter().flat_map(|holding| holding.keys().cloned()).collect();
         all.sort_unstable();
         all == items(count)
@@ -102,11 +105,11 @@ async fn wait_until_stable(workers: &[&PartitionWorker], count: usize) -> TestRe
 
 /// Waits until each worker holds the number of items given in `parts`, and then calls [`wait_until_stable`].
 async fn wait_for_distribution(
-    workers: &[&PartitionWorker],
+    workers: &[&PartitionTestMember],
     parts: &[usize],
-) -> TestResult<Vec<HeldItemFencingTokens>> {
+) -> TestResult<Vec<PartitionItemFencingTokens>> {
     let held = async || Ok(workers.iter().map(|worker| worker.holding()).collect::<Vec<_>>());
-    let is_right = |held: &Vec<HeldItemFencingTokens>| held.iter().map(BTreeMap::len).eq(parts.iter().copied());
+    let is_right = |held: &Vec<PartitionItemFencingTokens>| held.iter().map(BTreeMap::len).eq(parts.iter().copied());
     eventually("each member holds the expected number of items", held, is_right).await?;
     wait_until_stable(workers, parts.iter().sum()).await
 }
@@ -121,7 +124,7 @@ async fn items_are_distributed_evenly_with_one_holder_each() -> TestResult {
     let path = service.path("shards");
     let mut workers = Vec::new();
     for id in ["a", "b", "c"] {
-        workers.push(PartitionWorker::start(join_immediately(&service.client().await?, &path, id, 12).await?));
+        workers.push(PartitionTestMember::start(join_immediately(&service.client().await?, &path, id, 12).await?));
     }
     let all: Vec<_> = workers.iter().collect();
     let held = wait_for_distribution(&all, &[4, 4, 4]).await?;
@@ -151,10 +154,10 @@ async fn membership_change_moves_few_items() -> TestResult {
     const COUNT: usize = 24;
     let (service, client) = start_with_client().await?;
     let path = service.path("shards");
-    let a = PartitionWorker::start(join_immediately(&client, &path, "a", COUNT).await?);
-    let b = PartitionWorker::start(join_immediately(&client, &path, "b", COUNT).await?);
+    let a = PartitionTestMember::start(join_immediately(&client, &path, "a", COUNT).await?);
+    let b = PartitionTestMember::start(join_immediately(&client, &path, "b", COUNT).await?);
     let before = wait_for_distribution(&[&a, &b], &[12, 12]).await?;
-    let c = PartitionWorker::start(join_immediately(&client, &path, "c", COUNT).await?);
+    let c = PartitionTestMember::start(join_immediately(&client, &path, "c", COUNT).await?);
     let with_c = wait_for_distribution(&[&a, &b, &c], &[8, 8, 8]).await?;
     c.leave().await?;
     let after = wait_for_distribution(&[&a, &b], &[12, 12]).await?;
@@ -162,8 +165,8 @@ async fn membership_change_moves_few_items() -> TestResult {
         assert!(before.keys().eq(after.keys()), "the original assignment must be restored");
     }
     // An item with an unchanged token was never released.
-    let kept = |earlier: &[HeldItemFencingTokens], later: &[HeldItemFencingTokens]| {
-        let stays = |(one, other): (&HeldItemFencingTokens, &HeldItemFencingTokens)| {
+    let kept = |earlier: &[PartitionItemFencingTokens], later: &[PartitionItemFencingTokens]| {
+        let stays = |(one, other): (&PartitionItemFencingTokens, &PartitionItemFencingTokens)| {
             one.iter().filter(|(item, token)| other.get(*item) == Some(token)).count()
         };
         earlier.iter().zip(later).map(stays).sum::<usize>()
@@ -230,9 +233,9 @@ async fn changes_within_the_rebalance_delay_cause_one_rebalance() -> TestResult 
 async fn items_fail_over_on_expiry_and_return_when_the_member_rejoins() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("shards");
-    let a = PartitionWorker::start(join_immediately(&client, &path, "a", 9).await?);
-    let b = PartitionWorker::start(join_immediately(&service.client().await?, &path, "b", 9).await?);
-    let c = PartitionWorker::start(join_immediately(&service.client().await?, &path, "c", 9).await?);
+    let a = PartitionTestMember::start(join_immediately(&client, &path, "a", 9).await?);
+    let b = PartitionTestMember::start(join_immediately(&service.client().await?, &path, "b", 9).await?);
+    let c = PartitionTestMember::start(join_immediately(&service.client().await?, &path, "c", 9).await?);
     let before = wait_for_distribution(&[&a, &b, &c], &[3, 3, 3]).await?;
 
     proxy.partition().await;
@@ -253,7 +256,7 @@ async fn items_fail_over_on_expiry_and_return_when_the_member_rejoins() -> TestR
 async fn reconnected_member_keeps_its_tokens() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
     let path = service.path("shards");
-    let a = PartitionWorker::start(join_immediately(&client, &path, "a", 3).await?);
+    let a = PartitionTestMember::start(join_immediately(&client, &path, "a", 3).await?);
     let before = wait_for_distribution(&[&a], &[3]).await?.remove(0);
     for _ in 0..3 {
         proxy.partition().await;
@@ -276,7 +279,7 @@ async fn slow_release_delays_only_its_own_item() -> TestResult {
         let share = next(&mut slow).await?;
         held_shares.insert(share.item().to_owned(), share);
     }
-    let other = PartitionWorker::start(join_immediately(&client, &path, "other", 4).await?);
+    let other = PartitionTestMember::start(join_immediately(&client, &path, "other", 4).await?);
     let mut assignment = slow.assignment();
     let own = soon("both members are seen", assignment.wait_for(|assignment| assignment.members.len() == 2))
         .await??
@@ -315,7 +318,7 @@ async fn share_is_revoked_after_the_release_deadline() -> TestResult {
     slow.set_items(["another"])?;
     assert_eq!(soon("the share is revoked", share.lost()).await?, GuardLossReason::Revoked);
     assert!(share.is_recalled() && !share.is_valid());
-    let other = PartitionWorker::start(join_immediately(&client, &path, "other", 1).await?);
+    let other = PartitionTestMember::start(join_immediately(&client, &path, "other", 1).await?);
     slow.leave().await?;
     wait_for_distribution(&[&other], &[1]).await?;
     let late = share.fenced().create(&service.path("late"), "", CreateMode::Persistent).commit().await;
@@ -338,7 +341,7 @@ async fn undelivered_share_is_released_immediately_on_recall() -> TestResult {
         Ok(queues)
     };
     eventually("all items are held", held, |queues| *queues == [1; 4]).await?;
-    let other = PartitionWorker::start(join_immediately(&client, &path, "other", 4).await?);
+    let other = PartitionTestMember::start(join_immediately(&client, &path, "other", 4).await?);
     eventually("the other member holds two items", async || Ok(other.holding()), |held| held.len() == 2).await?;
     drop(idle);
     wait_for_distribution(&[&other], &[4]).await?;
@@ -382,7 +385,7 @@ async fn assignment_follows_weights_and_item_changes() -> TestResult {
         shares.set_items(items(4))?;
     }
     expect([1, 3, 0]).await?;
-    let (small, big) = (PartitionWorker::start(small), PartitionWorker::start(big));
+    let (small, big) = (PartitionTestMember::start(small), PartitionTestMember::start(big));
     wait_for_distribution(&[&small, &big], &[1, 3]).await?;
     Ok(())
 }

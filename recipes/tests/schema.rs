@@ -4,7 +4,7 @@ use crate::support::{TestResult, start_with_client, start_with_proxy};
 use menagerie_core::client::Version;
 use menagerie_core::wire::{CreateMode, OpCode};
 use menagerie_recipes::codec::TextCodec;
-use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
+use menagerie_recipes::schema::{Schema, SchemaCreateModeConstraint};
 use menagerie_recipes::{Error, Schema as ReexportedSchema};
 
 fn schema_error<T: std::fmt::Debug>(outcome: Result<T, Error>) -> String {
@@ -21,9 +21,13 @@ async fn violations_are_rejected_before_any_request() -> TestResult {
     service.create_znode(&root).await?;
     let (lock, fixed, text) = (format!("{root}/lock-*"), format!("{root}/fixed"), format!("{root}/texts/**"));
     let schema = Schema::strict()
-        .rule(&lock, |rule| rule.ephemeral(CreateFlagRequirement::Must).sequential(CreateFlagRequirement::Must))?
+        .rule(&lock, |rule| {
+            rule.ephemeral(SchemaCreateModeConstraint::Must).sequential(SchemaCreateModeConstraint::Must)
+        })?
         .rule(&fixed, |rule| {
-            rule.ephemeral(CreateFlagRequirement::MustNot).sequential(CreateFlagRequirement::MustNot).deletable(false)
+            rule.ephemeral(SchemaCreateModeConstraint::MustNot)
+                .sequential(SchemaCreateModeConstraint::MustNot)
+                .deletable(false)
         })?
         .rule(&format!("{root}/texts"), |rule| rule)?
         .rule(&text, |rule| rule.decodes::<String>(TextCodec))?;
@@ -65,9 +69,9 @@ async fn conforming_writes_are_applied() -> TestResult {
     // The first matching rule applies. Paths that match no rule are unrestricted.
     let schema = ReexportedSchema::new()
         .rule(&at("lock-*"), |rule| {
-            rule.ephemeral(CreateFlagRequirement::Must).sequential(CreateFlagRequirement::Must)
+            rule.ephemeral(SchemaCreateModeConstraint::Must).sequential(SchemaCreateModeConstraint::Must)
         })?
-        .rule(&at("*"), |rule| rule.ephemeral(CreateFlagRequirement::MustNot).decodes::<String>(TextCodec))?;
+        .rule(&at("*"), |rule| rule.ephemeral(SchemaCreateModeConstraint::MustNot).decodes::<String>(TextCodec))?;
     let checked = schema.on(&client);
     let lock = checked.create(&at("lock-"), &[0xff_u8][..], CreateMode::EphemeralSequential).await?;
     assert_eq!(lock.path, at("lock-0000000000"));

@@ -20,9 +20,9 @@ use crate::zab_network::InMemoryZabNetwork;
 const NOW: MonotonicAndWallTime = MonotonicAndWallTime { monotonic_ms: 0, wall_ms: 1 };
 
 /// A `ReplyAndWatchEventSink` that discards all replies and watch events.
-struct NullSink;
+struct NullReplySink;
 
-impl ReplyAndWatchEventSink for NullSink {
+impl ReplyAndWatchEventSink for NullReplySink {
     fn deliver(&self, _: WatchEventType, _: &[ConnId], _: &Arc<[Acl]>, _: &mut AclVerdictCache, frame: Bytes) {
         black_box(frame);
     }
@@ -47,7 +47,7 @@ fn drain_outputs(replica: &mut Replica) -> Option<i64> {
 }
 
 pub(super) fn standalone_set_data(znodes: usize) -> BenchFn {
-    let shared = Arc::new(SharedReplicaState::new(state::tree(znodes), BTreeMap::new(), Box::new(NullSink)));
+    let shared = Arc::new(SharedReplicaState::new(state::tree(znodes), BTreeMap::new(), Box::new(NullReplySink)));
     let mut replica = Replica::new(ReplicaConfig::new(1), shared, NOW);
     let request = ConnectRequest { timeout_ms: 30_000, ..ConnectRequest::default() };
     replica.handle(NOW, ReplicaInput::Connect { conn: 1, request });

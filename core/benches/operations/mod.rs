@@ -11,7 +11,7 @@ mod storage;
 pub(crate) type BenchFn = Box<dyn FnMut()>;
 
 /// A named benchmark.
-pub(crate) struct Benchmark {
+pub(crate) struct Microbenchmark {
     pub(crate) name: &'static str,
     /// Builds the operation and its input. This setup is not measured.
     pub(crate) prepare: fn() -> BenchFn,
@@ -52,19 +52,19 @@ pub(crate) const SCALING: [StateSizeBenchmark; 4] = [
     },
 ];
 
-pub(crate) const ALL: [Benchmark; 10] = [
-    Benchmark { name: "codec/decode a setData request", prepare: codec::decode_request, iterations: 1000 },
-    Benchmark { name: "codec/encode a getData reply", prepare: codec::encode_reply, iterations: 1000 },
-    Benchmark { name: "tree/read", prepare: || state::read(state::ZNODES), iterations: 1000 },
-    Benchmark { name: "tree/apply a setData", prepare: state::apply, iterations: 1000 },
-    Benchmark { name: "watch/set and trigger", prepare: || state::trigger(state::ZNODES), iterations: 1000 },
-    Benchmark { name: "log/append 100 and sync", prepare: storage::append, iterations: 20 },
-    Benchmark { name: "snapshot/write 10000 znodes", prepare: storage::write_snapshot, iterations: 3 },
-    Benchmark { name: "snapshot/load 10000 znodes", prepare: storage::load_snapshot, iterations: 3 },
-    Benchmark {
+pub(crate) const ALL: [Microbenchmark; 10] = [
+    Microbenchmark { name: "codec/decode a setData request", prepare: codec::decode_request, iterations: 1000 },
+    Microbenchmark { name: "codec/encode a getData reply", prepare: codec::encode_reply, iterations: 1000 },
+    Microbenchmark { name: "tree/read", prepare: || state::read(state::ZNODES), iterations: 1000 },
+    Microbenchmark { name: "tree/apply a setData", prepare: state::apply, iterations: 1000 },
+    Microbenchmark { name: "watch/set and trigger", prepare: || state::trigger(state::ZNODES), iterations: 1000 },
+    Microbenchmark { name: "log/append 100 and sync", prepare: storage::append, iterations: 20 },
+    Microbenchmark { name: "snapshot/write 10000 znodes", prepare: storage::write_snapshot, iterations: 3 },
+    Microbenchmark { name: "snapshot/load 10000 znodes", prepare: storage::load_snapshot, iterations: 3 },
+    Microbenchmark {
         name: "member/a setData from request to reply",
         prepare: || member::standalone_set_data(state::ZNODES),
         iterations: 1000,
     },
-    Benchmark { name: "zab/a proposal through three members", prepare: member::commit_proposal, iterations: 200 },
+    Microbenchmark { name: "zab/a proposal through three members", prepare: member::commit_proposal, iterations: 200 },
 ];

@@ -16,7 +16,7 @@ use crate::security::tls::{TlsConfig, TlsError};
 /// A JAAS or properties file that is unreadable or invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("{}: {reason}", file.display())]
-pub struct CredentialsError {
+pub struct CredentialsFileError {
     file: PathBuf,
     reason: String,
 }
@@ -34,7 +34,7 @@ pub enum SaslCredentials {
 
 impl SaslCredentials {
     /// Reads the credentials as a Java client would. `jaas` takes precedence over the JAAS file named in `properties`.
-    pub fn read(jaas: Option<&Path>, properties: Option<&Path>) -> Result<Self, CredentialsError> {
+    pub fn read(jaas: Option<&Path>, properties: Option<&Path>) -> Result<Self, CredentialsFileError> {
         let properties = properties.map(read_properties).transpose()?.unwrap_or_default();
         let get = |key: &str| properties.get(key).map(String::as_str);
         let sasl_enabled = get("zookeeper.sasl.client").is_none_or(|value| value.eq_ignore_ascii_case("true"));
@@ -103,7 +103,7 @@ impl ClientBuilder {
     }
 }
 
-fn read_properties(file: &Path) -> Result<BTreeMap<String, String>, CredentialsError> {
+fn read_properties(file: &Path) -> Result<BTreeMap<String, String>, CredentialsFileError> {
     // The file is read again for the TLS settings. A pipe would then be empty, and TLS would be off.
     if file.exists() && !file.is_file() {
         return Err(file_error(file, "--client-configuration needs a regular file"));
@@ -113,6 +113,6 @@ fn read_properties(file: &Path) -> Result<BTreeMap<String, String>, CredentialsE
     Ok(properties.into_iter().map(|property| (property.key, property.value)).collect())
 }
 
-fn file_error(file: &Path, reason: impl Display) -> CredentialsError {
-    CredentialsError { file: file.to_owned(), reason: reason.to_string() }
+fn file_error(file: &Path, reason: impl Display) -> CredentialsFileError {
+    CredentialsFileError { file: file.to_owned(), reason: reason.to_string() }
 }

@@ -52,7 +52,7 @@ pub struct MemberReport {
     /// The connected learners, by ascending id. Empty unless this member is the leader.
     pub learners: Vec<LearnerLag>,
     /// Rates and latencies over the last five seconds. Updated once per second.
-    pub load: MemberLoad,
+    pub load: MemberRatesAndLatencies,
     /// The value of `tracking.enabled`. If false, `learners`, the rankings, `slow_requests` and `locks` are empty.
     pub is_tracking: bool,
     /// The heaviest clients, identities and paths of the last five seconds. Updated once per second.
@@ -196,7 +196,7 @@ pub struct LatencyStats {
 /// The rates and latencies of one member's clients and disk. They are counted, not sampled.
 #[derive(Debug, Clone, Copy, Default, PartialEq, Serialize, Deserialize)]
 #[serde(default)]
-pub struct MemberLoad {
+pub struct MemberRatesAndLatencies {
     /// Reads answered per second. Pings count only if tracking is off.
     pub reads_per_s: f64,
     /// Writes answered per second, including the opening and closing of sessions.

@@ -55,7 +55,7 @@ use crate::state::session::SessionIdGenerator;
 use crate::state::tree::PendingTreeOverlay;
 use crate::wire::txn::TxnRecord;
 use crate::wire::{OpCode, Secret, Zxid};
-use crate::zab::{self, DiskWriteSeq, EpochError, LinkId, RecoveredZabState, ServerId, ZabPeer, ZabRole};
+use crate::zab::{self, DiskWriteSeq, EpochInconsistencyError, LinkId, RecoveredZabState, ServerId, ZabPeer, ZabRole};
 use backlog::ZabOutputBacklog;
 use digests::TreeDigestCheckState;
 use extension_writes::MultiOpResultKind;
@@ -274,14 +274,14 @@ impl Replica {
     /// whole log described by `recovered`.
     ///
     /// # Errors
-    /// [`EpochError`] if the recovered epochs and the log are inconsistent.
+    /// [`EpochInconsistencyError`] if the recovered epochs and the log are inconsistent.
     pub fn new_member(
         config: ReplicaConfig,
         ensemble: zab::ZabConfig,
         recovered: RecoveredZabState,
         shared: std::sync::Arc<SharedReplicaState>,
         now: MonotonicAndWallTime,
-    ) -> Result<Self, EpochError> {
+    ) -> Result<Self, EpochInconsistencyError> {
         let digests = TreeDigestCheckState::after_recovery(&shared.tree(), &recovered.log);
         let protects_sessions = config.session_secret.is_some();
         let ensemble = zab::ZabConfig {

@@ -9,7 +9,7 @@ use crate::security::kerberos::KerberosError;
 use crate::security::tls::TlsError;
 use crate::storage;
 use crate::wire::HostPort;
-use crate::zab::{EpochError, ServerId};
+use crate::zab::{EpochInconsistencyError, ServerId};
 
 /// An error that prevents a server from starting or forces it to stop. Messages are written for the operator.
 #[derive(Debug, thiserror::Error)]
@@ -129,7 +129,7 @@ pub enum ServerError {
     Kerberos(#[from] KerberosError),
     /// The member's epoch files are inconsistent with each other or with its log.
     #[error("{0}")]
-    Epochs(#[from] EpochError),
+    Epochs(#[from] EpochInconsistencyError),
     /// A thread could not be started.
     #[error("cannot start a thread: {0}")]
     Thread(#[source] io::Error),

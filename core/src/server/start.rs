@@ -22,7 +22,7 @@ use super::context::stored_membership;
 use super::context::throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
 use super::disk::dispatch::SharedDiskWriter;
 use super::disk::history::{LearnerLogReaders, TxnLogReadSettings};
-use super::disk::missing::MissingFileCheck;
+use super::disk::missing::MissingDataFileCheck;
 use super::disk::queue::DiskTaskSender;
 use super::disk::reclaim::DiskSpaceReclaimer;
 use super::disk::recover::{RecoveredServerState, directories, recover, recover_options};
@@ -46,7 +46,7 @@ use super::{DEFAULT_TRACE_MASK, Server, ServerConfig, ServerContext, ServerError
 use crate::executor::{ExecutorTaskClass, ServerTaskExecutor, TaskSpawner};
 use crate::replica::{self, Replica, SharedReplicaState};
 use crate::state::tree::DataTree;
-use crate::storage::{self, MemberMarkerFile, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
+use crate::storage::{self, DataDirMarkerKind, RollOrSnapshotDecision, SnapshotPolicy, SnapshotTrigger};
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
 use crate::wire::{HostPort, Zxid};
 use crate::zab;
@@ -134,7 +134,7 @@ fn recover_and_check_members(
     config: &ServerConfig,
     member: Option<&zab::ZabConfig>,
 ) -> Result<RecoveredServerState, ServerError> {
-    let (marker, directory) = (MemberMarkerFile::EnsembleMember, version_dir(&config.data_dir));
+    let (marker, directory) = (DataDirMarkerKind::EnsembleMember, version_dir(&config.data_dir));
     let has_other_voters = member.is_some_and(|member| member.ensemble.has_other_participant(member.server_id));
     // This comes before recovery, which may change the files. Recovery also reports a directory that cannot be read.
     let is_former_member = !has_other_voters && marker.exists(disk().as_ref(), &directory).unwrap_or(false);
@@ -152,7 +152,7 @@ fn recover_and_check_members(
         check_reconfig(config, &member.ensemble, &recovered)?;
     } else {
         // The history now continues without the members that the data lists.
-        MemberMarkerFile::DynamicMembership.set(disk().as_ref(), &directory, false)?;
+        DataDirMarkerKind::DynamicMembership.set(disk().as_ref(), &directory, false)?;
     }
     if has_other_voters {
         create_marker(marker, &directory)?;
@@ -173,7 +173,7 @@ fn has_voters_in_data(member: &zab::ZabConfig, tree: &DataTree, directory: &Path
     // marker file. Trust the stored list only if that reconfig also wrote the configured list, and if the last start
     // had `reconfigEnabled`. Otherwise the stored list may be outdated.
     let is_same_reconfig = stored.version == member.ensemble.version && Zxid(stored.version).counter() != 0;
-    Ok(is_same_reconfig && MemberMarkerFile::DynamicMembership.exists(disk().as_ref(), directory)?)
+    Ok(is_same_reconfig && DataDirMarkerKind::DynamicMembership.exists(disk().as_ref(), directory)?)
 }
 
 /// Fails if `reconfigEnabled` was removed since the last start, and the data holds a reconfig with other quorums than
@@ -190,7 +190,7 @@ fn check_reconfig(
     own: &EnsembleConfig,
     recovered: &RecoveredServerState,
 ) -> Result<(), ServerError> {
-    let (marker, directory) = (MemberMarkerFile::DynamicMembership, version_dir(&config.data_dir));
+    let (marker, directory) = (DataDirMarkerKind::DynamicMembership, version_dir(&config.data_dir));
     if config.reconfig_enabled {
         // ZooKeeper writes no marker. Its lists have a version, and are behind its data while a reconfig is pending.
         if own.version == 0
@@ -231,7 +231,7 @@ fn has_same_voters(left: &EnsembleConfig, right: &EnsembleConfig) -> bool {
 
 /// Creates `marker` in `directory`, unless the disk is full. A server must be able to start then, so that it can purge.
 /// An existing marker stays.
-fn create_marker(marker: MemberMarkerFile, directory: &Path) -> Result<(), storage::Error> {
+fn create_marker(marker: DataDirMarkerKind, directory: &Path) -> Result<(), storage::Error> {
     match marker.set(disk().as_ref(), directory, true) {
         Err(storage::Error::Io { source, .. }) if source.kind() == std::io::ErrorKind::StorageFull => Ok(()),
         written => written,
@@ -422,7 +422,7 @@ fn open_replica(
         reclaimer: DiskSpaceReclaimer::new(config, &space, &shared, metrics),
         space,
         commits,
-        missing: MissingFileCheck::new(config, Arc::clone(&snapshotter.missing)),
+        missing: MissingDataFileCheck::new(config, Arc::clone(&snapshotter.missing)),
         snapshotter,
         fsync_warn_threshold: Duration::from_millis(config.fsync_warning_threshold_ms.into()),
         sync_limit: Duration::from_millis(config.tick_time_ms.into()) * config.sync_limit_ticks.unwrap_or(0),
@@ -514,7 +514,7 @@ fn make_replica(
     let Some((member, history)) = member else { return Ok(Replica::new(settings, Arc::clone(shared), now)) };
     let mut zab = ensemble_settings(member.zab, config, shared);
     zab.is_unconfirmed_copy =
-        MemberMarkerFile::UnconfirmedCopy.exists(disk().as_ref(), &version_dir(&config.data_dir))?;
+        DataDirMarkerKind::UnconfirmedCopy.exists(disk().as_ref(), &version_dir(&config.data_dir))?;
     Ok(Replica::new_member(settings, zab, history, Arc::clone(shared), now)?)
 }
 

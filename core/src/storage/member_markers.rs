@@ -16,7 +16,7 @@ pub fn write_my_id(disk: &dyn Disk, path: &Path, id: i64) -> Result<(), Error> {
 
 /// A marker file of an ensemble member.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum MemberMarkerFile {
+pub enum DataDirMarkerKind {
     /// The tree comes from a leader's snapshot and has not been compared with other members' trees, so it is no
     /// independent evidence about the leader's tree.
     UnconfirmedCopy,
@@ -26,16 +26,16 @@ pub enum MemberMarkerFile {
     EnsembleMember,
 }
 
-impl MemberMarkerFile {
+impl DataDirMarkerKind {
     /// All marker files.
     pub const ALL: [Self; 3] = [Self::UnconfirmedCopy, Self::DynamicMembership, Self::EnsembleMember];
 
     /// Returns the path of the file in `snap_dir`.
     pub fn path(self, snap_dir: &Path) -> PathBuf {
         snap_dir.join(match self {
-            MemberMarkerFile::UnconfirmedCopy => "unconfirmedCopy",
-            MemberMarkerFile::DynamicMembership => "dynamicMembership",
-            MemberMarkerFile::EnsembleMember => "ensembleMember",
+            DataDirMarkerKind::UnconfirmedCopy => "unconfirmedCopy",
+            DataDirMarkerKind::DynamicMembership => "dynamicMembership",
+            DataDirMarkerKind::EnsembleMember => "ensembleMember",
         })
     }
 

@@ -22,7 +22,7 @@ pub(super) const NO_HISTORY: Zxid = Zxid(-1);
 /// An inconsistency in the epoch files that prevents a member from starting.
 #[derive(Debug, Clone, Copy, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
-pub enum EpochError {
+pub enum EpochInconsistencyError {
     /// `acceptedEpoch` is behind `currentEpoch`.
     #[error("acceptedEpoch {accepted} is below currentEpoch {current}; restore both files from the same backup")]
     AcceptedBelowCurrent {
@@ -85,10 +85,10 @@ impl Epochs {
     /// Creates the epochs from the contents of the `acceptedEpoch` and `currentEpoch` files.
     ///
     /// # Errors
-    /// [`EpochError::AcceptedBelowCurrent`] if `accepted` is less than `current`.
-    pub fn new(accepted: u32, current: u32) -> Result<Self, EpochError> {
+    /// [`EpochInconsistencyError::AcceptedBelowCurrent`] if `accepted` is less than `current`.
+    pub fn new(accepted: u32, current: u32) -> Result<Self, EpochInconsistencyError> {
         if accepted < current {
-            return Err(EpochError::AcceptedBelowCurrent { accepted, current });
+            return Err(EpochInconsistencyError::AcceptedBelowCurrent { accepted, current });
         }
         Ok(Epochs { accepted, current, history: HistoryLossState::Intact })
     }
@@ -191,7 +191,7 @@ mod tests {
 
     #[test]
     fn accepted_below_current_is_rejected() {
-        assert_eq!(Epochs::new(2, 3), Err(EpochError::AcceptedBelowCurrent { accepted: 2, current: 3 }));
+        assert_eq!(Epochs::new(2, 3), Err(EpochInconsistencyError::AcceptedBelowCurrent { accepted: 2, current: 3 }));
         assert!(Epochs::new(3, 3).is_ok());
     }
 }

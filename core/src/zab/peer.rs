@@ -7,7 +7,7 @@ use bytes::Bytes;
 
 use super::core::ZabPeerCore;
 use super::election::{ElectionVote, FastLeaderElection};
-use super::epoch::{EpochError, Epochs, MAX_EPOCH};
+use super::epoch::{EpochInconsistencyError, Epochs, MAX_EPOCH};
 use super::leader::{Leader, ReadIndexRequest};
 use super::learner::Learner;
 use super::members::MembershipState;
@@ -85,14 +85,14 @@ impl ZabPeer {
     /// Creates a member and starts its first election.
     ///
     /// # Errors
-    /// [`EpochError`] if the recovered epochs are inconsistent with the log or exhausted.
-    pub fn new(config: ZabConfig, recovered: RecoveredZabState, now_ms: u64) -> Result<Self, EpochError> {
+    /// [`EpochInconsistencyError`] if the recovered epochs are inconsistent with the log or exhausted.
+    pub fn new(config: ZabConfig, recovered: RecoveredZabState, now_ms: u64) -> Result<Self, EpochInconsistencyError> {
         let RecoveredZabState { epochs, log, oldest_snapshot } = recovered;
         if epochs.accepted() >= MAX_EPOCH {
-            return Err(EpochError::Exhausted { accepted: epochs.accepted() });
+            return Err(EpochInconsistencyError::Exhausted { accepted: epochs.accepted() });
         }
         if log.last().epoch() > epochs.accepted() {
-            return Err(EpochError::LogAboveAccepted { last: log.last(), accepted: epochs.accepted() });
+            return Err(EpochInconsistencyError::LogAboveAccepted { last: log.last(), accepted: epochs.accepted() });
         }
         let members = MembershipState::new(config.server_id, config.ensemble.clone());
         let mut core = ZabPeerCore::new(config, members, epochs, log);

@@ -8,7 +8,7 @@ use menagerie_integration::scenarios::recipes;
 use menagerie_integration::sim::command::SimulateArgs;
 use menagerie_integration::sim::consensus::ConsensusSimulation;
 use menagerie_integration::sim::partitions::NetworkPartitionSimulation;
-use menagerie_integration::sim::recipes::command::RecipeSimulation;
+use menagerie_integration::sim::recipes::command::RunnableRecipeSim;
 use menagerie_integration::sim::service::ServerSimulation;
 
 fn main() -> TestResult<ExitCode> {
@@ -23,7 +23,7 @@ fn main() -> TestResult<ExitCode> {
     let Some(names) = &arguments.recipes else { return arguments.search(&ConsensusSimulation, "") };
     for scenario in recipes::named(names.as_deref())? {
         let name = scenario.name();
-        let code = arguments.search(&RecipeSimulation(name), &format!(" --recipes {name}"))?;
+        let code = arguments.search(&RunnableRecipeSim(name), &format!(" --recipes {name}"))?;
         if code != ExitCode::SUCCESS {
             return Ok(code);
         }

@@ -14,13 +14,13 @@ use super::model::TreeModel;
 use super::{HistoryViolation, violation};
 
 /// The session id and xid that identify a request.
-pub type RequestId = (i64, i32);
+pub type SessionIdAndXid = (i64, i32);
 
 /// The results of replaying the committed transactions, against which the clients' logs are checked.
 #[derive(Debug, Default)]
 pub struct ModelReplayResult {
     /// The zxid and the expected response of each committed write.
-    pub writes: BTreeMap<RequestId, (Zxid, ModelResponse)>,
+    pub writes: BTreeMap<SessionIdAndXid, (Zxid, ModelResponse)>,
     /// The changes of each path, in zxid order.
     pub changes: BTreeMap<String, Vec<(Zxid, WatchEventType)>>,
     /// The zxid at which each closed session ended.
@@ -38,7 +38,7 @@ struct HistoryReadToVerify<'a> {
 /// Collects all clients' requests, and their completed reads in zxid order.
 fn collect_requests(
     history: &ConsistencyCheckHistory,
-) -> (BTreeMap<RequestId, &ModelRequest>, Vec<HistoryReadToVerify<'_>>) {
+) -> (BTreeMap<SessionIdAndXid, &ModelRequest>, Vec<HistoryReadToVerify<'_>>) {
     let (mut requests, mut reads) = (BTreeMap::new(), Vec::new());
     for log in &history.clients {
         let mut session = 0;
@@ -104,7 +104,7 @@ fn check_read(model: &TreeModel, read: &HistoryReadToVerify<'_>) -> Result<(), H
 
 #[derive(Debug, Default)]
 struct ModelTxnReplayer<'a> {
-    requests: BTreeMap<RequestId, &'a ModelRequest>,
+    requests: BTreeMap<SessionIdAndXid, &'a ModelRequest>,
     /// The sessions whose requests appear in a client's log.
     recorded_sessions: BTreeSet<i64>,
     model: TreeModel,

@@ -20,7 +20,7 @@ pub const POLL_INTERVAL: Duration = Duration::from_millis(50);
 
 /// One client in a recipe scenario, with its own ZooKeeper handle, RNG and access to the shared history.
 #[derive(Debug)]
-pub struct RecipeTestClient {
+pub struct RecipeScenarioActor {
     /// This actor's number, starting at 0.
     pub number: usize,
     /// The number of actors that take part in the settle phase, which checks liveness after the faults have stopped.
@@ -29,9 +29,9 @@ pub struct RecipeTestClient {
     pub client: Client,
     /// The history that this actor records in.
     pub journal: RecipeHistoryRecorder,
-    /// True in the settle phase, which follows the faults. [`RecipeTestClient::maybe_cancel`] then never cancels.
+    /// True in the settle phase, which follows the faults. [`RecipeScenarioActor::maybe_cancel`] then never cancels.
     pub is_settling: bool,
-    /// The session in which the current step began, if the runner calls [`RecipeTestClient::begin_step`].
+    /// The session in which the current step began, if the runner calls [`RecipeScenarioActor::begin_step`].
     step_session: Option<Client>,
     rng: Mutex<fastrand::Rng>,
     stash: Mutex<Vec<Box<dyn Any + Send>>>,
@@ -42,7 +42,7 @@ pub fn fence_path(resource: &str) -> String {
     format!("/fence-{}", resource.replace('/', "-"))
 }
 
-impl RecipeTestClient {
+impl RecipeScenarioActor {
     /// Creates an actor that starts in the fault phase, in which its calls are cancelled at random.
     pub fn new(
         number: usize,
@@ -51,7 +51,7 @@ impl RecipeTestClient {
         journal: RecipeHistoryRecorder,
         rng: fastrand::Rng,
     ) -> Self {
-        RecipeTestClient {
+        RecipeScenarioActor {
             number,
             actors,
             client,
@@ -174,8 +174,8 @@ impl RecipeTestClient {
         outcome
     }
 
-    /// Combines [`RecipeTestClient::record_call`] with [`RecipeTestClient::maybe_cancel`], for calls that normally
-    /// return quickly.
+    /// Combines [`RecipeScenarioActor::record_call`] with [`RecipeScenarioActor::maybe_cancel`], for calls that
+    /// normally return quickly.
     pub async fn record_or_cancel<T>(
         &self,
         subject: &str,
@@ -235,8 +235,8 @@ impl RecipeTestClient {
         }
     }
 
-    /// Holds the resource for a random time with [`RecipeTestClient::hold`], and then gives it up with
-    /// [`RecipeTestClient::release`].
+    /// Holds the resource for a random time with [`RecipeScenarioActor::hold`], and then gives it up with
+    /// [`RecipeScenarioActor::release`].
     pub async fn hold_and_release<G, R>(
         &self,
         resource: &str,

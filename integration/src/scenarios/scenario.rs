@@ -2,8 +2,8 @@
 
 use async_trait::async_trait;
 
-use super::actor::RecipeTestClient;
-use super::check::commits::CommittedLogAndTree;
+use super::actor::RecipeScenarioActor;
+use super::check::commits::SimCommittedLogAndTree;
 use super::check::{RecipeHistory, RecipeViolation};
 use super::failure::ScenarioResult;
 use super::history::RecipeHistoryEvent;
@@ -11,24 +11,24 @@ use super::history::RecipeHistoryEvent;
 /// A workload for one recipe, and its invariants.
 ///
 /// In the multi-process storm test, each process has its own instance and can be killed at any time. State that several
-/// actors need therefore belongs in the history, and state of a single actor in [`RecipeTestClient::stash`].
+/// actors need therefore belongs in the history, and state of a single actor in [`RecipeScenarioActor::stash`].
 #[async_trait]
 pub trait RecipeScenario: Send + Sync {
     /// Returns the name that selects this scenario on the command line.
     fn name(&self) -> &'static str;
 
     /// Uses the recipe once while faults are injected. Only a violation fails the run.
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult;
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult;
 
     /// Checks liveness after the faults have stopped. All actors run this concurrently, and it must succeed.
     ///
     /// In the simulation a session can still expire from an earlier fault, and the runner then calls this again.
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         self.act(actor).await
     }
 
     /// Completes leftover work and records the final state. One actor runs this after all have settled.
-    async fn finish(&self, _actor: &RecipeTestClient) -> ScenarioResult {
+    async fn finish(&self, _actor: &RecipeScenarioActor) -> ScenarioResult {
         Ok(())
     }
 
@@ -38,7 +38,7 @@ pub trait RecipeScenario: Send + Sync {
     }
 
     /// Compares the history with the committed transactions and the final tree. Only the simulation calls this.
-    fn check_commits(&self, _history: &RecipeHistory, _commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, _commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         Ok(())
     }
 

@@ -19,7 +19,7 @@ use super::oracle::ConsensusOracle;
 use super::reconfig;
 use super::violation::{SimViolation, violated};
 use super::world::{
-    SYNC_LIMIT, SimEvent, SimLinkMessage, SimMember, SimWorld, SimWorldCallbacks, SimulationSpecificState, TICK_MS,
+    SYNC_LIMIT, SimEvent, SimLinkMessage, SimMember, SimSystemModel, SimWorld, SimWorldCallbacks, TICK_MS,
 };
 
 /// Number of transactions that a member keeps in memory for learners. It is small, so that snapshots are common.
@@ -101,7 +101,7 @@ pub struct SimZabVolatileState {
     disk_stalled_ms: Option<u64>,
 }
 
-impl SimulationSpecificState for ConsensusSimState {
+impl SimSystemModel for ConsensusSimState {
     type Bug = ConsensusBug;
     type Event = ConsensusSimEvent;
     type Process = SimZabVolatileState;

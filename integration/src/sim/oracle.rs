@@ -9,7 +9,7 @@ use super::disk::EncodedTxn;
 use super::network::SimMemberIndex;
 use super::reconfig;
 use super::violation::{CommitChecker, SimViolation, violated};
-use super::world::{SimMember, SimulationSpecificState};
+use super::world::{SimMember, SimSystemModel};
 
 /// The checker of the consensus simulation.
 #[derive(Debug)]
@@ -61,7 +61,7 @@ impl ConsensusOracle {
 
     /// Checks the acknowledgements with which a leader starts `epoch`. The leader may ignore the newest proposed
     /// configuration in its log only if that proposal never reached the disks of both quorums.
-    pub fn check_epoch_quorum<M: SimulationSpecificState>(
+    pub fn check_epoch_quorum<M: SimSystemModel>(
         &mut self,
         at_ms: u64,
         members: &[SimMember<M>],
@@ -108,7 +108,7 @@ impl ConsensusOracle {
     }
 
     /// Checks the transaction that member `at` applied at `index`. The first member to apply a transaction commits it.
-    pub fn on_apply<M: SimulationSpecificState>(
+    pub fn on_apply<M: SimSystemModel>(
         &mut self,
         at_ms: u64,
         members: &[SimMember<M>],

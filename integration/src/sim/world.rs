@@ -1,6 +1,6 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimulationSpecificState`] and its own behaviour through
+//! A simulation adds its own state through [`SimSystemModel`] and its own behaviour through
 //! [`SimWorldCallbacks`].
 
 use std::collections::VecDeque;
@@ -24,7 +24,7 @@ pub const TICK_MS: u64 = 100;
 pub const SYNC_LIMIT: u64 = 5;
 
 /// The state that is specific to one kind of simulation.
-pub trait SimulationSpecificState: Sized {
+pub trait SimSystemModel: Sized {
     /// The bugs that can be planted.
     type Bug: Copy + PartialEq;
     /// The events that only this kind of simulation has.
@@ -53,7 +53,7 @@ pub trait SimulationSpecificState: Sized {
 }
 
 /// The behaviour that is specific to one kind of simulation, implemented by its [`SimWorld`].
-pub trait SimWorldCallbacks<M: SimulationSpecificState> {
+pub trait SimWorldCallbacks<M: SimSystemModel> {
     /// Schedules the first events of the workload.
     fn start_workload(&mut self);
 
@@ -149,7 +149,7 @@ pub enum SimEvent<E> {
 }
 
 /// One simulated server.
-pub struct SimMember<M: SimulationSpecificState> {
+pub struct SimMember<M: SimSystemModel> {
     /// The server id.
     pub id: i64,
     /// The Zab configuration, with the membership that the member last activated.
@@ -172,7 +172,7 @@ pub struct SimMember<M: SimulationSpecificState> {
     paused: Option<VecDeque<SimEvent<M::Event>>>,
 }
 
-impl<M: SimulationSpecificState> SimMember<M> {
+impl<M: SimSystemModel> SimMember<M> {
     fn new(id: i64, ensemble: EnsembleConfig, options: &SimOptions<M::Bug>) -> Self {
         let mut config = ZabConfig {
             tick_ms: TICK_MS,
@@ -206,7 +206,7 @@ impl<M: SimulationSpecificState> SimMember<M> {
 }
 
 /// The complete state of one simulation run.
-pub struct SimWorld<M: SimulationSpecificState> {
+pub struct SimWorld<M: SimSystemModel> {
     /// The parameters of the run.
     pub options: SimOptions<M::Bug>,
     /// The seeded RNG that chooses the faults, the latencies and the workload.
@@ -234,7 +234,7 @@ pub struct SimWorld<M: SimulationSpecificState> {
     trace: VecDeque<String>,
 }
 
-impl<M: SimulationSpecificState> SimWorld<M>
+impl<M: SimSystemModel> SimWorld<M>
 where
     Self: SimWorldCallbacks<M>,
 {

@@ -12,4 +12,4 @@ pub(crate) mod request_size;
 pub(crate) mod retry;
 pub(crate) mod server_clock;
 pub(crate) mod shutdown;
-pub(crate) mod weak_registry;
+pub(crate) mod weak_value_map;

@@ -21,7 +21,7 @@ use crate::guard::fence::FencingToken;
 use crate::guard::revocation_request;
 use crate::reliable_write::protected::LockNaming;
 use crate::wait_queue::queue::{contenders, sorted_contenders};
-use crate::watch::state_watcher::{WatchedStateReader, ZnodeStateWatcher};
+use crate::watch::state_watcher::{DerivedStateWatcher, WatchedStateReader};
 
 /// How many names from its cached candidate list an observer reads before it lists the children again. Two covers a
 /// normal handover: the old leader, which is gone, and its successor.
@@ -79,11 +79,11 @@ pub struct LeaderInfo {
 /// assert_eq!((leader.id.as_str(), leader.epoch), ("host-7", leadership.epoch()));
 /// # Ok(()) });
 /// ```
-pub struct LeaderWatcher(ZnodeStateWatcher<Option<LeaderInfo>>);
+pub struct LeaderWatcher(DerivedStateWatcher<Option<LeaderInfo>>);
 
 impl LeaderWatcher {
     pub(super) async fn open(client: Client, path: String, profile: ElectionNamingScheme) -> Result<Self, Error> {
-        ZnodeStateWatcher::open(CurrentLeaderReader {
+        DerivedStateWatcher::open(CurrentLeaderReader {
             client,
             path,
             naming: profile.naming(),

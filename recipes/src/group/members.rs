@@ -19,7 +19,7 @@ use crate::common::error::Error;
 use crate::common::server_clock::created_at;
 use crate::guard::fence::FencingToken;
 use crate::watch::children::ChildrenCache;
-use crate::watch::state_watcher::{WatchedStateReader, ZnodeStateWatcher};
+use crate::watch::state_watcher::{DerivedStateWatcher, WatchedStateReader};
 
 /// An entry in a group's member list.
 ///
@@ -181,13 +181,13 @@ impl<T> fmt::Debug for GroupMemberList<T> {
 /// # drop(member);
 /// # Ok(()) });
 /// ```
-pub struct GroupWatcher<T = Bytes>(ZnodeStateWatcher<GroupMemberList<T>>);
+pub struct GroupWatcher<T = Bytes>(DerivedStateWatcher<GroupMemberList<T>>);
 
 impl<T: 'static> GroupWatcher<T> {
     pub(super) async fn open(client: Client, path: String, codec: DynCodec<T>) -> Result<Self, Error> {
         let (children, list) =
             (ChildrenCache::incremental(client, path), GroupMemberList(RedBlackTreeMapSync::new_sync()));
-        ZnodeStateWatcher::open(GroupMemberListAssembler { children, list, codec }).await.map(GroupWatcher)
+        DerivedStateWatcher::open(GroupMemberListAssembler { children, list, codec }).await.map(GroupWatcher)
     }
 
     /// Returns the most recently observed member list.

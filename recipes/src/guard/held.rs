@@ -19,7 +19,7 @@ use super::monitor::{
     CreatedZnodeId, GuardLossMonitor, GuardLossPolicy, GuardLossSignal, NodeLossFuture, valid_until, watch_node,
 };
 use super::reentry;
-use super::revocation::{self, AutoReleaseTaskHandle};
+use super::revocation::{self, GuardAutoReleaseHandle};
 use super::revocation_request::RevocationRequest;
 use crate::common::error::{Error, GuardLossReason, GuardedWorkError};
 use crate::common::metrics::HoldDurationRecorder;
@@ -96,11 +96,11 @@ pub struct HeldResource {
     hold_options: GuardLifetimeOptions,
     cleanup: ZnodeCleanupGuard,
     monitor: GuardLossMonitor,
-    auto_revoke: Option<AutoReleaseTaskHandle>,
+    auto_revoke: Option<GuardAutoReleaseHandle>,
     /// The start of the `revoke_after` grace period, once a revocation request has arrived.
     revocation_requested_at: Arc<OnceLock<Instant>>,
     /// The end of the lease, and the task that releases the hold at that time.
-    lease: Option<(Instant, AutoReleaseTaskHandle)>,
+    lease: Option<(Instant, GuardAutoReleaseHandle)>,
     _hold_timer: HoldDurationRecorder,
     _registration: Option<reentry::HeldLockRegistration>,
 }

@@ -219,7 +219,7 @@ impl GuardLossMonitor {
     ) -> Self {
         let notifier =
             GuardLossNotifier { reason: Arc::new(watch::Sender::new(None)), client: client.downgrade(), recipe };
-        let on_drop = NotifyLossOnDrop(notifier.clone());
+        let on_drop = NotifyGuardLossOnDrop(notifier.clone());
         let watching = monitor(client.downgrade(), client.states(), node_loss, policy, on_drop, removed);
         client.spawn_on_session_thread(watching.instrument(span));
         GuardLossMonitor(notifier)
@@ -290,9 +290,9 @@ impl GuardLossNotifier {
 
 /// Reports `GuardLossReason::SessionClosed` if the monitor task is dropped before any loss was reported, which happens
 /// when the client's runtime shuts down.
-struct NotifyLossOnDrop(GuardLossNotifier);
+struct NotifyGuardLossOnDrop(GuardLossNotifier);
 
-impl Drop for NotifyLossOnDrop {
+impl Drop for NotifyGuardLossOnDrop {
     fn drop(&mut self) {
         self.0.notify(GuardLossReason::SessionClosed);
     }
@@ -303,7 +303,7 @@ async fn monitor<T>(
     mut states: SessionStateWatch,
     mut node_loss: NodeLossFuture,
     policy: GuardLossPolicy,
-    on_drop: NotifyLossOnDrop,
+    on_drop: NotifyGuardLossOnDrop,
     removed: impl Future<Output = T>,
 ) {
     let notifier = &on_drop.0;

@@ -72,7 +72,7 @@ async fn next_request_at(client: WeakClient, path: &str) -> Option<RevocationReq
 ///
 /// A loss does not cancel the task, because a disconnected holder may reconnect and still own the znode.
 #[derive(Debug)]
-pub(crate) struct AutoReleaseTaskHandle {
+pub(crate) struct GuardAutoReleaseHandle {
     _cancel: oneshot::Sender<()>,
 }
 
@@ -87,7 +87,7 @@ pub(crate) fn release_on_request(
     after: Duration,
     requested_at: Arc<OnceLock<Instant>>,
     notifier: GuardLossNotifier,
-) -> AutoReleaseTaskHandle {
+) -> GuardAutoReleaseHandle {
     let (weak, watched_paths) = (client.downgrade(), paths.clone());
     release_when(client, paths, notifier, async move {
         let paths: Vec<_> = watched_paths.iter().map(String::as_str).collect();
@@ -107,7 +107,7 @@ pub(crate) fn release_at(
     paths: Vec<String>,
     end: Instant,
     notifier: GuardLossNotifier,
-) -> AutoReleaseTaskHandle {
+) -> GuardAutoReleaseHandle {
     release_when(client, paths, notifier, async move {
         tokio::time::sleep_until(end).await;
         Some(GuardLossReason::LeaseEnded)
@@ -120,7 +120,7 @@ fn release_when(
     paths: Vec<String>,
     notifier: GuardLossNotifier,
     due: impl Future<Output = Option<GuardLossReason>> + Send + 'static,
-) -> AutoReleaseTaskHandle {
+) -> GuardAutoReleaseHandle {
     let weak = client.downgrade();
     let (cancel, cancelled) = oneshot::channel::<()>();
     client.spawn_on_session_thread(async move {
@@ -139,5 +139,5 @@ fn release_when(
         deletes.await;
         drop(close_delay);
     });
-    AutoReleaseTaskHandle { _cancel: cancel }
+    GuardAutoReleaseHandle { _cancel: cancel }
 }

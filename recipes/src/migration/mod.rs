@@ -61,4 +61,4 @@ mod step;
 mod step_set;
 
 pub use step::ZnodeMigrationStep;
-pub use step_set::{Migration, MigrationStepStatus};
+pub use step_set::{Migration, ZnodeMigrationStepStatus};

@@ -55,7 +55,7 @@ pub struct Migration {
 /// ```
 #[derive(Debug, Clone, PartialEq, Eq)]
 #[non_exhaustive]
-pub struct MigrationStepStatus {
+pub struct ZnodeMigrationStepStatus {
     /// The step's name.
     pub name: String,
     /// The time at which the step was applied, by the server's clock, or `None` if it is pending.
@@ -133,12 +133,12 @@ impl Migration {
     ///
     /// # Cancel safety
     /// This method is read-only and cancel safe.
-    pub async fn status(&self) -> Result<Vec<MigrationStepStatus>, Error> {
+    pub async fn status(&self) -> Result<Vec<ZnodeMigrationStepStatus>, Error> {
         self.validate()?;
         let client = ambient::select(self.client.clone(), &self.path).await?;
         let records = AppliedZnodeMigrationSteps::read(&client, &self.directory()).await?;
         records.verify(&self.set, &self.steps)?;
-        let status = |step: &ZnodeMigrationStep| MigrationStepStatus {
+        let status = |step: &ZnodeMigrationStep| ZnodeMigrationStepStatus {
             name: step.name.clone(),
             applied: records.applied_at(step),
         };

@@ -44,7 +44,7 @@ pub(crate) struct NodeReconciler {
     seen_before_create: Zxid,
     cleanup: Option<ZnodeCleanupGuard>,
     /// Held for an ephemeral znode while `in_doubt` is set.
-    create_permit: Option<PendingCreatePermit>,
+    create_permit: Option<PendingCreatePathGuard>,
     /// The watch set by the last successful read.
     watch: Option<OneshotWatch>,
     backoff: ResettingBackoff,
@@ -294,7 +294,7 @@ impl NodeReconciler {
     /// previous value of `in_doubt`.
     async fn begin_create(&mut self) -> bool {
         if self.is_ephemeral() && self.create_permit.is_none() {
-            self.create_permit = Some(PendingCreatePermit::acquire(&self.spec.client, &self.spec.path).await);
+            self.create_permit = Some(PendingCreatePathGuard::acquire(&self.spec.client, &self.spec.path).await);
         }
         (self.czxid, self.is_synced) = (None, false);
         if !self.in_doubt {
@@ -385,19 +385,19 @@ impl Drop for NodeReconciler {
     }
 }
 
-/// The paths for which a [`PendingCreatePermit`] exists, stored as a client extension.
+/// The paths for which a [`PendingCreatePathGuard`] exists, stored as a client extension.
 struct PendingCreatePaths(watch::Sender<BTreeSet<String>>);
 
 /// The exclusive right, within one session, to have an unconfirmed create at a path.
 ///
 /// After a lost reply, a reconciler recognizes its ephemeral znode by the session and the czxid. That cannot
 /// distinguish two concurrent creates of the same session.
-struct PendingCreatePermit {
+struct PendingCreatePathGuard {
     pending: watch::Sender<BTreeSet<String>>,
     path: String,
 }
 
-impl PendingCreatePermit {
+impl PendingCreatePathGuard {
     async fn acquire(client: &Client, path: &str) -> Self {
         let pending = client.extension(|| PendingCreatePaths(watch::Sender::new(BTreeSet::new()))).0.clone();
         let (path, mut changes) = (client.complete_path(path), pending.subscribe());
@@ -405,11 +405,11 @@ impl PendingCreatePermit {
             // This cannot fail, because `pending` keeps the channel open.
             let _ = changes.changed().await;
         }
-        PendingCreatePermit { pending, path }
+        PendingCreatePathGuard { pending, path }
     }
 }
 
-impl Drop for PendingCreatePermit {
+impl Drop for PendingCreatePathGuard {
     fn drop(&mut self) {
         self.pending.send_if_modified(|paths| paths.remove(&self.path));
     }

@@ -11,7 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tracing::info;
 
 use super::share::{
-    PartitionShareGuard, PartitionShareRecallSignal, ShareReleaseResultSender, UndeliveredPartitionItem,
+    PartitionReleaseResultSender, PartitionShareGuard, PartitionShareRecallSignal, UndeliveredPartitionItem,
 };
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry;
@@ -49,7 +49,7 @@ pub(super) struct PartitionItemLockTask {
 /// A lock that the application has handed back, with the reply channel if it called `release`.
 struct ReleasedPartitionItemLock {
     held: HeldResource,
-    reply: Option<ShareReleaseResultSender>,
+    reply: Option<PartitionReleaseResultSender>,
 }
 
 /// A guard that releases the lock if the item's task is dropped while the application still has the share.
@@ -167,7 +167,7 @@ impl PartitionItemLockTask {
     }
 }
 
-fn send_reply(reply: Option<ShareReleaseResultSender>, outcome: Result<(), Error>) {
+fn send_reply(reply: Option<PartitionReleaseResultSender>, outcome: Result<(), Error>) {
     if let Some(reply) = reply {
         // A failed send means that the caller is no longer waiting for the outcome.
         drop(reply.send(outcome));

@@ -10,7 +10,7 @@ use crate::guard::fence::FencedMulti;
 use crate::guard::held::HeldResource;
 
 /// The channel on which the outcome of a release is sent.
-pub(super) type ShareReleaseResultSender = oneshot::Sender<Result<(), Error>>;
+pub(super) type PartitionReleaseResultSender = oneshot::Sender<Result<(), Error>>;
 
 /// A guard for an item that this member holds exclusively. Dereferences to [`HeldResource`].
 ///
@@ -39,7 +39,7 @@ pub struct PartitionShareGuard {
     // Must be declared, and so dropped, before `released`: closing that channel signals that this `Arc` is gone.
     held: Arc<HeldResource>,
     recall: PartitionShareRecallSignal,
-    released: oneshot::Sender<ShareReleaseResultSender>,
+    released: oneshot::Sender<PartitionReleaseResultSender>,
 }
 
 impl PartitionShareGuard {
@@ -49,7 +49,7 @@ impl PartitionShareGuard {
         item: String,
         held: Arc<HeldResource>,
         recall: PartitionShareRecallSignal,
-    ) -> (Self, oneshot::Receiver<ShareReleaseResultSender>) {
+    ) -> (Self, oneshot::Receiver<PartitionReleaseResultSender>) {
         let (released, on_release) = oneshot::channel();
         (PartitionShareGuard { item, held, recall, released }, on_release)
     }

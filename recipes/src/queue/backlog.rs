@@ -19,7 +19,7 @@ use super::item_index::QueueItemIndex;
 use super::item_name::QueueItemSortKey;
 use crate::common::error::Error;
 use crate::common::random;
-use crate::common::weak_registry::WeakRegistry;
+use crate::common::weak_value_map::WeakValueMap;
 use crate::watch::child_tracker::{ChildChange, ChildTracker};
 
 /// Under contention, a consumer picks at random from this many of the first free items, so that consumers do not all
@@ -35,7 +35,7 @@ const OVERSIZED_TIMEOUT: Duration = Duration::from_mins(10);
 
 /// A session's caches of queue items, stored with [`Client::extension`]. All handles for one queue share a cache, so
 /// that concurrent `take` calls do not compete for the same item.
-type QueueBacklogCacheRegistry = WeakRegistry<QueueBacklogCacheKey, QueueBacklogCache>;
+type QueueBacklogCacheRegistry = WeakValueMap<QueueBacklogCacheKey, QueueBacklogCache>;
 
 /// Keeps the backlog of a queue handle and its clones alive between a successful take and the next one. A take that
 /// finds nothing or is cancelled does not retain it, so it leaves no watch behind.

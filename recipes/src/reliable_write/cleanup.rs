@@ -21,7 +21,7 @@ use super::mark;
 use super::protected::{call_weak, is_owner};
 use crate::common::metrics;
 use crate::common::retry::{Backoff, RETRY_DELAY};
-use crate::common::weak_registry::WeakRegistry;
+use crate::common::weak_value_map::WeakValueMap;
 use crate::session::outage::ShutdownOutageTimeout;
 
 /// The maximum number of deletes that one session keeps retrying after `NOAUTH`. Further ones are given up.
@@ -223,7 +223,7 @@ pub(crate) fn names_being_deleted(client: &Client) -> Vec<String> {
 struct CleanupWorkerHandle {
     requests: mpsc::UnboundedSender<ZnodeCleanupRequest>,
     /// See [`names_being_deleted`].
-    names: WeakRegistry<String, ()>,
+    names: WeakValueMap<String, ()>,
 }
 
 #[derive(Debug)]
@@ -254,7 +254,7 @@ impl CleanupWorkerHandle {
     fn start(client: &Client) -> Self {
         let (sender, requests) = mpsc::unbounded_channel();
         client.spawn_on_session_thread(run_worker(requests));
-        CleanupWorkerHandle { requests: sender, names: WeakRegistry::new() }
+        CleanupWorkerHandle { requests: sender, names: WeakValueMap::new() }
     }
 
     fn submit(&self, mut request: ZnodeCleanupRequest) {

@@ -98,8 +98,8 @@ impl SchemaCheckedClient {
 /// ```
 /// # menagerie_recipes::testing::doc_example(async |client| {
 /// use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
-/// let schema = Schema::new().rule("/jobs/*", |rule| rule.ephemeral(CreateFlagRequirement::MustNot))?;
+/// use menagerie_recipes::schema::{SchemaCreateModeConstraint, Schema};
+/// let schema = Schema::new().rule("/jobs/*", |rule| rule.ephemeral(SchemaCreateModeConstraint::MustNot))?;
 /// let checked = schema.on(&client);
 /// let multi = checked.multi()
 ///     .create("/jobs", "", CreateMode::Persistent)

@@ -1,11 +1,11 @@
 //! Client-side validation of writes against per-path rules.
 //!
 //! ```
-//! use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
+//! use menagerie_recipes::schema::{SchemaCreateModeConstraint, Schema};
 //! # use menagerie_core::{client::Version, wire::CreateMode};
 //! # menagerie_recipes::testing::doc_example(async |client| {
 //! let schema = Schema::strict()
-//!     .rule("/limits", |rule| rule.ephemeral(CreateFlagRequirement::MustNot).deletable(false))?
+//!     .rule("/limits", |rule| rule.ephemeral(SchemaCreateModeConstraint::MustNot).deletable(false))?
 //!     .rule("/limits/*", |rule| rule.data(|data| match std::str::from_utf8(data).map(str::parse::<u32>) {
 //!         Ok(Ok(_)) => Ok(()),
 //!         _ => Err("a limit must be a number".to_owned()),
@@ -54,7 +54,7 @@ use menagerie_core::wire::CreateMode;
 use crate::common::error::Error;
 
 pub use checked::{SchemaCheckedClient, SchemaCheckedMulti};
-pub use rule::{CreateFlagRequirement, SchemaRule};
+pub use rule::{SchemaCreateModeConstraint, SchemaRule};
 
 /// The rule name that errors report when a strict schema has no rule for a path.
 const NO_RULE: &str = "all other paths";
@@ -66,8 +66,8 @@ const NO_RULE: &str = "all other paths";
 /// ```
 /// # use menagerie_core::wire::CreateMode;
 /// use bytes::Bytes;
-/// use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
-/// let schema = Schema::strict().rule("/jobs/job-*", |rule| rule.sequential(CreateFlagRequirement::Must))?;
+/// use menagerie_recipes::schema::{SchemaCreateModeConstraint, Schema};
+/// let schema = Schema::strict().rule("/jobs/job-*", |rule| rule.sequential(SchemaCreateModeConstraint::Must))?;
 /// let check = |path, mode| schema.check_create(path, &Bytes::new(), mode);
 /// assert!(check("/jobs/job-", CreateMode::PersistentSequential).is_ok());
 /// assert!(check("/jobs/job-1", CreateMode::Persistent).is_err());

@@ -15,10 +15,10 @@ use crate::common::error::Error;
 /// ```
 /// # use bytes::Bytes;
 /// # use menagerie_core::wire::CreateMode;
-/// use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
+/// use menagerie_recipes::schema::{SchemaCreateModeConstraint, Schema};
 /// let schema = Schema::new()
 ///     .rule("/workers/*", |rule| {
-///         rule.ephemeral(CreateFlagRequirement::Must).sequential(CreateFlagRequirement::MustNot)
+///         rule.ephemeral(SchemaCreateModeConstraint::Must).sequential(SchemaCreateModeConstraint::MustNot)
 ///     })?;
 /// let create = |mode| schema.check_create("/workers/host-7", &Bytes::new(), mode);
 /// assert!(create(CreateMode::Ephemeral).is_ok());
@@ -27,7 +27,7 @@ use crate::common::error::Error;
 /// # Ok::<(), menagerie_recipes::Error>(())
 /// ```
 #[derive(Debug, Clone, Copy, PartialEq, Eq, Hash, Default)]
-pub enum CreateFlagRequirement {
+pub enum SchemaCreateModeConstraint {
     /// The property is required.
     Must,
     /// The property is optional.
@@ -53,8 +53,8 @@ pub enum CreateFlagRequirement {
 #[must_use = "return the rule from the closure, or its settings are lost"]
 pub struct SchemaRule {
     pattern: PathPattern,
-    ephemeral: CreateFlagRequirement,
-    sequential: CreateFlagRequirement,
+    ephemeral: SchemaCreateModeConstraint,
+    sequential: SchemaCreateModeConstraint,
     is_deletable: bool,
     validator: Option<DataValidator>,
 }
@@ -64,18 +64,18 @@ type DataValidator = Arc<dyn Fn(&Bytes) -> Result<(), String> + Send + Sync>;
 impl SchemaRule {
     pub(super) fn new(pattern: &str) -> Result<Self, Error> {
         let pattern = PathPattern::parse(pattern)?;
-        let (ephemeral, sequential) = (CreateFlagRequirement::May, CreateFlagRequirement::May);
+        let (ephemeral, sequential) = (SchemaCreateModeConstraint::May, SchemaCreateModeConstraint::May);
         Ok(SchemaRule { pattern, ephemeral, sequential, is_deletable: true, validator: None })
     }
 
     /// Sets whether new znodes must, may or must not be ephemeral.
-    pub fn ephemeral(mut self, allowed: CreateFlagRequirement) -> Self {
+    pub fn ephemeral(mut self, allowed: SchemaCreateModeConstraint) -> Self {
         self.ephemeral = allowed;
         self
     }
 
     /// Sets whether new znodes must, may or must not be sequential.
-    pub fn sequential(mut self, allowed: CreateFlagRequirement) -> Self {
+    pub fn sequential(mut self, allowed: SchemaCreateModeConstraint) -> Self {
         self.sequential = allowed;
         self
     }
@@ -134,11 +134,11 @@ impl SchemaRule {
     }
 }
 
-impl CreateFlagRequirement {
+impl SchemaCreateModeConstraint {
     fn check(self, has_property: bool, property: &str) -> Result<(), String> {
         match self {
-            CreateFlagRequirement::Must if !has_property => Err(format!("it must be {property}")),
-            CreateFlagRequirement::MustNot if has_property => Err(format!("it must not be {property}")),
+            SchemaCreateModeConstraint::Must if !has_property => Err(format!("it must be {property}")),
+            SchemaCreateModeConstraint::MustNot if has_property => Err(format!("it must not be {property}")),
             _ => Ok(()),
         }
     }

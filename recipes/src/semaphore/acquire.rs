@@ -8,7 +8,7 @@ use menagerie_core::wire::path;
 use tracing::field::Empty;
 use tracing::{Instrument, debug_span};
 
-use super::grant::{LOCKS, SemaphorePermitRequest};
+use super::grant::{LOCKS, SemaphoreAcquireParams};
 use super::{SemaphoreLimit, SemaphorePermit, permits};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::paths::check_path;
@@ -133,8 +133,8 @@ impl SemaphoreAcquireBuilder {
         }
     }
 
-    fn request(&self) -> SemaphorePermitRequest {
-        SemaphorePermitRequest {
+    fn request(&self) -> SemaphoreAcquireParams {
+        SemaphoreAcquireParams {
             leases: path::join(&self.options.path, LEASES),
             permits: self.permits.clone(),
             count: self.count as usize,

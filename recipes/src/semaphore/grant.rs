@@ -24,7 +24,7 @@ use crate::reliable_write::protected::{ContenderNamingScheme, WaitQueueChildKind
 use crate::wait_queue::queue::{WaitQueueEntry, contenders, lease_number};
 
 /// The parameters of one request for permits.
-pub(super) struct SemaphorePermitRequest {
+pub(super) struct SemaphoreAcquireParams {
     pub(super) leases: String,
     pub(super) permits: SemaphoreLimit,
     pub(super) count: usize,
@@ -33,7 +33,7 @@ pub(super) struct SemaphorePermitRequest {
     pub(super) hold_options: GuardLifetimeOptions,
 }
 
-impl SemaphorePermitRequest {
+impl SemaphoreAcquireParams {
     /// Waits until `entry` is at the head of the queue and enough permits are free, then takes them.
     pub(super) async fn wait(self, mut entry: WaitQueueEntry) -> Result<SemaphorePermit, Error> {
         entry.wait_turn().await?;
@@ -139,13 +139,13 @@ struct CreatedLeaseZnodes {
 struct SemaphorePermitAcquirer<'a> {
     client: Client,
     entry: &'a WaitQueueEntry,
-    request: &'a SemaphorePermitRequest,
+    request: &'a SemaphoreAcquireParams,
     /// The name prefix of each lease znode, and its cleanup, which is armed before the znode is created.
     leases: Vec<(String, ZnodeCleanupGuard)>,
 }
 
 impl<'a> SemaphorePermitAcquirer<'a> {
-    fn new(entry: &'a WaitQueueEntry, request: &'a SemaphorePermitRequest) -> Self {
+    fn new(entry: &'a WaitQueueEntry, request: &'a SemaphoreAcquireParams) -> Self {
         let client = entry.client().clone();
         let lease = |_| {
             let prefix = SemaphoreLeaseNamingScheme.prefix(random::guid());

@@ -33,12 +33,12 @@ pub(crate) trait WatchedStateReader: Send + 'static {
 
 /// A value that is kept up to date while this watcher or any of its receivers exists. It keeps its last value while
 /// disconnected. The updates stop permanently if a read fails.
-pub(crate) struct ZnodeStateWatcher<S> {
+pub(crate) struct DerivedStateWatcher<S> {
     state: watch::Receiver<S>,
     changes: Pin<Box<dyn Stream<Item = S> + Send + Sync>>,
 }
 
-impl<S: Clone + PartialEq + Send + Sync + 'static> ZnodeStateWatcher<S> {
+impl<S: Clone + PartialEq + Send + Sync + 'static> DerivedStateWatcher<S> {
     /// Reads the initial state, then spawns a task that keeps it up to date. Cancel safe.
     pub(crate) async fn open(mut source: impl WatchedStateReader<State = S>) -> Result<Self, Error> {
         let (sender, state) = watch::channel(source.read().await?);
@@ -50,7 +50,7 @@ impl<S: Clone + PartialEq + Send + Sync + 'static> ZnodeStateWatcher<S> {
             Some((now, receiver))
         });
         source.client().clone().spawn(run_watcher(source, sender));
-        Ok(ZnodeStateWatcher { state, changes: Box::pin(changes.fuse()) })
+        Ok(DerivedStateWatcher { state, changes: Box::pin(changes.fuse()) })
     }
 
     pub(crate) fn now(&self) -> S {

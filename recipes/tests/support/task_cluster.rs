@@ -25,7 +25,7 @@ pub(crate) struct MasterWorkerFixture {
 }
 
 /// A running master or worker.
-pub(crate) struct MasterOrWorker<E> {
+pub(crate) struct RunningTestMasterOrWorker<E> {
     pub(crate) proxy: FaultProxy,
     pub(crate) session: Option<SessionCredentials>,
     pub(crate) run: JoinHandle<Result<(), Error>>,
@@ -46,23 +46,30 @@ impl MasterWorkerFixture {
         MasterWorkerFixture { service, root, gate: Arc::new(Semaphore::new(0)), handler_calls: Arc::default() }
     }
 
-    pub(crate) async fn master(&self, name: &str) -> TestResult<MasterOrWorker<MasterEvent>> {
+    pub(crate) async fn master(&self, name: &str) -> TestResult<RunningTestMasterOrWorker<MasterEvent>> {
         self.master_with(|master| master.name(name)).await
     }
 
     pub(crate) async fn master_with(
         &self,
         configure: impl FnOnce(Master) -> Master,
-    ) -> TestResult<MasterOrWorker<MasterEvent>> {
+    ) -> TestResult<RunningTestMasterOrWorker<MasterEvent>> {
         let (client, proxy) = self.service.client_with_proxy().await?;
         let ((sender, events), (shutdown, requested)) = (mpsc::unbounded_channel(), oneshot::channel());
         let master = configure(Master::new().on(&client).root(&self.root));
         let run = tokio::spawn(master.on_event(move |event| drop(sender.send(event))).run_until(when_sent(requested)));
         let starts = mpsc::unbounded_channel().1;
-        Ok(MasterOrWorker { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
+        Ok(RunningTestMasterOrWorker {
+            proxy,
+            session: client.session(),
+            run,
+            events,
+            starts,
+            shutdown: Some(shutdown),
+        })
     }
 
-    pub(crate) async fn worker(&self, name: &str) -> TestResult<MasterOrWorker<WorkerEvent>> {
+    pub(crate) async fn worker(&self, name: &str) -> TestResult<RunningTestMasterOrWorker<WorkerEvent>> {
         self.worker_with(|worker| worker.name(name)).await
     }
 
@@ -74,7 +81,7 @@ impl MasterWorkerFixture {
     pub(crate) async fn worker_with(
         &self,
         configure: impl FnOnce(Worker) -> Worker,
-    ) -> TestResult<MasterOrWorker<WorkerEvent>> {
+    ) -> TestResult<RunningTestMasterOrWorker<WorkerEvent>> {
         let (client, proxy) = self.service.client_with_proxy().await?;
         let ((sender, events), (shutdown, requested)) = (mpsc::unbounded_channel(), oneshot::channel());
         let (started, starts) = mpsc::unbounded_channel();
@@ -101,7 +108,14 @@ impl MasterWorkerFixture {
             });
         let worker = configure(worker).on_event(move |event| drop(sender.send(event)));
         let run = tokio::spawn(worker.run_until(when_sent(requested)));
-        Ok(MasterOrWorker { proxy, session: client.session(), run, events, starts, shutdown: Some(shutdown) })
+        Ok(RunningTestMasterOrWorker {
+            proxy,
+            session: client.session(),
+            run,
+            events,
+            starts,
+            shutdown: Some(shutdown),
+        })
     }
 
     /// Runs `worker` in this cluster as it is, without the standard test handlers and without a proxy.
@@ -156,7 +170,7 @@ impl MasterWorkerFixture {
     }
 }
 
-impl<E> MasterOrWorker<E> {
+impl<E> RunningTestMasterOrWorker<E> {
     /// Discards events until `wanted` returns `Some`, and returns that value.
     pub(crate) async fn wait_for<T>(
         &mut self,
@@ -202,7 +216,7 @@ impl<E> MasterOrWorker<E> {
     }
 }
 
-impl MasterOrWorker<MasterEvent> {
+impl RunningTestMasterOrWorker<MasterEvent> {
     /// Waits for the next election of this master, and returns its epoch.
     pub(crate) async fn elected(&mut self) -> TestResult<i32> {
         let wanted = |event| if let MasterEvent::Elected { epoch } = event { Some(epoch) } else { None };
@@ -225,7 +239,7 @@ impl MasterOrWorker<MasterEvent> {
     }
 }
 
-impl MasterOrWorker<WorkerEvent> {
+impl RunningTestMasterOrWorker<WorkerEvent> {
     pub(crate) async fn registered(&mut self) -> TestResult {
         self.wait_for("the worker registers", |event| (event == WorkerEvent::Registered).then_some(())).await
     }

@@ -1,6 +1,6 @@
 //! Detects servers that do not belong to one ensemble.
 
-use menagerie_core::inspect::split::SplitBrainCheckInput;
+use menagerie_core::inspect::split::SplitBrainCheckServerStatus;
 
 use super::MemberStatus;
 
@@ -42,8 +42,8 @@ fn serving_pairs(members: &[MemberStatus]) -> impl Iterator<Item = (usize, usize
     pairs.filter(move |&(a, b)| members[a].is_serving() && members[b].is_serving())
 }
 
-fn compared(member: &MemberStatus) -> SplitBrainCheckInput<'_> {
-    SplitBrainCheckInput {
+fn compared(member: &MemberStatus) -> SplitBrainCheckServerStatus<'_> {
+    SplitBrainCheckServerStatus {
         name: member.name(),
         id: member.id,
         role: &member.role,

@@ -56,7 +56,7 @@ pub(super) async fn apply(
             && survey.members.len() > 1
         {
             let step = &plan::step(&survey, id, member, goal, &options.commands);
-            let runner = MemberReplacementRunner { step, local: None, goal, options, targets, reporter };
+            let runner = MemberMigrationRunner { step, local: None, goal, options, targets, reporter };
             runner.verify_replaced(&mut interrupts).await?;
             verified.push(id);
             continue;
@@ -89,7 +89,7 @@ pub(super) async fn apply(
         found.retain(|finding| finding.severity == FindingSeverity::Warning && !reported_warnings.contains(finding));
         reporter.warnings(&found);
         reported_warnings.append(&mut found);
-        MemberReplacementRunner { step, local, goal, options, targets, reporter }.run(&mut interrupts).await?;
+        MemberMigrationRunner { step, local, goal, options, targets, reporter }.run(&mut interrupts).await?;
         verified.push(step.id);
     }
 }
@@ -143,7 +143,7 @@ fn quorum_loss_finding(id: i64) -> MigrationFinding {
 }
 
 /// Executes one step of the plan.
-struct MemberReplacementRunner<'a> {
+struct MemberMigrationRunner<'a> {
     step: &'a MemberMigrationPlan,
     /// The member's configuration, if the member is on this host.
     local: Option<&'a ServerConfig>,
@@ -153,7 +153,7 @@ struct MemberReplacementRunner<'a> {
     reporter: &'a MigrationReporter,
 }
 
-impl MemberReplacementRunner<'_> {
+impl MemberMigrationRunner<'_> {
     fn timeout(&self) -> Duration {
         Duration::from_secs(self.options.timeout)
     }

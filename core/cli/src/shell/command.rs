@@ -7,7 +7,7 @@ use menagerie_core::wire::proto::OperatorAction;
 use menagerie_core::wire::{Acl, CreateMode, Secret};
 
 use super::find::FindFilter;
-use super::quota::{QuotaLimitField, QuotaLimits};
+use super::quota::{QuotaLimitField, QuotaLimitUpdates};
 
 /// A parsed shell command.
 #[derive(Debug, Clone, PartialEq, Eq)]
@@ -34,7 +34,7 @@ pub(super) enum ShellCommand {
     Export(ExportArgs),
     Import(ImportArgs),
     ListQuota { path: String },
-    SetQuota { path: String, limits: QuotaLimits },
+    SetQuota { path: String, limits: QuotaLimitUpdates },
     DelQuota { path: String, only: Vec<QuotaLimitField> },
     Config { client: bool, watch: bool, stat: bool },
     Reconfig(ReconfigArgs),

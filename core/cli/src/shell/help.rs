@@ -3,10 +3,10 @@
 use super::args::FlagSpec;
 use super::catalogue::{commands, find};
 use super::error::ShellError;
-use super::output::{OutputWriter, ShellOutputSettings};
+use super::output::{ShellOutputSettings, ShellOutputWriter};
 
 /// Prints the help for one command, or lists all commands if `topic` is `None`.
-pub(super) fn print(topic: Option<&str>, out: OutputWriter<'_>) -> Result<(), ShellError> {
+pub(super) fn print(topic: Option<&str>, out: ShellOutputWriter<'_>) -> Result<(), ShellError> {
     let Some(topic) = topic else { return Ok(out.write_all(list().as_bytes())?) };
     let Some(spec) = find(topic) else {
         return Err(ShellError::usage(format_args!("help: unknown command `{topic}`; `help` lists the commands")));
@@ -25,7 +25,7 @@ pub(super) fn print(topic: Option<&str>, out: OutputWriter<'_>) -> Result<(), Sh
 }
 
 /// Prints the shell's version in the format of `zkCli.sh`.
-pub(super) fn print_version(json: bool, out: OutputWriter<'_>) -> Result<(), ShellError> {
+pub(super) fn print_version(json: bool, out: ShellOutputWriter<'_>) -> Result<(), ShellError> {
     if json {
         return Ok(ShellOutputSettings::json(out, &serde_json::json!({ "version": env!("CARGO_PKG_VERSION") }))?);
     }

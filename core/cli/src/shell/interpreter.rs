@@ -8,7 +8,7 @@ use super::command::ShellCommand;
 use super::error::ShellError;
 use super::execute::ShellCommandRunner;
 use super::options::ShellOptions;
-use super::output::{OutputWriter, ShellOutputSettings};
+use super::output::{ShellOutputSettings, ShellOutputWriter};
 use super::parser::{ParsedCommand, parse_command};
 use super::style::TerminalStyle;
 use super::watches::{EventPrinter, ShellWatches};
@@ -100,7 +100,7 @@ impl Shell {
     /// # Errors
     /// Fails if the line cannot be parsed or the command fails. The shell remains usable, but outside interactive mode
     /// a failed `connect` closes the session.
-    pub async fn run_line(&mut self, line: &str, out: OutputWriter<'_>) -> Result<ShellControlFlow, ShellError> {
+    pub async fn run_line(&mut self, line: &str, out: ShellOutputWriter<'_>) -> Result<ShellControlFlow, ShellError> {
         let words = match words::split(line) {
             Ok(words) => words,
             Err(error) => {
@@ -123,7 +123,11 @@ impl Shell {
     ///
     /// # Errors
     /// Fails if the command is invalid or does not succeed.
-    pub async fn run_words(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellControlFlow, ShellError> {
+    pub async fn run_words(
+        &mut self,
+        words: &[String],
+        out: ShellOutputWriter<'_>,
+    ) -> Result<ShellControlFlow, ShellError> {
         let result = self.parse_and_run(words, out).await;
         // Print the events that this command has triggered before the next one runs, which may be `printwatches off`.
         self.watches.flush().await;
@@ -169,7 +173,11 @@ impl Shell {
         }
     }
 
-    async fn parse_and_run(&mut self, words: &[String], out: OutputWriter<'_>) -> Result<ShellControlFlow, ShellError> {
+    async fn parse_and_run(
+        &mut self,
+        words: &[String],
+        out: ShellOutputWriter<'_>,
+    ) -> Result<ShellControlFlow, ShellError> {
         let mut parsed = parse_command(words, &self.directory)?;
         if let ShellCommand::Redo { number } = parsed.command {
             parsed = self.redo(number, out)?;
@@ -208,7 +216,7 @@ impl Shell {
         ShellOutputSettings { json: json || self.options.json, for_terminal, style }
     }
 
-    fn redo(&self, number: usize, out: OutputWriter<'_>) -> Result<ParsedCommand, ShellError> {
+    fn redo(&self, number: usize, out: ShellOutputWriter<'_>) -> Result<ParsedCommand, ShellError> {
         let missing = || ShellError::usage(format_args!("redo: there is no command {number}; `history` lists them"));
         let line = self.history_line(number).ok_or_else(missing)?;
         if self.mode == ShellOutputDestination::Interactive {
@@ -226,7 +234,7 @@ impl Shell {
         &mut self,
         command: &ShellCommand,
         format: ShellOutputSettings,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellError> {
         match command {
             ShellCommand::Help { topic } => help::print(topic.as_deref(), out),
@@ -279,7 +287,7 @@ impl Shell {
         }
     }
 
-    fn print_history(&self, format: ShellOutputSettings, out: OutputWriter<'_>) -> Result<(), ShellError> {
+    fn print_history(&self, format: ShellOutputSettings, out: ShellOutputWriter<'_>) -> Result<(), ShellError> {
         // Print the last 11 commands, as `zkCli.sh` does.
         let first = self.history.len().saturating_sub(11);
         for (number, line) in (self.history_start..).zip(&self.history).skip(first) {

@@ -130,7 +130,7 @@ mod tests {
 
     #[test]
     fn quotas_have_all_four_numbers() {
-        let (limits, used) = (quota::with_limits(&quota::QuotaLimits::new()), Quota::used(2, 6));
+        let (limits, used) = (quota::with_limits(&quota::QuotaLimitUpdates::new()), Quota::used(2, 6));
         let json = QuotaJson { path: "/a", limits: QuotaValuesJson(&limits), used: QuotaValuesJson(&used) };
         let json = serde_json::to_value(json).unwrap();
         assert_eq!((&json["limits"]["byteHardLimit"], &json["used"]["bytes"]), (&(-1).into(), &6.into()));

@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::sync::{Arc, OnceLock};
 
 use menagerie_core::client::ClientBuilder;
-use menagerie_core::client::credentials::{CredentialsError, SaslCredentials};
+use menagerie_core::client::credentials::{CredentialsFileError, SaslCredentials};
 
 use super::error::ShellError;
 
@@ -59,7 +59,7 @@ impl PasswordLoginOptions {
         &self,
         jaas: Option<&Path>,
         properties: Option<&Path>,
-    ) -> Result<SaslCredentials, CredentialsError> {
+    ) -> Result<SaslCredentials, CredentialsFileError> {
         let credentials =
             self.credentials.get().cloned().map_or_else(|| SaslCredentials::read(jaas, properties), Ok)?;
         Ok(self.credentials.get_or_init(|| credentials).clone())

@@ -49,7 +49,7 @@ pub use error::{ShellError, exit_code};
 pub use interpreter::{Shell, ShellControlFlow, ShellOutputDestination};
 pub use login::PasswordLoginOptions;
 pub use options::{ShellOptions, accept_single_dashes};
-pub use output::OutputWriter;
+pub use output::ShellOutputWriter;
 pub use watches::EventPrinter;
 
 /// Runs `menagerie cli` and returns the process exit code (see [`exit_code`]).
@@ -105,7 +105,7 @@ async fn run_one(options: ShellOptions) -> Result<u8, ShellError> {
     Ok(exit_code::OK)
 }
 
-async fn run_one_on_server(options: ShellOptions, out: OutputWriter<'_>) -> Result<(), ShellError> {
+async fn run_one_on_server(options: ShellOptions, out: ShellOutputWriter<'_>) -> Result<(), ShellError> {
     let words = options.command.clone();
     let mut shell = open_non_interactive(options.clone())?;
     wait_for_session(shell.client(), &options, SERVER_OPTION).await?;
@@ -199,7 +199,7 @@ async fn has_more_commands(lines: &mut LineReader<BufReader<Stdin>>) -> bool {
 async fn run_line(
     shell: &mut Shell,
     line: Result<String, ReadLineError>,
-    out: OutputWriter<'_>,
+    out: ShellOutputWriter<'_>,
 ) -> Result<ShellControlFlow, ShellError> {
     let line = match line {
         Ok(line) => line,

@@ -19,11 +19,11 @@ pub(super) struct ShellOutputSettings {
 
 impl ShellOutputSettings {
     /// Writes a value as one line of JSON.
-    pub(super) fn json(out: OutputWriter<'_>, value: &impl Serialize) -> std::io::Result<()> {
+    pub(super) fn json(out: ShellOutputWriter<'_>, value: &impl Serialize) -> std::io::Result<()> {
         serde_json::to_writer(&mut *out, value)?;
         out.write_all(b"\n")
     }
 }
 
 /// The writer that commands print to.
-pub type OutputWriter<'a> = &'a mut (dyn Write + Send);
+pub type ShellOutputWriter<'a> = &'a mut (dyn Write + Send);

@@ -15,7 +15,7 @@ pub(super) enum QuotaLimitField {
 }
 
 /// New values for some or all limits.
-pub(super) type QuotaLimits = BTreeMap<QuotaLimitField, i64>;
+pub(super) type QuotaLimitUpdates = BTreeMap<QuotaLimitField, i64>;
 
 impl QuotaLimitField {
     pub(super) const ALL: [Self; 4] = [Self::Count, Self::Bytes, Self::CountHard, Self::BytesHard];
@@ -73,7 +73,7 @@ pub(super) fn values(quota: &Quota) -> impl Iterator<Item = (&'static str, i64)>
 }
 
 /// Applies `limits` to `quota`, leaving the other values unchanged.
-pub(super) fn set(quota: &mut Quota, limits: &QuotaLimits) {
+pub(super) fn set(quota: &mut Quota, limits: &QuotaLimitUpdates) {
     let of = |limit| limits.get(&limit).copied();
     quota.set_used(
         of(QuotaLimitField::Count).unwrap_or(quota.count()),
@@ -83,7 +83,7 @@ pub(super) fn set(quota: &mut Quota, limits: &QuotaLimits) {
 }
 
 /// Builds a quota with only these limits. As in ZooKeeper, the others are written out as -1.
-pub(super) fn with_limits(limits: &QuotaLimits) -> Quota {
+pub(super) fn with_limits(limits: &QuotaLimitUpdates) -> Quota {
     let mut quota = Quota::used(-1, -1);
     quota.set_hard_limits(Some(-1), Some(-1));
     set(&mut quota, limits);
@@ -111,9 +111,9 @@ mod tests {
 
     #[test]
     fn limits_are_serialised_as_in_zookeeper() {
-        let mut quota = with_limits(&QuotaLimits::from([(QuotaLimitField::Count, 5)]));
+        let mut quota = with_limits(&QuotaLimitUpdates::from([(QuotaLimitField::Count, 5)]));
         assert_eq!(quota.to_string(), "count=5,bytes=-1=;byteHardLimit=-1;countHardLimit=-1");
-        set(&mut quota, &QuotaLimits::from([(QuotaLimitField::Bytes, 100), (QuotaLimitField::CountHard, 6)]));
+        set(&mut quota, &QuotaLimitUpdates::from([(QuotaLimitField::Bytes, 100), (QuotaLimitField::CountHard, 6)]));
         assert_eq!(quota.to_string(), "count=5,bytes=100=;byteHardLimit=-1;countHardLimit=6");
         let expected = [("count", 5), ("bytes", 100), ("countHardLimit", 6), ("byteHardLimit", -1)];
         assert_eq!(values(&quota).collect::<Vec<_>>(), expected);
@@ -121,11 +121,11 @@ mod tests {
 
     #[test]
     fn usage_above_a_limit_is_detected() {
-        let exceeded = |limits: &QuotaLimits, used| {
+        let exceeded = |limits: &QuotaLimitUpdates, used| {
             is_exceeded(&with_limits(limits), QuotaLimitField::Count, QuotaLimitField::CountHard, used)
         };
-        assert!(!exceeded(&QuotaLimits::new(), 100));
-        let hard = QuotaLimits::from([(QuotaLimitField::CountHard, 5)]);
+        assert!(!exceeded(&QuotaLimitUpdates::new(), 100));
+        let hard = QuotaLimitUpdates::from([(QuotaLimitField::CountHard, 5)]);
         assert!(exceeded(&hard, 6) && !exceeded(&hard, 5));
     }
 

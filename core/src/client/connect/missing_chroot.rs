@@ -50,8 +50,8 @@ pub(crate) async fn warn_until_created(client: WeakClient, first: Call<Option<St
     }
 }
 
-type WatchedExistsCall = Call<(Option<Stat>, OneshotWatch)>;
+type ChrootExistsCall = Call<(Option<Stat>, OneshotWatch)>;
 
-fn check_chroot(client: &Client) -> (WatchedExistsCall, Duration, String) {
+fn check_chroot(client: &Client) -> (ChrootExistsCall, Duration, String) {
     (client.exists_and_watch("/"), client.negotiated_timeout(), client.complete_path("/"))
 }

@@ -13,7 +13,7 @@ use super::request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, SessionControlRequestKind,
     UnsentRequest,
 };
-use super::{ClientConnectionPhase, ClientSession, NewOrResumedSession};
+use super::{ClientConnectionPhase, ClientSessionStateMachine, NewOrResumedSession};
 use crate::client::SessionState;
 use crate::client::error::ClientErrorCause;
 use crate::client::error::unavailable::format_failures;
@@ -35,7 +35,7 @@ impl<T> SessionClosingState<T> {
     }
 }
 
-impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     pub(super) fn close(&mut self, now: ClientSessionElapsedTime, responder: Option<T>) {
         if self.state.is_session_over() {
             return self.complete(responder, Ok(Bytes::new()));

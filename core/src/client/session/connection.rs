@@ -11,8 +11,8 @@ use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTi
 use super::server_switch::ReadWriteServerSearch;
 use super::watch_table::WatchRegistrationOutcome;
 use super::{
-    ClientConnectionPhase, ClientSession, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession, PendingReservedXidRequests,
-    SessionOutput, backoff, rewatch,
+    ClientConnectionPhase, ClientSessionStateMachine, MAX_BACKOFF, MIN_BACKOFF, NewOrResumedSession,
+    PendingReservedXidRequests, SessionOutput, backoff, rewatch,
 };
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
@@ -38,7 +38,7 @@ const NEW_SESSION_HANDSHAKE_TIMEOUT: Duration = Duration::from_secs(3);
 /// minority of the hosts to give the handshake timeout per host.
 const RECONNECT_HANDSHAKE_BUDGET: Duration = Duration::from_millis(800);
 
-impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Sends the connect request on the first connection that opens. The SASL exchange, if any, runs after the
     /// handshake.
     pub(in crate::client) fn on_connected(

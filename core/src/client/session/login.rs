@@ -1,7 +1,7 @@
 //! SASL authentication, which runs on every connection before any other request. Tokens are opaque to the session.
 
 use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, encode_frame};
-use super::{ClientConnectionPhase, ClientSession};
+use super::{ClientConnectionPhase, ClientSessionStateMachine};
 use crate::client::SessionState;
 use crate::client::net::login::SaslExchange;
 use crate::wire::jute::{Decode, DecodeError, JuteReader};
@@ -9,7 +9,7 @@ use crate::wire::proto::{ReplyHeader, SaslToken};
 use crate::wire::{ErrorCode, OpCode};
 
 /// State of the SASL authentication that follows a completed handshake.
-pub(super) struct SaslLoginState {
+pub(super) struct ClientSaslLoginState {
     exchange: Box<dyn SaslExchange>,
     /// The xid of the last token sent.
     xid: i32,
@@ -18,7 +18,7 @@ pub(super) struct SaslLoginState {
     read_only: bool,
 }
 
-impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Starts SASL authentication if it is configured. Otherwise marks the session as connected.
     pub(super) fn log_in(
         &mut self,
@@ -29,7 +29,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         let Some(exchange) = self.sasl_exchange.take() else {
             return self.on_established(now, connect_sent_at, read_only);
         };
-        self.login_state = Some(SaslLoginState { exchange, xid: 0, connect_sent_at, read_only });
+        self.login_state = Some(ClientSaslLoginState { exchange, xid: 0, connect_sent_at, read_only });
         self.connection_state = ClientConnectionPhase::Login { deadline: now + self.handshake_timeout() };
         self.advance_login(now, &[]);
     }

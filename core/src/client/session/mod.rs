@@ -2,10 +2,11 @@
 //!
 //! The driver feeds it events and executes its outputs:
 //!
-//! 1. After construction and after every input, execute the outputs of [`ClientSession::poll_output`] in order.
-//! 2. While connected, call [`ClientSession::transmit`] for more bytes once the previous bytes are written.
-//! 3. Call [`ClientSession::handle_timeout`] at the time given by [`ClientSession::poll_timeout`]. Calling it earlier
-//!    is harmless.
+//! 1. After construction and after every input, execute the outputs of [`ClientSessionStateMachine::poll_output`] in
+//!    order.
+//! 2. While connected, call [`ClientSessionStateMachine::transmit`] for more bytes once the previous bytes are written.
+//! 3. Call [`ClientSessionStateMachine::handle_timeout`] at the time given by
+//!    [`ClientSessionStateMachine::poll_timeout`]. Calling it earlier is harmless.
 //!
 //! ```text
 //!            Connect              on_connected()           session granted
@@ -51,7 +52,7 @@ use super::{ConnectFailure, HostConnectFailure, SessionCredentials, SessionState
 use crate::wire::proto::{AuthPacket, CheckOrRemoveWatchesRequest, PASSWORD_LENGTH, xid};
 use crate::wire::{HostPort, OpCode, Secret, Zxid};
 use closing::SessionClosingState;
-use login::SaslLoginState;
+use login::ClientSaslLoginState;
 use pending::ClientRequestQueue;
 use request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, EmptyRecord, RawCallResult, SessionCommand,
@@ -89,17 +90,20 @@ pub(super) struct SessionConfig {
 /// An action that the driver must perform.
 #[derive(Debug)]
 pub(super) enum SessionOutput<T, W> {
-    /// Connect to this host, in parallel with any attempts in progress. Call [`ClientSession::on_connected`] for the
-    /// first attempt that succeeds, and [`ClientSession::on_connect_failed`] for each that fails. While a connection is
-    /// open, the attempts to other hosts are *spare*: report their results only after that connection has closed.
+    /// Connect to this host, in parallel with any attempts in progress. Call
+    /// [`ClientSessionStateMachine::on_connected`] for the first attempt that succeeds, and
+    /// [`ClientSessionStateMachine::on_connect_failed`] for each that fails. While a connection is open, the attempts
+    /// to other hosts are *spare*: report their results only after that connection has closed.
     Connect(HostPort),
     /// Close the connection and discard unwritten bytes. If there is no connection, cancel all connection attempts.
     Disconnect,
     /// Cancel the spare connection attempts.
     CancelSpareAttempts,
-    /// Send `isro` to this host, replacing any probe in progress, then call [`ClientSession::on_writable_probe`].
+    /// Send `isro` to this host, replacing any probe in progress, then call
+    /// [`ClientSessionStateMachine::on_writable_probe`].
     ProbeWritable(HostPort),
-    /// Send `srvr` to this host to find out why it closed the connection, then call [`ClientSession::on_state_probe`].
+    /// Send `srvr` to this host to find out why it closed the connection, then call
+    /// [`ClientSessionStateMachine::on_state_probe`].
     ProbeState(HostPort),
     /// Publish the last connection failure of each host.
     Failures(Vec<HostConnectFailure>),
@@ -159,7 +163,7 @@ impl SessionStateSnapshot {
 
 /// The session state machine. `T` receives call results and `W` receives watch events. Not `Debug`, because it holds
 /// the session password.
-pub(super) struct ClientSession<T, W> {
+pub(super) struct ClientSessionStateMachine<T, W> {
     hosts: HostList,
     /// The current host, or the one tried most recently.
     host: Option<HostPort>,
@@ -202,7 +206,7 @@ pub(super) struct ClientSession<T, W> {
     auths: Vec<StoredAuthRequest<T>>,
     /// The SASL exchange to run once the handshake completes.
     sasl_exchange: Option<Box<dyn SaslExchange>>,
-    login_state: Option<SaslLoginState>,
+    login_state: Option<ClientSaslLoginState>,
     /// Bytes to send ahead of any queued request: the connect request, SASL tokens, credentials, `setWatches` requests
     /// and pings.
     control: BytesMut,
@@ -251,11 +255,11 @@ struct StoredAuthRequest<T> {
 struct PendingReservedXidRequests {
     pings: VecDeque<ClientSessionElapsedTime>,
     rewatches: VecDeque<ClientSessionElapsedTime>,
-    /// Send time and index into `ClientSession::auths` of each auth request.
+    /// Send time and index into `ClientSessionStateMachine::auths` of each auth request.
     auths: VecDeque<(ClientSessionElapsedTime, usize)>,
 }
 
-impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Creates a session and starts connecting to the first host, after the configured delay.
     pub(super) fn new(config: SessionConfig, now: ClientSessionElapsedTime) -> Self {
         let SessionConfig { hosts, session_timeout, read_only, resume, auths, seed, last_zxid, delay } = config;
@@ -263,7 +267,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
             let record = AuthPacket { kind: 0, scheme, auth: Some(auth) };
             StoredAuthRequest { frame: encode_frame(xid::AUTH, OpCode::Auth, &record).freeze(), responders: Vec::new() }
         });
-        let mut session = ClientSession {
+        let mut session = ClientSessionStateMachine {
             hosts,
             host: None,
             preferred: None,
@@ -324,7 +328,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         self.outputs.pop_front()
     }
 
-    /// Returns whether [`ClientSession::transmit`] has bytes to write.
+    /// Returns whether [`ClientSessionStateMachine::transmit`] has bytes to write.
     pub(super) fn wants_to_transmit(&self) -> bool {
         !self.control.is_empty() || (self.is_up() && self.switch_deadline.is_none() && self.pending.queued() > 0)
     }
@@ -356,7 +360,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
         }
     }
 
-    /// Returns when to call [`ClientSession::handle_timeout`] next, or `None` once the session has ended.
+    /// Returns when to call [`ClientSessionStateMachine::handle_timeout`] next, or `None` once the session has ended.
     pub(super) fn poll_timeout(&self) -> Option<ClientSessionElapsedTime> {
         let next = match self.connection_state {
             ClientConnectionPhase::Waiting { until } | ClientConnectionPhase::Connecting { until } => until,
@@ -452,7 +456,7 @@ impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
     }
 }
 
-impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     fn submit(&mut self, request: UnsentRequest<T, W>) {
         if self.is_ended() || self.closing.is_some() {
             let cause =

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
 use super::warning_schedule::WarningBackoff;
-use super::{ClientSession, SessionOutput};
+use super::{ClientSessionStateMachine, SessionOutput};
 use crate::client::net::four_letter::ServingState;
 use crate::client::{ConnectFailure, SessionState};
 use crate::wire::HostPort;
@@ -49,7 +49,7 @@ impl ConnectionOutageState {
     }
 }
 
-impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Starts `srvr` probes and emits an outage warning, if either is due.
     pub(super) fn check_outage(&mut self, now: ClientSessionElapsedTime) {
         let Some(outage) = &mut self.outage else { return };

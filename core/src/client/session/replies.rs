@@ -7,7 +7,7 @@ use super::request::{
     ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, RawCallResult, SessionControlRequestKind, WatchKind,
 };
 use super::watch_table::WatchRegistrationOutcome;
-use super::{ClientConnectionPhase, ClientSession};
+use super::{ClientConnectionPhase, ClientSessionStateMachine};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::WatchedEventKind;
 use crate::client::{ConnectFailure, SessionState};
@@ -19,7 +19,7 @@ use crate::wire::{ErrorCode, Zxid, frame};
 /// children.
 const MAX_REPLY_BYTES: usize = 256 * 1024 * 1024;
 
-impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Processes all complete frames in `input` and leaves any partial frame there.
     pub(in crate::client) fn on_data(&mut self, now: ClientSessionElapsedTime, input: &mut BytesMut) {
         if let ClientConnectionPhase::Up { last_received, .. } = &mut self.connection_state {

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime};
-use super::{ClientConnectionPhase, ClientSession, SessionOutput};
+use super::{ClientConnectionPhase, ClientSessionStateMachine, SessionOutput};
 use crate::wire::HostPort;
 
 /// Bounds on the delay between `isro` probes. The delay doubles after each round of hosts.
@@ -35,7 +35,7 @@ impl ReadWriteServerSearch {
     }
 }
 
-impl<T: CallResponder, W: ApplicationWatchSink> ClientSession<T, W> {
+impl<T: CallResponder, W: ApplicationWatchSink> ClientSessionStateMachine<T, W> {
     /// Handles the result of the last [`SessionOutput::ProbeWritable`].
     pub(in crate::client) fn on_writable_probe(&mut self, now: ClientSessionElapsedTime, is_writable: bool) {
         let Some(search) = &mut self.read_write_search else { return };

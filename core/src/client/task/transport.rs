@@ -1,5 +1,5 @@
-//! The session task. It owns the stream and the timer, feeds the `ClientSession` state machine and executes its
-//! outputs. After an expiry it continues with the client's next session.
+//! The session task. It owns the stream and the timer, feeds the `ClientSessionStateMachine` state machine and executes
+//! its outputs. After an expiry it continues with the client's next session.
 
 use std::convert::Infallible;
 use std::io;
@@ -24,7 +24,7 @@ use crate::client::error::unavailable;
 use crate::client::net::connector::{ClientStream, ServerConnector, StreamAndSaslExchange, next_completed};
 use crate::client::net::four_letter::{self, ServingState};
 use crate::client::session::request::{ApplicationWatchSink, CallResponder, ClientSessionElapsedTime, SessionCommand};
-use crate::client::session::{ClientSession, SessionOutput, SessionStateSnapshot};
+use crate::client::session::{ClientSessionStateMachine, SessionOutput, SessionStateSnapshot};
 use crate::wire::HostPort;
 
 /// Size of a new read buffer. Large enough to handle the replies of a whole pipeline in one read.
@@ -69,9 +69,9 @@ pub(crate) fn run(
     }
 }
 
-/// I/O driver that connects a `ClientSession` to its stream, buffers and clock.
+/// I/O driver that connects a `ClientSessionStateMachine` to its stream, buffers and clock.
 struct SessionDriver {
-    session: ClientSession<CallResultSender, Arc<WatchEventQueue>>,
+    session: ClientSessionStateMachine<CallResultSender, Arc<WatchEventQueue>>,
     shared: Arc<SharedSessionState>,
     commands: SessionDriverCommandReceiver,
     chain: Arc<CrossSessionClientState>,
@@ -84,7 +84,7 @@ struct SessionDriver {
     /// Total system sleep that `start` has already been adjusted for.
     slept: Duration,
     connector: ServerConnector,
-    stream_state: ClientStreamState,
+    stream_state: ClientTransportState,
     /// The attempts to other hosts that continue during a handshake, in case it fails. Empty at all other times.
     spare_attempts: Vec<ConnectAttempt>,
     out: BytesMut,
@@ -105,7 +105,7 @@ enum ServerProbeResult {
 }
 
 /// The session task's connection to a server.
-enum ClientStreamState {
+enum ClientTransportState {
     /// Not connected. Holds the attempts in progress, oldest first.
     Down(Vec<ConnectAttempt>),
     Open(ClientStream),
@@ -162,14 +162,14 @@ impl SessionDriver {
             // Clones of a builder share a resolver, but may have different hosts.
             connector: ServerConnector { resolver: Arc::default(), ..connector },
             delay: config.delay,
-            session: ClientSession::new(config, ClientSessionElapsedTime::ZERO),
+            session: ClientSessionStateMachine::new(config, ClientSessionElapsedTime::ZERO),
             shared,
             commands,
             chain,
             renewal,
             successor: None,
             start: Instant::now(),
-            stream_state: ClientStreamState::Down(Vec::new()),
+            stream_state: ClientTransportState::Down(Vec::new()),
             spare_attempts: Vec::new(),
             out: BytesMut::new(),
             input: BytesMut::new(),
@@ -303,13 +303,13 @@ impl SessionDriver {
         };
         let attempt = ConnectAttempt { host, opening: Box::pin(opening), outcome: None };
         match &mut self.stream_state {
-            ClientStreamState::Down(attempts) => {
+            ClientTransportState::Down(attempts) => {
                 if attempts.len() >= MAX_PARALLEL_ATTEMPTS {
                     drop(attempts.remove(PROTECTED_ATTEMPTS));
                 }
                 attempts.push(attempt);
             }
-            ClientStreamState::Open(_) => self.stream_state = ClientStreamState::Down(vec![attempt]),
+            ClientTransportState::Open(_) => self.stream_state = ClientTransportState::Down(vec![attempt]),
         }
     }
 
@@ -344,7 +344,7 @@ impl SessionDriver {
     /// Fetches the next batch from the session once the previous one is written.
     fn fill_write_buffer(&mut self) {
         if self.out.is_empty()
-            && matches!(self.stream_state, ClientStreamState::Open(_))
+            && matches!(self.stream_state, ClientTransportState::Open(_))
             && self.session.wants_to_transmit()
         {
             let now = self.now();
@@ -373,8 +373,8 @@ impl SessionDriver {
                 self.shared.host.lock().unwrap_or_else(PoisonError::into_inner).clone_from(&host.host);
                 self.server = stream.peer();
                 self.connector.previous = self.server;
-                let previous = std::mem::replace(&mut self.stream_state, ClientStreamState::Open(stream));
-                if let ClientStreamState::Down(mut attempts) = previous {
+                let previous = std::mem::replace(&mut self.stream_state, ClientTransportState::Open(stream));
+                if let ClientTransportState::Down(mut attempts) = previous {
                     // If this host hangs, each further attempt to it would cost another handshake timeout.
                     attempts.retain(|attempt| attempt.host != host);
                     self.spare_attempts = attempts;
@@ -406,7 +406,7 @@ impl SessionDriver {
     }
 
     fn disconnect(&mut self) {
-        self.stream_state = ClientStreamState::Down(std::mem::take(&mut self.spare_attempts));
+        self.stream_state = ClientTransportState::Down(std::mem::take(&mut self.spare_attempts));
         self.server = None;
         self.out.clear();
         self.input.clear();
@@ -422,10 +422,10 @@ impl Drop for SessionDriver {
         while let Ok(command) = self.commands.try_recv() {
             self.session.handle(self.now(), command);
         }
-        if matches!(self.stream_state, ClientStreamState::Open(_)) {
+        if matches!(self.stream_state, ClientTransportState::Open(_)) {
             self.session.transmit(self.now(), &mut self.out);
         }
-        if let ClientStreamState::Open(stream) = &mut self.stream_state
+        if let ClientTransportState::Open(stream) = &mut self.stream_state
             && self.session.write_final_close(self.start.elapsed(), &mut self.out)
         {
             stream.write_before_close(&self.out);
@@ -441,16 +441,16 @@ impl Drop for SessionDriver {
     }
 }
 
-impl ClientStreamState {
+impl ClientTransportState {
     /// Waits until a connection attempt completes, part of `out` is written, or bytes are read into `input`. Cancel
     /// safe.
     async fn next_event(&mut self, out: &[u8], input: &mut BytesMut) -> SessionIoEvent {
         match self {
-            ClientStreamState::Down(attempts) => match next_completed(attempts).await {
+            ClientTransportState::Down(attempts) => match next_completed(attempts).await {
                 (host, Ok(opened)) => SessionIoEvent::Connected(host, opened),
                 (host, Err(error)) => SessionIoEvent::ConnectFailed(host, error),
             },
-            ClientStreamState::Open(stream) => {
+            ClientTransportState::Open(stream) => {
                 if input.capacity() - input.len() < MIN_READ_BUFFER_SPACE {
                     input.reserve(READ_BUFFER_BYTES);
                 }
@@ -512,7 +512,7 @@ mod tests {
     #[tokio::test]
     async fn zero_length_write_fails_the_connection() {
         let full = Cursor::new(Box::<[u8]>::default());
-        let mut stream_state = ClientStreamState::Open(ClientStream::Other(Box::new(full)));
+        let mut stream_state = ClientTransportState::Open(ClientStream::Other(Box::new(full)));
         let event = stream_state.next_event(b"request", &mut BytesMut::new()).await;
         assert!(matches!(event, SessionIoEvent::Failed(error) if error.kind() == io::ErrorKind::WriteZero));
     }

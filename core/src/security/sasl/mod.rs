@@ -6,7 +6,7 @@
 //!                     | -- empty token --> |
 //!                     | <----- nonce ----- |  DigestMd5Challenge::token
 //!             respond | ---- response ---> |  DigestMd5Challenge::verify
-//!     is_confirmed_by | <---- rspauth ---- |  AuthenticatedUser::token
+//!     is_confirmed_by | <---- rspauth ---- |  DigestMd5AuthSuccess::token
 //! ```
 //!
 //! Each side proves that it knows the password without sending it. Later traffic is neither encrypted nor signed, so
@@ -30,7 +30,7 @@ pub use server::SaslUsers;
 #[doc(hidden)]
 pub use client::{BadSaslChallenge, DigestMd5Response};
 #[doc(hidden)]
-pub use server::{AuthenticatedUser, DigestMd5Challenge, DigestMd5Error};
+pub use server::{DigestMd5AuthSuccess, DigestMd5Challenge, DigestMd5Error};
 
 /// The service that a peer authenticates to. Its realm and URI are inputs to the digest, so a response for one service
 /// is invalid for the other.

@@ -57,7 +57,7 @@ pub struct DigestMd5Challenge {
 
 /// The result of a successful DIGEST-MD5 authentication.
 #[derive(Debug, PartialEq, Eq)]
-pub struct AuthenticatedUser {
+pub struct DigestMd5AuthSuccess {
     /// The authenticated user. Any authorization identity (`authzid`) in the response is ignored.
     pub user: String,
     /// The `rspauth` token to send back, which proves that the server also knows the password.
@@ -96,7 +96,7 @@ impl DigestMd5Challenge {
     ///
     /// # Errors
     /// [`DigestMd5Error`] with the reason. The challenge is consumed either way.
-    pub fn verify(self, answer: &[u8], users: &SaslUsers) -> Result<AuthenticatedUser, DigestMd5Error> {
+    pub fn verify(self, answer: &[u8], users: &SaslUsers) -> Result<DigestMd5AuthSuccess, DigestMd5Error> {
         let directives =
             DigestMd5Directives::parse(answer).map_err(|_| DigestMd5Error::Malformed("cannot parse the directives"))?;
         let required = |key, reason| directives.get(key).ok_or(DigestMd5Error::Malformed(reason));
@@ -120,7 +120,7 @@ impl DigestMd5Challenge {
         match password {
             None => Err(DigestMd5Error::UnknownUser(user.to_owned())),
             Some(_) if !is_valid => Err(DigestMd5Error::WrongPassword(user.to_owned())),
-            Some(_) => Ok(AuthenticatedUser { user: user.to_owned(), token }),
+            Some(_) => Ok(DigestMd5AuthSuccess { user: user.to_owned(), token }),
         }
     }
 

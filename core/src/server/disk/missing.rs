@@ -14,7 +14,7 @@ use std::time::{Duration, Instant};
 
 use crate::server::ServerConfig;
 use crate::server::config::directories::{disk, version_dir};
-use crate::storage::{self, DirLock, Error, LogAndSnapshotStore, MemberMarkerFile};
+use crate::storage::{self, DataDirMarkerKind, DirLock, Error, LogAndSnapshotStore};
 use crate::wire::Zxid;
 
 /// The interval between two periodic checks.
@@ -24,7 +24,7 @@ const RETRY_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The results of the checks, shared between threads.
 #[derive(Default)]
-pub(crate) struct MissingFileCheckState {
+pub(crate) struct MissingDataFileCheckState {
     /// The number of checks that found something missing.
     pub(super) found: AtomicU64,
     /// The value that `found` had at the start of the last scrub or final snapshot that ended with intact files.
@@ -36,26 +36,26 @@ pub(crate) struct MissingFileCheckState {
     /// Set by a graceful stop, to have the disk thread check the files once more before it exits.
     pub(crate) wants_final_check: AtomicBool,
     /// The marker files that should exist. The lock is held while one of them is written or removed.
-    markers: Mutex<Vec<MemberMarkerFile>>,
+    markers: Mutex<Vec<DataDirMarkerKind>>,
     /// The locks on the directories that have replaced the original ones. They are held until the last snapshot ends.
     locks: Mutex<BTreeMap<DirDeviceAndInode, DirLock>>,
 }
 
-impl MissingFileCheckState {
+impl MissingDataFileCheckState {
     /// Returns whether a data file or directory was missing since the last successful scrub or final snapshot.
     pub(crate) fn is_unrepaired(&self) -> bool {
         self.found.load(Ordering::Acquire) > self.scrubbed.load(Ordering::Acquire)
     }
 
-    /// Calls [`MemberMarkerFile::set`], and has the disk thread recreate the file for as long as it is set.
-    pub(crate) fn set_marker(&self, marker: MemberMarkerFile, snapshot_dir: &Path, is_set: bool) -> Result<(), Error> {
+    /// Calls [`DataDirMarkerKind::set`], and has the disk thread recreate the file for as long as it is set.
+    pub(crate) fn set_marker(&self, marker: DataDirMarkerKind, snapshot_dir: &Path, is_set: bool) -> Result<(), Error> {
         let mut markers = self.markers();
         markers.retain(|other| *other != marker);
         markers.extend(is_set.then_some(marker));
         marker.set(disk().as_ref(), snapshot_dir, is_set)
     }
 
-    fn markers(&self) -> MutexGuard<'_, Vec<MemberMarkerFile>> {
+    fn markers(&self) -> MutexGuard<'_, Vec<DataDirMarkerKind>> {
         self.markers.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -73,8 +73,8 @@ impl MissingFileCheckState {
 type DirDeviceAndInode = (u64, u64);
 
 /// The disk thread's check for missing files.
-pub(crate) struct MissingFileCheck {
-    status: Arc<MissingFileCheckState>,
+pub(crate) struct MissingDataFileCheck {
+    status: Arc<MissingDataFileCheckState>,
     /// `dataDir` and `dataLogDir`.
     parents: [PathBuf; 2],
     /// The IDs of each parent and its `version-2` at startup. These directories stay locked until the server stops.
@@ -88,15 +88,17 @@ pub(crate) struct MissingFileCheck {
     next_check: Instant,
 }
 
-impl MissingFileCheck {
-    pub(crate) fn new(config: &ServerConfig, status: Arc<MissingFileCheckState>) -> Self {
+impl MissingDataFileCheck {
+    pub(crate) fn new(config: &ServerConfig, status: Arc<MissingDataFileCheckState>) -> Self {
         let parents = [config.data_dir.clone(), config.data_log_dir.clone()];
         let original = with_version_dirs(&parents).map(|dir| id_of(&dir).ok());
         let (snapshot_dir, id_file) = (version_dir(&config.data_dir), config.data_dir.join("myid"));
-        status.markers().extend(MemberMarkerFile::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists()));
+        status
+            .markers()
+            .extend(DataDirMarkerKind::ALL.into_iter().filter(|marker| marker.path(&snapshot_dir).exists()));
         let my_id = config.server_id.filter(|_| config.is_distributed() && id_file.exists()).map(|id| (id_file, id));
         let next_check = Instant::now() + CHECK_INTERVAL;
-        MissingFileCheck {
+        MissingDataFileCheck {
             status,
             parents,
             original,

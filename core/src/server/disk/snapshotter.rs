@@ -7,7 +7,7 @@ use std::sync::{Arc, Condvar, Mutex, MutexGuard, PoisonError, mpsc};
 use std::thread::JoinHandle;
 use std::time::{Duration, Instant};
 
-use super::missing::MissingFileCheckState;
+use super::missing::MissingDataFileCheckState;
 use super::purge::{CompressedSnapshotChecker, PurgeSchedule};
 use crate::replica::{SharedReplicaState, TreeIntegrityStatus};
 use crate::server::ServerConfig;
@@ -23,7 +23,7 @@ const ZNODE_OVERHEAD_BYTES: u64 = 76;
 
 /// Writes snapshots of the shared tree.
 pub(crate) struct Snapshotter {
-    pub(crate) missing: Arc<MissingFileCheckState>,
+    pub(crate) missing: Arc<MissingDataFileCheckState>,
     shared: Arc<SharedReplicaState>,
     metrics: Arc<ServerMetrics>,
     snapshot_dir: PathBuf,

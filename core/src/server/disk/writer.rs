@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use super::commits::CommittedZxidRecorder;
-use super::missing::MissingFileCheck;
+use super::missing::MissingDataFileCheck;
 use super::queue::{DiskTask, DiskTaskQueue, NonAppendDiskOperation, TxnLogBatch};
 use super::reclaim::DiskSpaceReclaimer;
 use super::snapshotter::Snapshotter;
@@ -57,7 +57,7 @@ pub(crate) struct DiskWriter {
     pub(crate) space: DiskSpaceMonitor,
     pub(crate) reclaimer: DiskSpaceReclaimer,
     pub(crate) commits: CommittedZxidRecorder,
-    pub(crate) missing: MissingFileCheck,
+    pub(crate) missing: MissingDataFileCheck,
     pub(crate) snapshotter: Arc<Snapshotter>,
     /// An fsync that takes longer than this logs a warning.
     pub(crate) fsync_warn_threshold: Duration,
@@ -600,7 +600,7 @@ mod tests {
             reclaimer: DiskSpaceReclaimer::new(&config, &space, &shared, &metrics),
             space,
             commits: recovered.commits,
-            missing: MissingFileCheck::new(&config, Arc::clone(&snapshotter.missing)),
+            missing: MissingDataFileCheck::new(&config, Arc::clone(&snapshotter.missing)),
             snapshotter: Arc::new(snapshotter),
             fsync_warn_threshold: Duration::MAX,
             sync_limit: Duration::ZERO,

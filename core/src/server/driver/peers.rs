@@ -14,7 +14,7 @@ use crate::server::config::dynamic_config::DynamicConfigFiles;
 use crate::server::context::stored_membership;
 use crate::server::context::throttle::WriteThrottle;
 use crate::server::disk::history::{LearnerLogReaders, LogRangeRequest};
-use crate::server::disk::missing::MissingFileCheckState;
+use crate::server::disk::missing::MissingDataFileCheckState;
 use crate::server::disk::queue::NonAppendDiskOperation;
 use crate::server::mailbox::{EventLoopInput, EventLoopInputSender, EventLoopStoppedError};
 use crate::server::quorum::{LearnerSnapshotSource, QuorumTransport, ReceivedSnapshotStore};
@@ -95,7 +95,7 @@ impl ZabNetworkDriver {
         &mut self,
         output: zab::ZabOutput,
         shared: &Arc<SharedReplicaState>,
-        missing: &MissingFileCheckState,
+        missing: &MissingDataFileCheckState,
     ) -> Result<(), EventLoopStoppedError> {
         match output {
             zab::ZabOutput::Notify { to, notification } => self.quorum.notify(to, &notification),
@@ -130,7 +130,7 @@ impl ZabNetworkDriver {
                 self.quorum.disconnect(link);
             }
             zab::ZabOutput::UnconfirmedCopy(is_copy) => {
-                let marker = storage::MemberMarkerFile::UnconfirmedCopy;
+                let marker = storage::DataDirMarkerKind::UnconfirmedCopy;
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, is_copy) {
                     tracing::error!(
                         %error,
@@ -152,7 +152,7 @@ impl ZabNetworkDriver {
                 tracing::info!(version, members = list.join(" "), "ensemble configuration activated");
                 self.update_config_files(|files| files.activate(&members))?;
                 let has_other_voters = self.own.id.is_some_and(|id| members.has_other_participant(id));
-                let marker = storage::MemberMarkerFile::EnsembleMember;
+                let marker = storage::DataDirMarkerKind::EnsembleMember;
                 if let Err(error) = missing.set_marker(marker, &self.received.snapshot_dir, has_other_voters) {
                     tracing::warn!(
                         %error,
@@ -350,12 +350,12 @@ mod tests {
     const LINK: LinkId = 7;
 
     /// A reader that yields a complete snapshot but closes the link while being read.
-    struct LinkClosingSnapshotReader<'a> {
+    struct CloseLinkMidSnapshotReader<'a> {
         image: &'a [u8],
         store: &'a DiskReceivedSnapshotStore,
     }
 
-    impl Read for LinkClosingSnapshotReader<'_> {
+    impl Read for CloseLinkMidSnapshotReader<'_> {
         fn read(&mut self, into: &mut [u8]) -> io::Result<usize> {
             self.store.close(LINK);
             self.image.read(into)
@@ -385,7 +385,7 @@ mod tests {
         kept.discard();
 
         let ended =
-            store.receive(LINK, Zxid::new(1, 5), &mut LinkClosingSnapshotReader { image: &image, store: &store });
+            store.receive(LINK, Zxid::new(1, 5), &mut CloseLinkMidSnapshotReader { image: &image, store: &store });
         assert!(ended.is_err() && store.take(LINK).is_none());
         assert_eq!(std::fs::read_dir(directory.path()).unwrap().count(), 0, "the snapshot file is deleted");
     }

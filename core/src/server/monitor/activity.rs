@@ -11,15 +11,15 @@ use tokio_util::sync::CancellationToken;
 use super::locks::ContendedLockSampler;
 use super::namespaces;
 use crate::inspect::activity::{
-    LatencyBreakdown, LatencyStats, LearnerLag, LoadHistoryPoint, MemberLoad, MemberReport, ReportedClientIdentity,
-    SlowRequest,
+    LatencyBreakdown, LatencyStats, LearnerLag, LoadHistoryPoint, MemberRatesAndLatencies, MemberReport,
+    ReportedClientIdentity, SlowRequest,
 };
 use crate::replica::MonotonicAndWallTime;
 use crate::server::telemetry::heavy_hitters::{
     HeavyHitterSketchWindows, SHORT_WINDOW_SECONDS, per_second, push_bounded,
 };
 use crate::server::telemetry::metrics::{
-    ActivitySamplingClass, OpCodeMetricGroup, SampledClientIdentity, SlowRequestSample, nth_sample,
+    OpCodeMetricGroup, SampledClientIdentity, SampledMessageClass, SlowRequestSample, nth_sample,
 };
 use crate::server::{ServerContext, ServerId};
 
@@ -148,7 +148,7 @@ impl ActivityCounterValues {
     fn take(context: &ServerContext, at_ms: u64) -> Self {
         let (metrics, tracker) = (&context.metrics, &context.metrics.activity);
         let reads = if tracker.is_enabled() {
-            let reads = OpCodeMetricGroup::ALL.iter().filter(|op| op.class() == Some(ActivitySamplingClass::Read));
+            let reads = OpCodeMetricGroup::ALL.iter().filter(|op| op.class() == Some(SampledMessageClass::Read));
             reads.map(|op| tracker.count(*op)).sum()
         } else {
             metrics.read_latency.read().count
@@ -171,11 +171,11 @@ impl ActivityCounterValues {
         }
     }
 
-    fn load_since(&self, earlier: &ActivityCounterValues) -> MemberLoad {
+    fn load_since(&self, earlier: &ActivityCounterValues) -> MemberRatesAndLatencies {
         // `srst` can lower a counter.
         let rate =
             |at: usize| per_second(self.counts[at].saturating_sub(earlier.counts[at]), self.at_ms - earlier.at_ms);
-        MemberLoad {
+        MemberRatesAndLatencies {
             reads_per_s: rate(0),
             writes_per_s: rate(1),
             watch_events_per_s: rate(2),
@@ -209,7 +209,7 @@ fn latency_since(buckets: &[u64], earlier: &[u64], units_per_ms: f64) -> Latency
 fn history_point(
     context: &ServerContext,
     now: MonotonicAndWallTime,
-    load: &MemberLoad,
+    load: &MemberRatesAndLatencies,
     learners: &[LearnerLag],
 ) -> LoadHistoryPoint {
     LoadHistoryPoint {
@@ -234,7 +234,7 @@ fn log_slow_request(context: &ServerContext, now: MonotonicAndWallTime, slow: Sl
     let total_ms = replied_ms - received_ms;
     let split = match (request.op, request.op.class()) {
         (OpCodeMetricGroup::Sync, _) => None,
-        (_, Some(ActivitySamplingClass::Write)) => {
+        (_, Some(SampledMessageClass::Write)) => {
             context.metrics.activity.timeline.split(zxid, received_ms, replied_ms, !context.config.is_distributed())
         }
         _ => Some(LatencyBreakdown { queue_ms: total_ms, ..LatencyBreakdown::default() }),

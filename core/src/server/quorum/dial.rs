@@ -23,11 +23,11 @@ const LOOKUP_TIMEOUT: Duration = Duration::from_millis(250);
 static MEMBER_POOL: DnsLookupPool = DnsLookupPool::new();
 
 /// The result of the last successful lookup of each member's host name.
-pub(super) type ResolvedHosts = Mutex<BTreeMap<String, Vec<SocketAddr>>>;
+pub(super) type PeerDnsCache = Mutex<BTreeMap<String, Vec<SocketAddr>>>;
 
 /// The policy for a host name that does not resolve.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OnLookupFailure {
+pub(super) enum DnsFailurePolicy {
     /// Fail. The server may be gone, and another server may have its old address.
     Fail,
     /// Use the last known addresses, as ZooKeeper does. For a server that is known to be running.
@@ -41,7 +41,7 @@ pub(super) async fn connect_any(
     shared: &QuorumTransportState,
     addresses: Vec<HostPort>,
     timeout: Duration,
-    on_lookup_failure: OnLookupFailure,
+    on_lookup_failure: DnsFailurePolicy,
 ) -> io::Result<(PeerStream, String)> {
     let mut dials = JoinSet::new();
     for HostPort { host, port } in addresses {
@@ -77,14 +77,14 @@ pub(super) async fn connect_any(
 ///
 /// The member has just connected from `remote`. It may have moved, and its old address may be unreachable or belong to
 /// another server.
-pub(super) fn forget_if_moved(known: &ResolvedHosts, hosts: &[String], remote: IpAddr) {
+pub(super) fn forget_if_moved(known: &PeerDnsCache, hosts: &[String], remote: IpAddr) {
     let is_remote = |address: &SocketAddr| address.ip().to_canonical() == remote.to_canonical();
     let mut known = known.lock().unwrap_or_else(PoisonError::into_inner);
     known.retain(|host, addresses| !hosts.contains(host) || addresses.iter().any(is_remote));
 }
 
 /// Returns the addresses of `host`, with port 0, and records them in `known`.
-async fn resolve(host: &str, known: Arc<ResolvedHosts>, on_failure: OnLookupFailure) -> io::Result<Vec<SocketAddr>> {
+async fn resolve(host: &str, known: Arc<PeerDnsCache>, on_failure: DnsFailurePolicy) -> io::Result<Vec<SocketAddr>> {
     if let Ok(address) = host.parse::<IpAddr>() {
         return Ok(vec![SocketAddr::new(address, 0)]);
     }
@@ -96,7 +96,7 @@ async fn resolve(host: &str, known: Arc<ResolvedHosts>, on_failure: OnLookupFail
         known.lock().unwrap_or_else(PoisonError::into_inner).insert(name, found.clone());
         Ok(found)
     });
-    let Some(previous) = previous.filter(|_| on_failure == OnLookupFailure::UsePrevious) else {
+    let Some(previous) = previous.filter(|_| on_failure == DnsFailurePolicy::UsePrevious) else {
         return lookup.await;
     };
     if let Ok(Ok(found)) = tokio::time::timeout(LOOKUP_TIMEOUT, lookup).await {
@@ -148,8 +148,8 @@ mod tests {
         runtime.unwrap().block_on(async {
             let (_release, blocked) = std::sync::mpsc::channel::<()>();
             let _busy = tokio::task::spawn_blocking(move || blocked.recv());
-            let known = Arc::new(ResolvedHosts::default());
-            let lookup = resolve("localhost", Arc::clone(&known), OnLookupFailure::Fail);
+            let known = Arc::new(PeerDnsCache::default());
+            let lookup = resolve("localhost", Arc::clone(&known), DnsFailurePolicy::Fail);
             let found = tokio::time::timeout(Duration::from_mins(1), lookup).await.unwrap().unwrap();
             assert_eq!(known.lock().unwrap()["localhost"], found);
         });

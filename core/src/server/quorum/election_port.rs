@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use tokio_util::sync::{CancellationToken, DropGuard};
 
 use super::authorization::InboundPeerIdentity;
-use super::dial::{self, OnLookupFailure};
+use super::dial::{self, DnsFailurePolicy};
 use super::security::{PeerStream, describe_error};
 use super::{QuorumTransportState, election_connection, reports};
 use crate::server::capacity::slots::ConnectionSlot;
@@ -504,7 +504,7 @@ async fn greet(
     advertised: Vec<HostPort>,
 ) -> io::Result<(PeerStream, BytesMut)> {
     let settings = &shared.settings;
-    let connect = |addresses| dial::connect_any(shared, addresses, settings.connect_timeout, OnLookupFailure::Fail);
+    let connect = |addresses| dial::connect_any(shared, addresses, settings.connect_timeout, DnsFailurePolicy::Fail);
     let (mut stream, host) = match connect(listed).await {
         Err(_) if !advertised.is_empty() => connect(advertised).await?,
         dialled => dialled?,

@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 
 use super::QuorumTransportState;
-use super::dial::{self, OnLookupFailure};
+use super::dial::{self, DnsFailurePolicy};
 use super::link::{self, QuorumLink};
 use super::queue::LinkSendQueue;
 use super::security::{PeerStream, describe_error};
@@ -150,7 +150,7 @@ impl QuorumLinks {
     async fn dial(&self, leader: ServerId) -> io::Result<(PeerStream, BytesMut)> {
         let (addresses, timeout) = (self.shared.addresses.quorum(leader), self.shared.settings.leader_timeout);
         let (mut stream, host) =
-            dial::connect_any(&self.shared, addresses, timeout, OnLookupFailure::UsePrevious).await?;
+            dial::connect_any(&self.shared, addresses, timeout, DnsFailurePolicy::UsePrevious).await?;
         let input = match &self.shared.settings.auth {
             Some(auth) => auth.log_in_within(timeout, &mut stream, &host).await?,
             None => BytesMut::new(),

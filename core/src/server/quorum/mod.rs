@@ -83,7 +83,7 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 struct QuorumTransportState {
     settings: QuorumTransportSettings,
     addresses: PeerAddresses,
-    resolved_hosts: Arc<dial::ResolvedHosts>,
+    resolved_hosts: Arc<dial::PeerDnsCache>,
     security: Arc<QuorumTlsMode>,
     failed_logins: FailedLogins,
     reports: reports::PeerDiagnosticsExchangeState,

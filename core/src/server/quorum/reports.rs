@@ -23,7 +23,7 @@ use tokio::sync::{Semaphore, oneshot};
 use tokio::task::JoinHandle;
 
 use super::QuorumTransportState;
-use super::dial::{self, OnLookupFailure};
+use super::dial::{self, DnsFailurePolicy};
 use super::security::PeerStream;
 use crate::executor::ExecutorTaskClass;
 use crate::server::config::sasl::nonce;
@@ -219,7 +219,7 @@ async fn reply(shared: &QuorumTransportState, peer: ServerId, nonce: &str, topic
 /// Opens a report connection to the listed election address of `peer`, and authenticates.
 async fn connect(shared: &QuorumTransportState, peer: ServerId) -> io::Result<PeerStream> {
     let (mut stream, host) =
-        dial::connect_any(shared, shared.addresses.election(peer), EXCHANGE_TIMEOUT, OnLookupFailure::Fail).await?;
+        dial::connect_any(shared, shared.addresses.election(peer), EXCHANGE_TIMEOUT, DnsFailurePolicy::Fail).await?;
     let server_id = shared.settings.server_id;
     let greeting =
         ElectionGreeting { server_id, addresses: shared.addresses.election(server_id), multi_address: false };

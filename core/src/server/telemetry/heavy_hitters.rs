@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
 use super::metrics::{
-    ActivitySampleBuffer, ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup, SampledClientMessage,
+    ActivitySampleBuffer, BoundedZnodePath, OpCodeMetricGroup, SampledClientMessage, SampledMessageClass,
 };
 use crate::inspect::activity::{
     IdentityTrafficReport, PathActivity, ReportedClientIdentity, SessionTrafficReport, TrafficRankings, TrafficRates,
@@ -120,7 +120,7 @@ impl HeavyHitterSketch {
     fn add_message(&mut self, sample: &SampledClientMessage) {
         let SampledClientMessage { ref client, op, ref path, bytes, weight } = *sample;
         let (is_write, is_event) =
-            (op.class() == Some(ActivitySamplingClass::Write), op == OpCodeMetricGroup::WatchEvent);
+            (op.class() == Some(SampledMessageClass::Write), op == OpCodeMetricGroup::WatchEvent);
         let measures =
             [u64::from(!is_event), u64::from(is_write), bytes, u64::from(is_event)].map(|each| each * weight);
         add(&mut self.total, measures);

@@ -50,7 +50,7 @@ pub fn recent_entries(
         if first > through {
             continue;
         }
-        let mut file = LogFileTail::default();
+        let mut file = LogFileLastEntries::default();
         let read = file.read(disk, &path, through, &collector, max_entry_bytes);
         match read {
             Err(error) if error.is_corruption() => break,
@@ -95,7 +95,7 @@ impl PossibleLogGapZxids {
 
 /// The last contiguous entries of one log file.
 #[derive(Debug, Default)]
-struct LogFileTail {
+struct LogFileLastEntries {
     /// The zxid that precedes the first of `entries`, if that predecessor was read from this file.
     before: Option<Zxid>,
     /// Whether `entries` starts at the first transaction of the file.
@@ -104,7 +104,7 @@ struct LogFileTail {
     bytes: usize,
 }
 
-impl LogFileTail {
+impl LogFileLastEntries {
     fn read(
         &mut self,
         disk: &Arc<dyn Disk>,
@@ -121,7 +121,7 @@ impl LogFileTail {
                 break;
             }
             if last.is_some_and(|last| !collector.known_zxids.is_contiguous(last, entry.zxid)) {
-                *self = LogFileTail::default();
+                *self = LogFileLastEntries::default();
             }
             last = Some(entry.zxid);
             self.bytes += entry.bytes.len();
@@ -154,7 +154,7 @@ struct LogTailCollector {
 impl LogTailCollector {
     /// Prepends the tail of an older file if it is contiguous with the collected entries. Returns whether to continue
     /// with the next older file.
-    fn prepend(&mut self, file: LogFileTail, through: Zxid) -> bool {
+    fn prepend(&mut self, file: LogFileLastEntries, through: Zxid) -> bool {
         let Some(last) = file.last() else {
             // The file contributes no entries. Continue only if it is empty.
             return file.covers_whole_file;

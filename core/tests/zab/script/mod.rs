@@ -13,7 +13,7 @@ use menagerie_core::wire::ensemble::EnsembleConfig;
 use menagerie_core::zab::{
     Epochs, InMemoryTxnLogTail, LogEntry, RecoveredZabState, ZabConfig, ZabInput, ZabOutput, ZabPeer,
 };
-use syntax::{ScriptTokens, input, zxid};
+use syntax::{ZabScriptLineTokens, input, zxid};
 
 /// The number of transactions that a scripted member keeps in memory.
 const WINDOW: usize = 3;
@@ -56,7 +56,7 @@ fn transcript(script: &str) -> String {
 }
 
 fn apply_input(peer: &mut ZabPeer, line: &str, last_seq: u64, out: &mut String) {
-    let mut tokens = ScriptTokens::new(line);
+    let mut tokens = ZabScriptLineTokens::new(line);
     let now_ms = tokens.number();
     match tokens.next() {
         "propose" => {
@@ -83,7 +83,7 @@ fn apply_input(peer: &mut ZabPeer, line: &str, last_seq: u64, out: &mut String) 
 /// - `bytes 200 100`: the in-flight limit per learner and the disk backlog limit.
 /// - `oldest 1:3`: the zxid of the oldest snapshot.
 fn parse_member(line: &str) -> ZabPeer {
-    let mut tokens = ScriptTokens::new(line);
+    let mut tokens = ZabScriptLineTokens::new(line);
     let id = tokens.number() as i64;
     let mut ensemble = String::new();
     let (mut epochs, mut log, mut limits, mut section) = (Vec::new(), Vec::new(), vec![10, 100], "");

@@ -10,11 +10,11 @@ use menagerie_core::wire::quorum::{
 use menagerie_core::zab::{LogEntry, ZabDiskWrite, ZabInput, ZabOutput, ZabRole};
 
 /// The whitespace-separated tokens of one script line.
-pub(crate) struct ScriptTokens<'a>(std::str::SplitWhitespace<'a>);
+pub(crate) struct ZabScriptLineTokens<'a>(std::str::SplitWhitespace<'a>);
 
-impl<'a> ScriptTokens<'a> {
+impl<'a> ZabScriptLineTokens<'a> {
     pub(crate) fn new(line: &'a str) -> Self {
-        ScriptTokens(line.split_whitespace())
+        ZabScriptLineTokens(line.split_whitespace())
     }
 
     pub(crate) fn try_next(&mut self) -> Option<&'a str> {
@@ -87,7 +87,7 @@ fn show_ids(ensemble: &EnsembleConfig) -> String {
     ids.join(",")
 }
 
-pub(crate) fn input(word: &str, tokens: &mut ScriptTokens<'_>) -> ZabInput {
+pub(crate) fn input(word: &str, tokens: &mut ZabScriptLineTokens<'_>) -> ZabInput {
     match word {
         "tick" => ZabInput::Tick,
         "resign" => ZabInput::Resign,
@@ -135,7 +135,7 @@ pub(crate) fn input(word: &str, tokens: &mut ScriptTokens<'_>) -> ZabInput {
 }
 
 /// Parses a notification such as `looking 3 1:2 round 4 epoch 1`.
-fn notification(tokens: &mut ScriptTokens<'_>) -> VoteNotification {
+fn notification(tokens: &mut ZabScriptLineTokens<'_>) -> VoteNotification {
     let state = match tokens.next() {
         "looking" => ServerState::Looking,
         "following" => ServerState::Following,
@@ -168,7 +168,7 @@ fn show_config(config: Option<&Bytes>) -> String {
     newer.map(|members| format!(" with {}", show_members(&members))).unwrap_or_default()
 }
 
-fn request(tokens: &mut ScriptTokens<'_>) -> ForwardedRequest {
+fn request(tokens: &mut ZabScriptLineTokens<'_>) -> ForwardedRequest {
     ForwardedRequest {
         session: tokens.id(),
         cxid: tokens.id() as i32,
@@ -180,7 +180,7 @@ fn request(tokens: &mut ScriptTokens<'_>) -> ForwardedRequest {
 
 /// Parses `3 1 1:5`: the server id, the accepted epoch and, optionally, the version of the learner's active
 /// configuration. `static-donor` after the version means that it lacks `reconfigEnabled` and offers its history.
-fn learner_info(tokens: &mut ScriptTokens<'_>) -> (LearnerInfo, Zxid) {
+fn learner_info(tokens: &mut ZabScriptLineTokens<'_>) -> (LearnerInfo, Zxid) {
     let (server_id, zxid) = (tokens.id(), tokens.epoch());
     let config_version = tokens.try_next().map_or(0, |version| self::zxid(version).0);
     let is_static_donor = tokens.try_next() == Some("static-donor");
@@ -188,7 +188,7 @@ fn learner_info(tokens: &mut ScriptTokens<'_>) -> (LearnerInfo, Zxid) {
     (LearnerInfo { server_id, protocol_version: PROTOCOL_VERSION | flags, config_version }, zxid)
 }
 
-fn packet(tokens: &mut ScriptTokens<'_>) -> ZabPacket {
+fn packet(tokens: &mut ZabScriptLineTokens<'_>) -> ZabPacket {
     match tokens.next() {
         "FOLLOWERINFO" => {
             let (info, zxid) = learner_info(tokens);

@@ -11,7 +11,7 @@ use menagerie_integration::harness::software::ServerSoftware;
 use crate::bench::ServerBinaryArg;
 
 #[derive(clap::Args)]
-pub(crate) struct FairnessArgs {
+pub(crate) struct FairnessBenchArgs {
     #[command(flatten)]
     options: FairnessBenchOptions,
     #[command(flatten)]
@@ -21,7 +21,7 @@ pub(crate) struct FairnessArgs {
     baseline: Option<PathBuf>,
 }
 
-pub(crate) fn run(args: &FairnessArgs) -> TestResult {
+pub(crate) fn run(args: &FairnessBenchArgs) -> TestResult {
     let mut servers = vec![("menagerie", ServerSoftware::Menagerie(args.binary.or_build(CargoProfile::Release)?))];
     if let Some(file) = &args.baseline {
         let file = file.canonicalize().map_err(|error| format!("{}: {error}", file.display()))?;

@@ -46,7 +46,7 @@ enum HarnessCommand {
     /// Kill the leader under load and measure the time to the next acknowledged write
     Failover(failover::FailoverArgs),
     /// Measure how much heavy clients delay a light one, and pipelining through a follower with a high-latency link
-    Fairness(fairness::FairnessArgs),
+    Fairness(fairness::FairnessBenchArgs),
     /// Measure lock handover among many contenders, for Menagerie, zookeeper-client and Curator
     Handover(handover::LockHandoverArgs),
     /// Send malformed input to a server while healthy clients use it

@@ -10,7 +10,7 @@ use tokio::task::JoinSet;
 
 use crate::TestResult;
 use crate::faults::storm::run;
-use crate::scenarios::actor::{RecipeTestClient, fence_path};
+use crate::scenarios::actor::{RecipeScenarioActor, fence_path};
 use crate::scenarios::check::{RecipeHistory, RecipeViolation, holders};
 use crate::scenarios::failure::{ScenarioResult, tolerate};
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
@@ -50,7 +50,7 @@ pub async fn start(hosts: &str, journal: &RecipeHistoryRecorder, rng: &mut fastr
             let (client, journal) =
                 (Client::connect(hosts).await?, journal.for_client(format!("{}-{number}", scenario.name())));
             tasks.spawn(contend(
-                RecipeTestClient::new(number, CONTENDERS, client, journal, rng.fork()),
+                RecipeScenarioActor::new(number, CONTENDERS, client, journal, rng.fork()),
                 scenario,
                 first_tick,
             ));
@@ -59,7 +59,7 @@ pub async fn start(hosts: &str, journal: &RecipeHistoryRecorder, rng: &mut fastr
     Ok(tasks)
 }
 
-async fn contend(mut actor: RecipeTestClient, scenario: Box<dyn RecipeScenario>, first_tick: tokio::time::Instant) {
+async fn contend(mut actor: RecipeScenarioActor, scenario: Box<dyn RecipeScenario>, first_tick: tokio::time::Instant) {
     let mut ticks = tokio::time::interval_at(first_tick, ACTION_INTERVAL);
     ticks.set_missed_tick_behavior(tokio::time::MissedTickBehavior::Skip);
     loop {
@@ -83,7 +83,7 @@ impl RecipeScenario for LongHeldLockScenario {
         LONG_LOCK
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let guard =
             Lock::acquire(format!("/{LONG_LOCK}")).on(&actor.client).loss_policy(GuardLossPolicy::Expired).await?;
         record_hold(&actor.journal, LONG_LOCK, 1, &*guard, actor.idle(MAX_LONG_HOLD_MS)).await;

@@ -16,7 +16,7 @@ use futures_util::future::join_all;
 use menagerie_core::client::Client;
 use tokio::runtime::{Builder, Runtime};
 
-use crate::scenarios::actor::RecipeTestClient;
+use crate::scenarios::actor::RecipeScenarioActor;
 use crate::scenarios::failure::tolerate;
 use crate::scenarios::history::{RecipeHistoryEvent, RecipeHistoryRecorder};
 use crate::scenarios::scenario::RecipeScenario;
@@ -112,7 +112,7 @@ fn run_client(
     let journal = journal.for_client(format!("{number}/{}{FINAL_PASS_SUFFIX}", config.process));
     Builder::new_multi_thread().worker_threads(1).enable_all().build()?.block_on(async {
         let client = Client::builder().hosts(&config.hosts).session_timeout(LONG_SESSION).connect().await?;
-        let mut actor = RecipeTestClient::new(number, config.actors, client, journal, rng);
+        let mut actor = RecipeScenarioActor::new(number, config.actors, client, journal, rng);
         actor.is_settling = true;
         final_pass(&actor, scenarios).await;
         Ok(actor.client.close().await?)
@@ -144,7 +144,7 @@ async fn run_session(
         // Every task gets a unique actor number. The first task uses the client's own number.
         let (number, rng) = (number + task * config.actors, rng.fork());
         let (client, journal) = (client.clone(), journal.clone());
-        run_scenarios(RecipeTestClient::new(number, config.actors, client, journal, rng), &scenarios)
+        run_scenarios(RecipeScenarioActor::new(number, config.actors, client, journal, rng), &scenarios)
     };
     tokio::select! {
         _all = join_all((0..TASKS_PER_CLIENT).map(task)) => {}
@@ -163,7 +163,7 @@ async fn shutdown_timer(time: Duration, config: &RecipeWorkloadProcessConfig) {
 }
 
 /// Runs random scenarios in a loop.
-async fn run_scenarios(mut actor: RecipeTestClient, scenarios: &RecipeScenarioList) {
+async fn run_scenarios(mut actor: RecipeScenarioActor, scenarios: &RecipeScenarioList) {
     loop {
         if let Err(error) = actor.begin_step() {
             return actor
@@ -179,7 +179,7 @@ async fn run_scenarios(mut actor: RecipeTestClient, scenarios: &RecipeScenarioLi
 }
 
 /// Uses each recipe once. All clients go through the recipes in the same order.
-async fn final_pass(actor: &RecipeTestClient, scenarios: &RecipeScenarioList) {
+async fn final_pass(actor: &RecipeScenarioActor, scenarios: &RecipeScenarioList) {
     for scenario in scenarios.iter() {
         actor.journal.record(scenario.name(), RecipeHistoryEvent::StepStarted);
         if let Err(error) = scenario.settle(actor).await {

@@ -15,7 +15,7 @@ use super::leaks;
 use super::processes::RecipeWorkloadProcesses;
 use crate::harness::ensemble::{ProcessEnsemble, ProcessEnsembleBuilder};
 use crate::harness::software::ServerSoftware;
-use crate::scenarios::actor::RecipeTestClient;
+use crate::scenarios::actor::RecipeScenarioActor;
 use crate::scenarios::check::{RecipeHistory, RecipeViolation};
 use crate::scenarios::history::{
     RecipeHistoryEvent, RecipeHistoryFileReader, RecipeHistoryLine, RecipeHistoryRecorder,
@@ -161,7 +161,7 @@ async fn finish_scenarios(
 ) -> TestResult<Vec<String>> {
     let client = Client::builder().hosts(hosts).session_timeout(LONG_SESSION).connect().await?;
     let journal = journal.for_client("last".to_owned());
-    let mut actor = RecipeTestClient::new(actors, actors, client, journal, fastrand::Rng::with_seed(0));
+    let mut actor = RecipeScenarioActor::new(actors, actors, client, journal, fastrand::Rng::with_seed(0));
     actor.is_settling = true;
     actor.client.sync("/").await?;
     let mut problems = Vec::new();

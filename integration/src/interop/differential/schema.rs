@@ -17,7 +17,7 @@ pub enum RequestFieldType {
     /// The boolean watch flag.
     Watch,
     /// An `i32` with symbolic names for some values.
-    Named(SymbolicFieldValues),
+    Named(FieldValueNames),
     /// An `i32`.
     Int,
     /// An `i64`.
@@ -33,7 +33,7 @@ pub enum RequestFieldType {
 }
 
 /// Symbolic names for values of a field. Other values are written as numbers.
-pub type SymbolicFieldValues = &'static [(&'static str, i32)];
+pub type FieldValueNames = &'static [(&'static str, i32)];
 
 /// The type of a field in a reply record.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]

@@ -63,7 +63,7 @@ pub struct QueuePaths {
 
 /// The state of every queue item, according to the committed transactions.
 #[derive(Default)]
-pub struct CommittedQueueState {
+pub struct CommittedQueueItemStates {
     /// The ids of the committed puts, in order.
     pub put: Vec<i64>,
     /// The items in the queue, by znode path.
@@ -74,14 +74,14 @@ pub struct CommittedQueueState {
     dead: BTreeSet<QueueScenarioItemId>,
 }
 
-impl CommittedQueueState {
+impl CommittedQueueItemStates {
     /// Replays the committed transactions.
     ///
     /// # Errors
     /// A put was applied partially, the queue exceeded its capacity, or a session removed an item that it had not
     /// locked.
     pub fn read(paths: &QueuePaths, committed: &[TxnRecord]) -> Result<Self, String> {
-        let mut log = CommittedQueueState::default();
+        let mut log = CommittedQueueItemStates::default();
         for record in committed {
             let put = log.apply(paths, record)?;
             let Some(&(number, _, count)) = put.first() else { continue };

@@ -32,7 +32,7 @@ impl CounterScenario {
         }
     }
 
-    fn counter(&self, actor: &RecipeTestClient, name: &str) -> Counter {
+    fn counter(&self, actor: &RecipeScenarioActor, name: &str) -> Counter {
         let counter = Counter::at(format!("/{name}")).on(&actor.client).layout(self.layout);
         // Receipt znodes let a client find out whether its write was applied. Without them, any lost reply makes the
         // outcome indeterminate, which only the simulation accepts.
@@ -43,7 +43,7 @@ impl CounterScenario {
         }
     }
 
-    fn committed_values(&self, commits: &CommittedLogAndTree<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
+    fn committed_values(&self, commits: &SimCommittedLogAndTree<'_>, name: &str) -> ScenarioResult<Vec<i64>> {
         commits.values(&format!("/{name}"), |data| match self.layout {
             CounterByteLayout::Int => data.try_into().ok().map(|bytes| i32::from_be_bytes(bytes).into()),
             _ => data.try_into().ok().map(i64::from_be_bytes),
@@ -57,7 +57,7 @@ impl RecipeScenario for CounterScenario {
         COUNTER
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (counter, id) = (self.counter(actor, COUNTER), actor.journal.id());
         let add = async {
             if actor.is_settling || !actor.one_in(4) {
@@ -71,7 +71,7 @@ impl RecipeScenario for CounterScenario {
         Ok(())
     }
 
-    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let value = self.counter(actor, COUNTER).get().await?;
         actor.journal.record(COUNTER, RecipeHistoryEvent::Found { position: 0, value });
         Ok(())
@@ -81,7 +81,7 @@ impl RecipeScenario for CounterScenario {
         calls::check_sum(history, COUNTER)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let sums = self.committed_values(commits, COUNTER)?;
         check_exactly_once(history, COUNTER, &sums.windows(2).map(|pair| pair[1] - pair[0]).collect::<Vec<_>>())
     }
@@ -97,7 +97,7 @@ impl RecipeScenario for IdAllocatorScenario {
         IDS
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (ids, mut last) = (IdAllocator::of(self.0.counter(actor, IDS), 1 + actor.random_below(4) as u32), None);
         for _ in 0..=actor.random_below(8) {
             let id = match actor.record_or_cancel(IDS, (actor.journal.id(), 0), ids.next(), |id| Some(*id)).await {
@@ -115,7 +115,7 @@ impl RecipeScenario for IdAllocatorScenario {
         calls::check_unique(history, IDS)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let reserved = self.0.committed_values(commits, IDS)?.pop().unwrap_or(0);
         let highest = calls::of(history, IDS).values().filter_map(|call| Some(call.done?.1)).max();
         ensure!(highest < Some(reserved), "{highest:?} was allocated, but only ids below {reserved} are reserved");

@@ -27,7 +27,7 @@ struct PreviousServiceRegistration(i64, String);
 
 /// On drop, stores the actor's current session id in its stashed `PreviousServiceRegistration`, because the
 /// registration may have moved to a new session during the step.
-struct RecordSessionIdOnDrop<'a>(&'a RecipeTestClient);
+struct RecordSessionIdOnDrop<'a>(&'a RecipeScenarioActor);
 
 impl Drop for RecordSessionIdOnDrop<'_> {
     fn drop(&mut self) {
@@ -43,7 +43,7 @@ impl RecipeScenario for DiscoveryScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let _recorder = RecordSessionIdOnDrop(actor);
         if let Some(resolver) = tolerate(resolver(actor).await)? {
             resolve(actor, &resolver)?;
@@ -61,7 +61,7 @@ impl RecipeScenario for DiscoveryScenario {
         Ok(())
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let resolver = resolver(actor).await?;
         let recorder = RecordSessionIdOnDrop(actor);
         let registration = register(actor).await?;
@@ -80,7 +80,7 @@ impl RecipeScenario for DiscoveryScenario {
 
     /// Checks that no session recreates a znode that it created and deleted. A session registers each instance id only
     /// once.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let (mut creators, mut deleted) = (BTreeMap::new(), BTreeSet::new());
         for record in commits.log {
             let (session, txn) = (record.header.client_id, &record.txn);
@@ -103,7 +103,7 @@ impl RecipeScenario for DiscoveryScenario {
 }
 
 /// Returns the actor's resolver, which stays open across steps and sessions.
-async fn resolver(actor: &RecipeTestClient) -> ScenarioResult<Arc<ServiceResolver<i64>>> {
+async fn resolver(actor: &RecipeScenarioActor) -> ScenarioResult<Arc<ServiceResolver<i64>>> {
     let resolver = match actor.unstash() {
         Some(resolver) => resolver,
         None => {
@@ -115,7 +115,7 @@ async fn resolver(actor: &RecipeTestClient) -> ScenarioResult<Arc<ServiceResolve
 }
 
 /// Returns the stashed registration, or registers a new instance.
-async fn register(actor: &RecipeTestClient) -> ScenarioResult<ServiceRegistrationGuard<i64>> {
+async fn register(actor: &RecipeScenarioActor) -> ScenarioResult<ServiceRegistrationGuard<i64>> {
     if let Some(registration) = actor.unstash() {
         return Ok(registration);
     }
@@ -137,7 +137,7 @@ async fn register(actor: &RecipeTestClient) -> ScenarioResult<ServiceRegistratio
 }
 
 async fn update(
-    actor: &RecipeTestClient,
+    actor: &RecipeScenarioActor,
     registration: &ServiceRegistrationGuard<i64>,
     payload: i64,
 ) -> ScenarioResult {
@@ -148,7 +148,7 @@ async fn update(
 }
 
 /// Checks the resolver's instances and returns their payloads.
-fn resolve(actor: &RecipeTestClient, resolver: &ServiceResolver<i64>) -> ScenarioResult<Vec<i64>> {
+fn resolve(actor: &RecipeScenarioActor, resolver: &ServiceResolver<i64>) -> ScenarioResult<Vec<i64>> {
     let (picked, instances) = (resolver.pick(), resolver.instances());
     // With several threads, the set can change between the two calls.
     let is_consistent = picked.is_none() == instances.is_empty() || !actor.journal.is_simulated();

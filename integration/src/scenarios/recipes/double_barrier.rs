@@ -25,7 +25,7 @@ impl RecipeScenario for DoubleBarrierScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (round, id) = (format!("{NAME}/{}", actor.journal.now() / ROUND), actor.journal.id());
         let (size, timeout) =
             (if actor.actors > 5 { 3 } else { 2 }, Duration::from_millis(200) + actor.random_duration(1_500));
@@ -43,14 +43,14 @@ impl RecipeScenario for DoubleBarrierScenario {
         actor.maybe_cancel(1_500, actor.record_call(&subject, (id, 0), inside.leave(), is_participant)).await
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let inside = DoubleBarrier::enter("/double-barrier-all", actor.actors).on(&actor.client).await?;
         require(inside.leave().await)
     }
 
     /// Enters and leaves every barrier once more to clean it up. If the last actor inside died, the `ready` znode
     /// remains until the next arrival.
-    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         for round in actor.client.get_children("/double-barrier").await.unwrap_or_default() {
             DoubleBarrier::enter(format!("/{NAME}/{round}"), 1).on(&actor.client).await?.leave().await?;
         }
@@ -83,7 +83,7 @@ impl RecipeScenario for DoubleBarrierScenario {
     }
 
     /// Checks that the znode of each actor that entered existed at the same time as that of another.
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let mut alone: BTreeSet<&str> = history.facts(ENTERED).collect();
         commits.replay(|tree| {
             alone.retain(|path| {

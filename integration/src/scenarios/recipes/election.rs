@@ -20,11 +20,11 @@ impl RecipeScenario for ElectionScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         if actor.one_in(2) { campaign(actor).await } else { actor.maybe_cancel(1_500, run(actor)).await }
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         require(run(actor).await)?;
         campaign(actor).await
     }
@@ -39,7 +39,7 @@ impl RecipeScenario for ElectionScenario {
     }
 }
 
-async fn campaign(actor: &RecipeTestClient) -> ScenarioResult {
+async fn campaign(actor: &RecipeScenarioActor) -> ScenarioResult {
     let election = Election::at("/election").on(&actor.client);
     let mut leadership = actor.maybe_cancel(800, election.campaign(actor.host()).into_future()).await?;
     actor.hold(NAME, 1, &leadership).await;
@@ -49,7 +49,7 @@ async fn campaign(actor: &RecipeTestClient) -> ScenarioResult {
 }
 
 /// Takes part in the election through `Election::run`, until the actor has led once without interruption.
-async fn run(actor: &RecipeTestClient) -> Result<(), Error> {
+async fn run(actor: &RecipeScenarioActor) -> Result<(), Error> {
     let (election, journal, time) =
         (Election::at("/election").on(&actor.client), &actor.journal, actor.random_duration(200));
     let running = election.run(actor.host(), |lead| {

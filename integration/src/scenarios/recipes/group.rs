@@ -17,7 +17,7 @@ impl RecipeScenario for GroupScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let group = Group::at("/group").on(&actor.client);
         // The name is random, so that actors compete for it.
         let join = group
@@ -37,7 +37,7 @@ impl RecipeScenario for GroupScenario {
         Ok(())
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let group = Group::at("/group").on(&actor.client);
         let member = require(group.join(actor.host()).payload("new").await)?;
         let members = group.members().await?;

@@ -23,7 +23,7 @@ impl RecipeScenario for CountDownLatchScenario {
         "latch"
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (round, id) = (format!("latch/{}", actor.journal.now() / ROUND), actor.journal.id());
         let latch = Latch::at(format!("/{round}"), COUNT).on(&actor.client);
         if actor.one_in(2) {
@@ -33,7 +33,7 @@ impl RecipeScenario for CountDownLatchScenario {
         actor.cancel_within(2_000, actor.record_call(&round, (id, 0), latch.wait().into_future(), |()| Some(0))).await
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let latch = Latch::at("/latch/all", actor.actors as u32).on(&actor.client);
         latch.count_down().await?;
         Ok(latch.wait().await?)

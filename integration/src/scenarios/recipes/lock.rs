@@ -33,7 +33,7 @@ impl RecipeScenario for LockScenario {
         "lock"
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         // Reclaim first. Other actors wait for the durable lock, so waiting for them could deadlock.
         if let Some(claim) = actor.unstash() {
             return reclaim(actor, Some(claim)).await;
@@ -57,7 +57,7 @@ impl RecipeScenario for LockScenario {
         }
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         reclaim(actor, actor.unstash()).await?;
         hold_both(actor).await
     }
@@ -72,7 +72,7 @@ impl RecipeScenario for LockScenario {
     }
 }
 
-async fn hold_one(actor: &RecipeTestClient, name: &str) -> ScenarioResult {
+async fn hold_one(actor: &RecipeScenarioActor, name: &str) -> ScenarioResult {
     let mut request = Lock::acquire(lock_path(name)).on(&actor.client);
     if actor.one_in(2) {
         request = request.revoke_after(actor.random_duration(100));
@@ -95,7 +95,7 @@ async fn hold_one(actor: &RecipeTestClient, name: &str) -> ScenarioResult {
 }
 
 /// Acquires both locks, naming them in either order, which must not deadlock.
-async fn hold_both(actor: &RecipeTestClient) -> ScenarioResult {
+async fn hold_both(actor: &RecipeScenarioActor) -> ScenarioResult {
     let names = actor.choose(&[NAMES, [NAMES[1], NAMES[0]]]);
     let mut request = Lock::acquire_all(names.map(lock_path)).on(&actor.client);
     if !actor.is_settling && actor.one_in(4) {
@@ -113,7 +113,7 @@ async fn hold_both(actor: &RecipeTestClient) -> ScenarioResult {
 
 /// Acquires a lock, requests its revocation, and waits until it is lost. If the guard misses the request, the run never
 /// ends.
-async fn hold_until_revoked(actor: &RecipeTestClient, name: &str) -> ScenarioResult {
+async fn hold_until_revoked(actor: &RecipeScenarioActor, name: &str) -> ScenarioResult {
     let lock = Lock::at(lock_path(name)).on(&actor.client);
     let guard = actor.maybe_cancel(800, lock.acquire().revoke_after(actor.random_duration(100)).into_future()).await?;
     actor.hold(name, 1, &guard).await;
@@ -124,7 +124,7 @@ async fn hold_until_revoked(actor: &RecipeTestClient, name: &str) -> ScenarioRes
     Ok(())
 }
 
-async fn acquire_durable(actor: &RecipeTestClient) -> ScenarioResult {
+async fn acquire_durable(actor: &RecipeScenarioActor) -> ScenarioResult {
     let request = Lock::acquire(lock_path(NAMES[0])).on(&actor.client).durable(actor.host());
     actor.stash(LockOwnershipCertainty::Possible);
     let acquire = async { if actor.one_in(4) { request.try_acquire().await } else { request.await.map(Some) } };
@@ -134,7 +134,7 @@ async fn acquire_durable(actor: &RecipeTestClient) -> ScenarioResult {
 
 /// Tries to reclaim the durable lock, which must exist if `claim` is `Certain` and must not exist if it is `None`.
 /// Returns `Ok` only if there was no lock to reclaim.
-async fn reclaim(actor: &RecipeTestClient, claim: Option<LockOwnershipCertainty>) -> ScenarioResult {
+async fn reclaim(actor: &RecipeScenarioActor, claim: Option<LockOwnershipCertainty>) -> ScenarioResult {
     let lock = Lock::at(lock_path(NAMES[0])).on(&actor.client);
     let reclaimed = actor.maybe_cancel(800, lock.reclaim(actor.host())).await;
     // A failed or cancelled reclaim must leave the lock in place for the next attempt.
@@ -153,7 +153,7 @@ async fn reclaim(actor: &RecipeTestClient, claim: Option<LockOwnershipCertainty>
 }
 
 /// Holds the durable lock, then either releases it or ends the session while holding it.
-async fn hold_durable(actor: &RecipeTestClient, guard: LockGuard) -> ScenarioResult {
+async fn hold_durable(actor: &RecipeScenarioActor, guard: LockGuard) -> ScenarioResult {
     actor.hold(NAMES[0], 1, &guard).await;
     if actor.one_in(3) {
         // The session ends locally even if the request fails.

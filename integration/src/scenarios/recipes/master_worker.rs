@@ -56,7 +56,7 @@ impl RecipeScenario for MasterWorkerScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         match actor.random_below(8) {
             0 | 1 => actor.cancel_within(1_500, run_master(actor)).await,
             2 => actor.cancel_within(1_500, run_worker(actor)).await,
@@ -67,7 +67,7 @@ impl RecipeScenario for MasterWorkerScenario {
         }
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let client = async {
             let task = submit(actor).await?;
             actor.journal.record(AWAIT, RecipeHistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
@@ -80,7 +80,7 @@ impl RecipeScenario for MasterWorkerScenario {
 
     /// Collects the remaining results, then lets the master remove the last worker's inbox and the receipts of killed
     /// submitters.
-    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let collect = async {
             for (name, _) in tasks(actor).list().await? {
                 let is_keyed = name.contains('@');
@@ -143,7 +143,7 @@ impl RecipeScenario for MasterWorkerScenario {
     }
 }
 
-fn tasks(actor: &RecipeTestClient) -> TaskClient {
+fn tasks(actor: &RecipeScenarioActor) -> TaskClient {
     TaskClient::new().on(&actor.client).root(ROOT)
 }
 
@@ -155,16 +155,16 @@ fn task_number(name: &str) -> i64 {
     name.rsplit('-').next().and_then(|number| number.parse().ok()).unwrap_or(-1)
 }
 
-async fn run_master(actor: &RecipeTestClient) -> ScenarioResult {
+async fn run_master(actor: &RecipeScenarioActor) -> ScenarioResult {
     run_master_with(actor, Master::new()).await
 }
 
-async fn run_master_with(actor: &RecipeTestClient, master: Master) -> ScenarioResult {
+async fn run_master_with(actor: &RecipeScenarioActor, master: Master) -> ScenarioResult {
     master.on(&actor.client).root(ROOT).name(actor.host()).run().await?;
     Err(ScenarioFailure::Aborted("the master stopped".to_owned()))
 }
 
-fn worker(actor: &RecipeTestClient) -> Worker {
+fn worker(actor: &RecipeScenarioActor) -> Worker {
     let journal = actor.journal.clone();
     let worker = Worker::new().on(&actor.client).root(ROOT).name(actor.host()).concurrency(2);
     // The output is the input together with an id that differs for each execution.
@@ -181,13 +181,13 @@ fn worker(actor: &RecipeTestClient) -> Worker {
     })
 }
 
-async fn run_worker(actor: &RecipeTestClient) -> ScenarioResult {
+async fn run_worker(actor: &RecipeScenarioActor) -> ScenarioResult {
     worker(actor).run().await?;
     Err(ScenarioFailure::Aborted("the worker stopped".to_owned()))
 }
 
 /// Runs a worker that shuts down gracefully, and hands back its prefetched and unfinished tasks.
-async fn drain_worker(actor: &RecipeTestClient) -> ScenarioResult {
+async fn drain_worker(actor: &RecipeScenarioActor) -> ScenarioResult {
     let worker = worker(actor).prefetch(2).grace_period(actor.random_duration(150));
     Ok(worker.run_until(tokio::time::sleep(actor.random_duration(1_000))).await?)
 }
@@ -201,7 +201,7 @@ async fn first_of(
 }
 
 /// Submits a task with a random behavior, priority and delay.
-async fn submit(actor: &RecipeTestClient) -> ScenarioResult<TaskHandle<Bytes>> {
+async fn submit(actor: &RecipeScenarioActor) -> ScenarioResult<TaskHandle<Bytes>> {
     let (tasks, id, behavior) = (tasks(actor), actor.journal.id(), actor.choose(&BEHAVIORS));
     let prepare = |input: i64| {
         let submit = tasks.submit_raw(KIND, format!("{input}:{behavior}")).result_ttl(Duration::MAX);
@@ -230,7 +230,7 @@ async fn submit(actor: &RecipeTestClient) -> ScenarioResult<TaskHandle<Bytes>> {
 }
 
 /// Requeues the oldest dead letter, which other actors may be requeuing too.
-async fn requeue(actor: &RecipeTestClient) -> ScenarioResult {
+async fn requeue(actor: &RecipeScenarioActor) -> ScenarioResult {
     let tasks = tasks(actor);
     let letters = actor.cancel_within(1_000, tasks.dead_letters()).await?;
     let Some(letter) = letters.first() else { return Ok(()) };
@@ -243,7 +243,7 @@ async fn requeue(actor: &RecipeTestClient) -> ScenarioResult {
 }
 
 /// Checks that every failed task has a dead letter unless an actor has removed it, and deletes the dead letters.
-async fn clear_dead_letters(actor: &RecipeTestClient) -> ScenarioResult {
+async fn clear_dead_letters(actor: &RecipeScenarioActor) -> ScenarioResult {
     let tasks = tasks(actor);
     for letter in tasks.dead_letters().await? {
         actor.journal.record_fact(REMOVED, &letter.task);
@@ -257,7 +257,7 @@ async fn clear_dead_letters(actor: &RecipeTestClient) -> ScenarioResult {
 }
 
 /// Awaits a task through two handles at once, which must return the same outcome.
-async fn await_twice(actor: &RecipeTestClient, task: TaskHandle<Bytes>) -> ScenarioResult {
+async fn await_twice(actor: &RecipeScenarioActor, task: TaskHandle<Bytes>) -> ScenarioResult {
     actor.journal.record(AWAIT, RecipeHistoryEvent::Invoked { id: task_number(task.name()), value: 0 });
     let other = require(tasks(actor).attach_raw(task.name()).await)?;
     let (first, second) = tokio::join!(task.completed(), other.completed());
@@ -272,7 +272,7 @@ async fn await_twice(actor: &RecipeTestClient, task: TaskHandle<Bytes>) -> Scena
 /// Checks a task's outcome against its scripted behavior and the retry limit. Records the id of the execution that
 /// produced it (negative if there is none), so that the checker can detect a task with two outcomes.
 fn record_outcome(
-    actor: &RecipeTestClient,
+    actor: &RecipeScenarioActor,
     task: &str,
     outcome: Result<CompletedTask<Bytes>, Error>,
 ) -> ScenarioResult {

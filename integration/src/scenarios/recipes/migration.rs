@@ -23,7 +23,7 @@ impl RecipeScenario for VersionedMigrationScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let set = actor.journal.now() / ROUND;
         let newest = newest(actor, "started", set);
         let version =
@@ -31,7 +31,7 @@ impl RecipeScenario for VersionedMigrationScenario {
         apply(actor, set, version.clamp(1, MAX_STEPS)).await
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         actor.rendezvous(NAME).await;
         let version = newest(actor, "started", 0).max(4);
         apply(actor, 0, version).await?;
@@ -45,7 +45,7 @@ impl RecipeScenario for VersionedMigrationScenario {
     }
 
     /// Checks that the recorded steps are always a prefix of all steps, and match the steps' own writes.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         commits.check_childless("/migration/0-lock")?;
         commits.replay(|tree| {
             let mut recorded = children(tree, "/migration/0");
@@ -69,13 +69,13 @@ impl RecipeScenario for VersionedMigrationScenario {
 }
 
 /// Returns the highest program version that has reached `stage` (`started` or `completed`) on this set of steps, or 0.
-fn newest(actor: &RecipeTestClient, stage: &str, set: i64) -> usize {
+fn newest(actor: &RecipeScenarioActor, stage: &str, set: i64) -> usize {
     let versions = actor.journal.facts(&format!("{NAME}-{stage}/{set}"));
     versions.iter().filter_map(|version| version.parse().ok()).max().unwrap_or(0)
 }
 
 /// Runs a migration that knows `version` steps, and records each step that it reports as applied.
-async fn apply(actor: &RecipeTestClient, set: i64, version: usize) -> ScenarioResult {
+async fn apply(actor: &RecipeScenarioActor, set: i64, version: usize) -> ScenarioResult {
     let completed = newest(actor, "completed", set);
     actor.journal.record_fact(&format!("{NAME}-started/{set}"), version);
     let migration = migration(actor, set, version);
@@ -95,7 +95,7 @@ async fn apply(actor: &RecipeTestClient, set: i64, version: usize) -> ScenarioRe
 }
 
 /// Builds a migration with `version` steps, each of which writes its number to the same znode.
-fn migration(actor: &RecipeTestClient, set: i64, version: usize) -> Migration {
+fn migration(actor: &RecipeScenarioActor, set: i64, version: usize) -> Migration {
     (1..=version).fold(Migration::at("/migration", set.to_string()).on(&actor.client), |migration, step| {
         let (path, data) = (format!("/migrated/{set}"), step.to_string());
         // The simulation finds a repeated or reordered write in the transaction log. With real servers, the version

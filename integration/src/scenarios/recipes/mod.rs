@@ -31,8 +31,8 @@ mod prelude {
     pub(super) use async_trait::async_trait;
     pub(super) use menagerie_recipes::Error;
 
-    pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeTestClient, fence_path};
-    pub(super) use crate::scenarios::check::commits::{CommittedLogAndTree, check_exactly_once, children, decimal};
+    pub(super) use crate::scenarios::actor::{POLL_INTERVAL, RecipeScenarioActor, fence_path};
+    pub(super) use crate::scenarios::check::commits::{SimCommittedLogAndTree, check_exactly_once, children, decimal};
     #[cfg(test)]
     pub(super) use crate::scenarios::check::tests::history_of;
     pub(super) use crate::scenarios::check::{RecipeHistory, RecipeViolation, calls, holders};
@@ -72,7 +72,7 @@ pub fn all(variant: Option<u64>) -> Vec<Box<dyn RecipeScenario>> {
         Box::new(cache::CacheScenario),
         Box::new(master_worker::MasterWorkerScenario),
         Box::new(migration::VersionedMigrationScenario),
-        Box::new(schema::SchemaScenario),
+        Box::new(schema::SchemaValidationScenario),
     ]
 }
 

@@ -26,7 +26,7 @@ fn items(actors: usize) -> Vec<String> {
     (0..actors.max(6)).map(|item| format!("item-{item}")).collect()
 }
 
-fn join(actor: &RecipeTestClient, host: usize) -> PartitionJoinBuilder {
+fn join(actor: &RecipeScenarioActor, host: usize) -> PartitionJoinBuilder {
     Partitioner::join("/partition", format!("host-{host}"), items(actor.actors)).on(&actor.client)
 }
 
@@ -36,7 +36,7 @@ impl RecipeScenario for PartitionRecipeScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         // The name is random, so that actors compete for it.
         let join = join(actor, actor.random_below(actor.actors))
             .weight(actor.random_below(3) as u32)
@@ -61,7 +61,7 @@ impl RecipeScenario for PartitionRecipeScenario {
     }
 
     /// Holds shares until every actor has seen an even assignment, and holds exactly the items assigned to it.
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let join = join(actor, actor.number).rebalance_delay(Duration::from_millis(50)).release_within(None);
         let mut shares = require(join.await)?;
         let (assignment, mut published, mut has_arrived) = (shares.assignment(), None, false);
@@ -86,7 +86,7 @@ impl RecipeScenario for PartitionRecipeScenario {
     }
 
     /// Checks the order of all fenced writes, including writes whose reply was lost.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         for name in children(commits.tree, "/").iter().filter(|name| name.starts_with("fence-")) {
             let tokens = commits.values(&format!("/{name}"), decimal)?;
             ensure!(tokens.is_sorted(), "/{name} was written with the tokens {tokens:?}");
@@ -100,7 +100,7 @@ impl RecipeScenario for PartitionRecipeScenario {
 }
 
 /// Returns whether the actors hold every item exactly once, and their loads differ by at most one.
-fn is_even(actor: &RecipeTestClient) -> bool {
+fn is_even(actor: &RecipeScenarioActor) -> bool {
     let (count, mut all_held) = (items(actor.actors).len(), Vec::new());
     for number in 0..actor.actors {
         let Some(held) = actor.journal.facts(&format!("partition-held/{number}")).pop() else { return false };
@@ -114,7 +114,7 @@ fn is_even(actor: &RecipeTestClient) -> bool {
 
 /// Accepts and holds shares until `is_done` accepts the list of held items. Returns the shares that are still held.
 async fn hold_shares<'a>(
-    actor: &'a RecipeTestClient,
+    actor: &'a RecipeScenarioActor,
     shares: &mut PartitionShareStream,
     mut is_done: impl FnMut(&[String]) -> bool,
 ) -> ScenarioResult<PartitionItemReleaseFutures<'a>> {
@@ -142,7 +142,7 @@ async fn hold_shares<'a>(
 
 /// Makes fenced writes with a share until it is recalled or lost, and returns its item. Recalled shares are sometimes
 /// released late. During faults, some shares are released without a recall.
-async fn hold(actor: &RecipeTestClient, share: PartitionShareGuard) -> ScenarioResult<String> {
+async fn hold(actor: &RecipeScenarioActor, share: PartitionShareGuard) -> ScenarioResult<String> {
     let (item, resource) = (share.item().to_owned(), format!("{NAME}/{}", share.item()));
     let work = async {
         loop {

@@ -38,7 +38,7 @@ impl RecipeScenario for PersistentNodeScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let mut tracked = unstash_or_start(actor).await?;
         if actor.one_in(2) {
             interfere(actor).await;
@@ -55,7 +55,7 @@ impl RecipeScenario for PersistentNodeScenario {
         Ok(())
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let mut tracked = unstash_or_start(actor).await?;
         let restored = async {
             wait_for_data(actor, &tracked).await?;
@@ -71,7 +71,7 @@ impl RecipeScenario for PersistentNodeScenario {
         remove_and_verify(actor, tracked).await
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let written: BTreeSet<String> = commits.log.iter().filter_map(|record| describe_write(&record.txn)).collect();
         for confirmed in history.facts(NAME) {
             ensure!(written.contains(confirmed), "the write `{confirmed}` was confirmed, but never committed");
@@ -90,7 +90,7 @@ impl RecipeScenario for PersistentNodeScenario {
 }
 
 /// Returns the stashed `PersistentNode`, or starts one at a path that is never used again.
-async fn unstash_or_start(actor: &RecipeTestClient) -> ScenarioResult<TrackedPersistentNode> {
+async fn unstash_or_start(actor: &RecipeScenarioActor) -> ScenarioResult<TrackedPersistentNode> {
     if let Some(tracked) = actor.unstash() {
         return Ok(tracked);
     }
@@ -108,7 +108,7 @@ async fn unstash_or_start(actor: &RecipeTestClient) -> ScenarioResult<TrackedPer
 }
 
 /// Sets new data on the node. The data must reach the znode even if the call is cancelled or times out.
-async fn update(actor: &RecipeTestClient, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
+async fn update(actor: &RecipeScenarioActor, tracked: &mut TrackedPersistentNode) -> ScenarioResult {
     tracked.data = actor.journal.id().to_string();
     let set = async { require_unless_timed_out(tracked.node.set(tracked.data.clone()).await) };
     if tolerate(actor.maybe_cancel(60, set).await)?.is_some() {
@@ -119,7 +119,7 @@ async fn update(actor: &RecipeTestClient, tracked: &mut TrackedPersistentNode) -
 
 /// Deletes or overwrites the znode of a random `PersistentNode`. Errors are ignored, because its owner may just have
 /// removed it.
-async fn interfere(actor: &RecipeTestClient) {
+async fn interfere(actor: &RecipeScenarioActor) {
     let Some(names) = actor.client.get_children(PATH).await.ok().filter(|names| !names.is_empty()) else { return };
     let path = format!("{PATH}/{}", actor.choose(&names));
     // An overwritten znode may legitimately remain, which the storm test would report as a leak.
@@ -130,14 +130,14 @@ async fn interfere(actor: &RecipeTestClient) {
     }
 }
 
-async fn wait_for_data(actor: &RecipeTestClient, tracked: &TrackedPersistentNode) -> ScenarioResult {
+async fn wait_for_data(actor: &RecipeScenarioActor, tracked: &TrackedPersistentNode) -> ScenarioResult {
     while read(actor, tracked.node.path()).await?.is_none_or(|data| data != tracked.data) {
         tokio::time::sleep(POLL_INTERVAL).await;
     }
     Ok(())
 }
 
-async fn remove_and_verify(actor: &RecipeTestClient, tracked: TrackedPersistentNode) -> ScenarioResult {
+async fn remove_and_verify(actor: &RecipeScenarioActor, tracked: TrackedPersistentNode) -> ScenarioResult {
     let path = tracked.node.path().to_owned();
     actor.maybe_cancel(60, async { require_unless_timed_out(tracked.node.remove().await) }).await?;
     let data = read(actor, &path).await?;
@@ -145,7 +145,7 @@ async fn remove_and_verify(actor: &RecipeTestClient, tracked: TrackedPersistentN
     Ok(())
 }
 
-async fn read(actor: &RecipeTestClient, path: &str) -> ScenarioResult<Option<Bytes>> {
+async fn read(actor: &RecipeScenarioActor, path: &str) -> ScenarioResult<Option<Bytes>> {
     actor.client.sync(path).await?;
     match actor.client.get_data(path).await {
         Err(error) if error.is_no_node() => Ok(None),

@@ -10,7 +10,9 @@ use menagerie_recipes::queue::{QueueDelivery, QueueLayout};
 use tokio::time::Instant;
 
 use super::prelude::*;
-use crate::scenarios::check::queue_log::{CommittedQueueState, QueueObservations, QueuePaths, QueueScenarioItemId};
+use crate::scenarios::check::queue_log::{
+    CommittedQueueItemStates, QueueObservations, QueuePaths, QueueScenarioItemId,
+};
 use crate::scenarios::history::lock;
 
 const PATH: &str = "/queue";
@@ -43,7 +45,7 @@ impl RecipeScenario for QueueScenario {
         "queue"
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let queue = self.queue(actor);
         let delivery = match actor.random_below(15) {
             0..5 => return self.put(actor).await,
@@ -61,7 +63,7 @@ impl RecipeScenario for QueueScenario {
         self.consume(actor, delivery).await
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         // A put into a full queue would block all actors.
         if self.capacity.is_none() {
             self.put(actor).await?;
@@ -69,7 +71,7 @@ impl RecipeScenario for QueueScenario {
         self.drain(actor).await
     }
 
-    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         if self.observations.is_none() {
             for letter in self.queue(actor).dead_letters().await? {
                 self.queue(actor).put_back(&letter).await?;
@@ -107,12 +109,12 @@ impl RecipeScenario for QueueScenario {
         calls::check_unique(history, ACK)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let Some(observations) = self.observations.as_ref().map(lock) else { return Ok(()) };
         // Other items may remain, because a cancelled put can take effect after the queue was drained.
         let left = observations.items.values().find(|path| commits.tree.node(path).is_some());
         ensure!(left.is_none(), "the delivered item {left:?} remains");
-        let log = require(CommittedQueueState::read(&self.paths(), commits.log))?;
+        let log = require(CommittedQueueItemStates::read(&self.paths(), commits.log))?;
         check_exactly_once(history, PUT, &log.put)?;
         require(log.check(&observations))
     }
@@ -153,7 +155,7 @@ impl QueueScenario {
 
     /// Returns a queue handle that measures delays on the server's clock, because the simulation does not control the
     /// process's wall clock.
-    fn queue(&self, actor: &RecipeTestClient) -> Queue<QueueScenarioItemId> {
+    fn queue(&self, actor: &RecipeScenarioActor) -> Queue<QueueScenarioItemId> {
         let queue = Queue::at(PATH).on(&actor.client).layout(self.layout).server_clock().consumer(actor.host());
         self.max_deliveries.into_iter().fold(queue, Queue::max_deliveries)
     }
@@ -185,7 +187,7 @@ impl QueueScenario {
     }
 
     /// Puts a batch, with a priority, a delay and an id where the layout supports them.
-    async fn put(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn put(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (id, count) = (actor.journal.id(), 1 + actor.random_below(MAX_BATCH));
         let items: Vec<QueueScenarioItemId> = (0..count).map(|index| (id, index, count)).collect();
         let queue = self.capacity.into_iter().fold(self.queue(actor), |queue, max| queue.bounded(max, actor.one_in(2)));
@@ -220,7 +222,7 @@ impl QueueScenario {
     }
 
     /// Removes the items of a recent put by their id.
-    async fn remove(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn remove(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let recent = actor.journal.facts(PUT).into_iter().rev().nth(actor.random_below(3));
         let (queue, id) = (self.queue(actor), recent.and_then(|id| id.parse().ok()).unwrap_or(0));
         let remove = async { queue.remove(&format!("put-{id}")).await.map_err(|e| actor.classify_write_error(e)) };
@@ -233,14 +235,18 @@ impl QueueScenario {
         Ok(())
     }
 
-    async fn drain(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn drain(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         while let Some(delivery) = take_unless_drained(actor, &self.queue(actor)).await? {
             self.consume(actor, delivery).await?;
         }
         Ok(())
     }
 
-    async fn consume(&self, actor: &RecipeTestClient, delivery: QueueDelivery<QueueScenarioItemId>) -> ScenarioResult {
+    async fn consume(
+        &self,
+        actor: &RecipeScenarioActor,
+        delivery: QueueDelivery<QueueScenarioItemId>,
+    ) -> ScenarioResult {
         let (item, number) = (*delivery.payload(), item_number(delivery.payload()));
         require(self.observe(|seen| seen.check_delivery(&delivery, self.max_deliveries)).transpose())?;
         let max_ms = if actor.is_settling { 20 } else { 200 };
@@ -272,7 +278,7 @@ fn item_number(&(put, index, _): &QueueScenarioItemId) -> i64 {
 /// Waits for an item, or returns `None` once the faults are over and the queue is empty. The `take` is never
 /// restarted, so a missed notification keeps the run from ending.
 async fn take_unless_drained(
-    actor: &RecipeTestClient,
+    actor: &RecipeScenarioActor,
     queue: &Queue<QueueScenarioItemId>,
 ) -> ScenarioResult<Option<QueueDelivery<QueueScenarioItemId>>> {
     let is_drained = async || {

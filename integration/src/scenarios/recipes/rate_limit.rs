@@ -23,7 +23,7 @@ impl RecipeScenario for RateLimitScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let limit = RateLimit::at("/rate-limit", COUNT, PER).on(&actor.client);
         let waits = actor.is_settling || actor.one_in(2);
         let acquire = async { if waits { limit.acquire().await.map(|()| true) } else { limit.try_acquire().await } };

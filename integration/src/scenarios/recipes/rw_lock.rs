@@ -24,7 +24,7 @@ impl RecipeScenario for RwLockScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (lock, timeout) = (RwLock::at("/rw-lock").on(&actor.client), actor.random_duration(1_500));
         if actor.random_below(5) < 3 {
             let acquire = async {
@@ -48,7 +48,7 @@ impl RecipeScenario for RwLockScenario {
         write(actor, writer).await
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let lock = RwLock::at("/rw-lock").on(&actor.client);
         read(actor, lock.read().await?).await?;
         write(actor, lock.write().await?).await
@@ -64,7 +64,7 @@ impl RecipeScenario for RwLockScenario {
     }
 }
 
-async fn read(actor: &RecipeTestClient, reader: ReadGuard) -> ScenarioResult {
+async fn read(actor: &RecipeScenarioActor, reader: ReadGuard) -> ScenarioResult {
     actor.hold(NAME, READER, &reader).await;
     if actor.one_in(2) {
         return actor.release(reader, ReadGuard::release).await;
@@ -75,7 +75,7 @@ async fn read(actor: &RecipeTestClient, reader: ReadGuard) -> ScenarioResult {
     }
 }
 
-async fn write(actor: &RecipeTestClient, writer: WriteGuard) -> ScenarioResult {
+async fn write(actor: &RecipeScenarioActor, writer: WriteGuard) -> ScenarioResult {
     actor.hold(NAME, WRITER, &writer).await;
     actor.fenced_write(NAME, writer.fenced(), &writer).await?;
     if actor.one_in(2) {

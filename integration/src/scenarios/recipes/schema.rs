@@ -3,7 +3,7 @@
 use bytes::Bytes;
 use menagerie_core::client::Version;
 use menagerie_core::wire::CreateMode;
-use menagerie_recipes::schema::{CreateFlagRequirement, Schema};
+use menagerie_recipes::schema::{Schema, SchemaCreateModeConstraint};
 
 use super::prelude::*;
 
@@ -11,18 +11,18 @@ const NAME: &str = "schema";
 
 /// The `schema` scenario: creates that break a schema rule must be rejected, and valid ones must pass.
 #[derive(Debug)]
-pub struct SchemaScenario;
+pub struct SchemaValidationScenario;
 
 #[async_trait]
-impl RecipeScenario for SchemaScenario {
+impl RecipeScenario for SchemaValidationScenario {
     fn name(&self) -> &'static str {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let not_empty = |data: &Bytes| if data.is_empty() { Err("empty data".to_owned()) } else { Ok(()) };
         let schema =
-            Schema::strict().rule("/schema-*", |rule| rule.ephemeral(CreateFlagRequirement::Must).data(not_empty));
+            Schema::strict().rule("/schema-*", |rule| rule.ephemeral(SchemaCreateModeConstraint::Must).data(not_empty));
         let (checked, id) = (require(schema)?.on(&actor.client), actor.journal.id());
         let path = format!("/schema-{id}");
         for (data, mode) in [("", CreateMode::Ephemeral), ("1", CreateMode::Persistent)] {

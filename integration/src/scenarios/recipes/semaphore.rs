@@ -24,7 +24,7 @@ impl SemaphoreScenario {
         SemaphoreScenario { is_resizable, max_permits: if is_resizable { 4 } else { 3 } }
     }
 
-    fn semaphore(&self, actor: &RecipeTestClient) -> Semaphore {
+    fn semaphore(&self, actor: &RecipeScenarioActor) -> Semaphore {
         let permits = if self.is_resizable {
             SemaphoreLimit::Shared(LIMIT_PATH.into())
         } else {
@@ -45,7 +45,7 @@ impl RecipeScenario for SemaphoreScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (semaphore, max_permits) = (self.semaphore(actor), self.max_permits as usize);
         if self.is_resizable && (!actor.journal.has_fact(NAME, "resized") || actor.one_in(5)) {
             // The resize is never cancelled, because it could then take effect after the final resize in `settle`.
@@ -75,7 +75,7 @@ impl RecipeScenario for SemaphoreScenario {
         actor.hold_and_release(NAME, permit.count() as i64, permit, SemaphorePermit::release).await
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let semaphore = self.semaphore(actor);
         if self.is_resizable {
             semaphore.resize(self.max_permits).await?;
@@ -90,7 +90,7 @@ impl RecipeScenario for SemaphoreScenario {
 
     /// Checks that permits go to the first waiter, and that the limit allowed them at some point since that waiter
     /// became first. After the limit falls, existing leases may exceed it, but no lease may be added.
-    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let (mut first, mut leases, mut limit) = (None, 0, 0);
         commits.replay(|tree| {
             let (before, waiters) = (leases, children(tree, "/semaphore/locks"));

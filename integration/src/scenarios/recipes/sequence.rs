@@ -19,7 +19,7 @@ impl RecipeScenario for SequenceScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let next = Sequence::next("/names").on(&actor.client).prefix("order-").into_future();
         let name = actor.record_or_cancel(NAME, (actor.journal.id(), 0), next, |name| Some(name.number as i64)).await?;
         ensure!(name.text == format!("order-{:010}", name.number), "number {} has the name {name}", name.number);
@@ -31,7 +31,7 @@ impl RecipeScenario for SequenceScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let created: Vec<i64> = commits.log.iter().filter_map(|record| sequence_number(&record.txn)).collect();
         let (distinct, calls) = (created.iter().collect::<BTreeSet<_>>(), calls::of(history, NAME));
         ensure!(distinct.len() == created.len(), "a number was created twice: {created:?}");

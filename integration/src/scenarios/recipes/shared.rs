@@ -19,14 +19,14 @@ impl RecipeScenario for SharedValueScenario {
     }
 
     /// Reads the value and tries to replace it. Records the replaced value as the call's result, which must be unique.
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let shared = actor.maybe_cancel(60, SharedValue::open(PATH, 0_i64).on(&actor.client).into_future()).await?;
         let (old, id) = (actor.maybe_cancel(200, shared.get()).await?, actor.journal.id());
         let write = shared.set_if(old.revision, &id);
         actor.record_or_cancel(NAME, (id, old.value), write, |new| new.is_some().then_some(old.value)).await.map(drop)
     }
 
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let shared = SharedValue::open(PATH, 0_i64).on(&actor.client).await?;
         let watch = shared.watch().await?;
         while watch.has_changed().is_ok() {
@@ -43,7 +43,7 @@ impl RecipeScenario for SharedValueScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         check_exactly_once(history, NAME, &commits.values(PATH, |data| decimal(data).filter(|id| *id > 0))?)
     }
 

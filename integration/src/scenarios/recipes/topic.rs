@@ -18,7 +18,7 @@ pub struct TopicScenario;
 #[derive(Default)]
 struct TopicCursor(i64, Option<TopicResumeToken>);
 
-fn topic(actor: &RecipeTestClient) -> Topic<i64> {
+fn topic(actor: &RecipeScenarioActor) -> Topic<i64> {
     Topic::at("/topic").on(&actor.client).retention(TopicRetentionPolicy::Forever)
 }
 
@@ -28,7 +28,7 @@ impl RecipeScenario for TopicScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         if actor.one_in(2) {
             return publish(actor).await;
         }
@@ -39,7 +39,7 @@ impl RecipeScenario for TopicScenario {
     }
 
     /// Reads all messages, with a second subscription that resumes where the first one stopped.
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         if !actor.journal.has_fact(NAME, actor.number) {
             publish(actor).await?;
             actor.journal.record_fact(NAME, actor.number);
@@ -61,7 +61,7 @@ impl RecipeScenario for TopicScenario {
         Ok(read.len())
     }
 
-    fn check_commits(&self, _history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, _history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         commits.check_childless("/topic/receipts")
     }
 
@@ -70,13 +70,13 @@ impl RecipeScenario for TopicScenario {
     }
 }
 
-async fn publish(actor: &RecipeTestClient) -> ScenarioResult {
+async fn publish(actor: &RecipeScenarioActor) -> ScenarioResult {
     let (topic, id) = (topic(actor), actor.journal.id());
     actor.record_or_cancel(PUBLISH, (id, 0), topic.publish(&id), |()| Some(0)).await
 }
 
 /// Subscribes at `cursor` and advances it until `length` messages have been read.
-async fn read(actor: &RecipeTestClient, cursor: &mut TopicCursor, length: i64) -> ScenarioResult {
+async fn read(actor: &RecipeScenarioActor, cursor: &mut TopicCursor, length: i64) -> ScenarioResult {
     let mut messages =
         topic(actor).subscribe(cursor.1.map_or(TopicStartPosition::Beginning, TopicStartPosition::Token)).await?;
     while cursor.0 < length {

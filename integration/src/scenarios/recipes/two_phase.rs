@@ -32,7 +32,7 @@ impl RecipeScenario for TwoPhaseScenario {
         NAME
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let transactions = transactions(actor);
         if actor.one_in(4) {
             let mut participants = PARTICIPANTS.to_vec();
@@ -59,7 +59,7 @@ impl RecipeScenario for TwoPhaseScenario {
     }
 
     /// Acts as the coordinator and as all participants of every unfinished transaction, until none is left.
-    async fn settle(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn settle(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         // After this round trip, a cancelled `begin` of this actor has either taken effect or never will.
         unfinished(actor).await?;
         loop {
@@ -77,7 +77,7 @@ impl RecipeScenario for TwoPhaseScenario {
     }
 
     /// Checks that a transaction commits if all participants vote yes.
-    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (coordinator, mut participants) = (transactions(actor).coordinate(PARTICIPANTS).begin().await?, Vec::new());
         for name in PARTICIPANTS {
             let participant = transactions(actor).participant(coordinator.id(), name).await?;
@@ -111,7 +111,7 @@ impl RecipeScenario for TwoPhaseScenario {
         Ok(decisions.len())
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         let mut states = BTreeMap::new();
         let is_acknowledged = |id: &str, participant: &str| {
             history.facts(&subject(id)).any(|fact| fact.strip_prefix("acknowledging ") == Some(participant))
@@ -125,7 +125,7 @@ impl RecipeScenario for TwoPhaseScenario {
     }
 }
 
-fn transactions(actor: &RecipeTestClient) -> TwoPhaseRootHandle {
+fn transactions(actor: &RecipeScenarioActor) -> TwoPhaseRootHandle {
     TwoPhaseCommit::at(PATH).on(&actor.client)
 }
 
@@ -134,7 +134,7 @@ fn subject(id: &str) -> String {
 }
 
 /// Returns whether any actor has recorded that the participant reached `stage` in transaction `id`.
-fn has_reached(actor: &RecipeTestClient, stage: &str, id: &str, participant: &str) -> bool {
+fn has_reached(actor: &RecipeScenarioActor, stage: &str, id: &str, participant: &str) -> bool {
     actor.journal.has_fact(&subject(id), format!("{stage} {participant}"))
 }
 
@@ -153,14 +153,14 @@ fn tolerate_no_node<T>(result: Result<T, Error>) -> ScenarioResult<T> {
     }
 }
 
-fn record_decision(actor: &RecipeTestClient, id: &str, decision: &TwoPhaseDecision) {
+fn record_decision(actor: &RecipeScenarioActor, id: &str, decision: &TwoPhaseDecision) {
     actor
         .journal
         .record(&subject(id), RecipeHistoryEvent::Found { position: 0, value: i64::from(decision.is_committed()) });
     actor.journal.record_fact(DECIDED, format!("{id} {decision}"));
 }
 
-async fn unfinished(actor: &RecipeTestClient) -> ScenarioResult<Vec<UnfinishedTwoPhaseTxn>> {
+async fn unfinished(actor: &RecipeScenarioActor) -> ScenarioResult<Vec<UnfinishedTwoPhaseTxn>> {
     let list = transactions(actor).unfinished().await?;
     for UnfinishedTwoPhaseTxn { id, decision, .. } in &list {
         if let Some(decision) = decision {
@@ -171,7 +171,7 @@ async fn unfinished(actor: &RecipeTestClient) -> ScenarioResult<Vec<UnfinishedTw
 }
 
 /// Aborts the transaction or waits for its decision, and then waits until it is finished. Both waits have a time limit.
-async fn coordinate(actor: &RecipeTestClient, coordinator: TwoPhaseCoordinator) -> ScenarioResult {
+async fn coordinate(actor: &RecipeScenarioActor, coordinator: TwoPhaseCoordinator) -> ScenarioResult {
     let decide = async {
         tolerate_no_node(if actor.one_in(6) {
             coordinator.abort("by choice").await
@@ -184,14 +184,14 @@ async fn coordinate(actor: &RecipeTestClient, coordinator: TwoPhaseCoordinator) 
 }
 
 /// Takes over as the coordinator and waits until the transaction is finished.
-async fn decide(actor: &RecipeTestClient, id: &str) -> ScenarioResult {
+async fn decide(actor: &RecipeScenarioActor, id: &str) -> ScenarioResult {
     let coordinator = tolerate_no_node(transactions(actor).resume(id).await)?;
     record_decision(actor, id, &tolerate_no_node(coordinator.decision().await)?);
     tolerate_no_node(coordinator.finished().await)
 }
 
 /// Votes and acknowledges as every participant of the transaction.
-async fn act_as_participants(actor: &RecipeTestClient, transaction: &UnfinishedTwoPhaseTxn) -> ScenarioResult {
+async fn act_as_participants(actor: &RecipeScenarioActor, transaction: &UnfinishedTwoPhaseTxn) -> ScenarioResult {
     let participants = transaction.participants.iter().map(|name| async move {
         let participant = open_participant(actor, &transaction.id, name).await?;
         vote(actor, &participant).await?;
@@ -202,7 +202,7 @@ async fn act_as_participants(actor: &RecipeTestClient, transaction: &UnfinishedT
 
 /// Opens a participant's handle, and checks that it finds its earlier vote unless it has begun to acknowledge the
 /// decision.
-async fn open_participant(actor: &RecipeTestClient, id: &str, name: &str) -> ScenarioResult<TwoPhaseParticipant> {
+async fn open_participant(actor: &RecipeScenarioActor, id: &str, name: &str) -> ScenarioResult<TwoPhaseParticipant> {
     let was_counted = has_reached(actor, "counted", id, name);
     let participant = tolerate_no_node(transactions(actor).participant(id, name).await)?;
     let must_find_vote = was_counted && !has_reached(actor, "acknowledging", id, name);
@@ -210,7 +210,7 @@ async fn open_participant(actor: &RecipeTestClient, id: &str, name: &str) -> Sce
     Ok(participant)
 }
 
-async fn vote(actor: &RecipeTestClient, participant: &TwoPhaseParticipant) -> ScenarioResult {
+async fn vote(actor: &RecipeScenarioActor, participant: &TwoPhaseParticipant) -> ScenarioResult {
     let (id, name) = (participant.id(), participant.name());
     let result = participant.vote(vote_of(id, name), name).await;
     // Another actor may have acted as the same participant and acknowledged in the meantime.
@@ -233,7 +233,7 @@ async fn vote(actor: &RecipeTestClient, participant: &TwoPhaseParticipant) -> Sc
 }
 
 /// Waits for the decision and acknowledges it.
-async fn acknowledge(actor: &RecipeTestClient, participant: &TwoPhaseParticipant) -> ScenarioResult {
+async fn acknowledge(actor: &RecipeScenarioActor, participant: &TwoPhaseParticipant) -> ScenarioResult {
     let (id, name) = (participant.id(), participant.name());
     let result = participant.decision().await;
     if matches!(&result, Err(Error::Client(error)) if error.is_no_node()) {

@@ -21,7 +21,7 @@ impl RecipeScenario for OptimisticTxnScenario {
     }
 
     /// Runs one transfer. Records the id of the preceding transaction as the call's result, which must be unique.
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (transactions, id) = (OptimisticTxnRunner::new().on(&actor.client), actor.journal.id());
         let (from, amount) = (actor.random_below(ACCOUNTS.len()), 1 + actor.random_below(9) as i64);
         let to = (from + 1 + actor.random_below(ACCOUNTS.len() - 1)) % ACCOUNTS.len();
@@ -48,7 +48,7 @@ impl RecipeScenario for OptimisticTxnScenario {
         Ok(())
     }
 
-    async fn finish(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn finish(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let mut total = 0;
         for account in ACCOUNTS {
             total += match actor.client.get_data(account).await {
@@ -64,7 +64,7 @@ impl RecipeScenario for OptimisticTxnScenario {
         calls::check_unique(history, NAME)
     }
 
-    fn check_commits(&self, history: &RecipeHistory, commits: &CommittedLogAndTree<'_>) -> ScenarioResult {
+    fn check_commits(&self, history: &RecipeHistory, commits: &SimCommittedLogAndTree<'_>) -> ScenarioResult {
         check_exactly_once(history, NAME, &commits.values(LAST, decimal)?)
     }
 

@@ -8,9 +8,9 @@ use crate::sim::command::RunnableSimulation;
 
 /// The command-line entry point of the recipe simulation, for the scenario with this name.
 #[derive(Debug)]
-pub struct RecipeSimulation(pub &'static str);
+pub struct RunnableRecipeSim(pub &'static str);
 
-impl RunnableSimulation for RecipeSimulation {
+impl RunnableSimulation for RunnableRecipeSim {
     type Bug = RecipeSimBug;
     type Report = RecipeSimReport;
 

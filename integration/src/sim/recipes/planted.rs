@@ -5,7 +5,7 @@ use async_trait::async_trait;
 use menagerie_core::client::{Client, Error};
 use menagerie_core::wire::CreateMode;
 
-use crate::scenarios::actor::RecipeTestClient;
+use crate::scenarios::actor::RecipeScenarioActor;
 use crate::scenarios::check::{RecipeHistory, RecipeViolation, holders};
 use crate::scenarios::failure::{ScenarioFailure, ScenarioResult};
 use crate::scenarios::history::RecipeHistoryEvent;
@@ -46,7 +46,7 @@ impl RecipeScenario for BuggyLockScenario {
         "lock"
     }
 
-    async fn act(&self, actor: &RecipeTestClient) -> ScenarioResult {
+    async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
         let (client, journal, id) = (&actor.client.bind_session(), &actor.journal, actor.journal.id());
         let (path, token) = self.acquire(client).await.map_err(|error| ScenarioFailure::Aborted(error.to_string()))?;
         journal.record("lock", RecipeHistoryEvent::Held { id, token, share: 1, until: i64::MAX });

@@ -18,9 +18,9 @@ use super::faults::{ClientFaultSchedule, RequestFault};
 use super::options::RecipeSimOptions;
 use super::planted::BuggyLockScenario;
 use super::transport::{SimClientNetwork, SimClientPipe};
-use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeTestClient};
+use crate::scenarios::actor::{FAULTS_OVER, POLL_INTERVAL, RecipeScenarioActor};
 use crate::scenarios::check::RecipeHistory;
-use crate::scenarios::check::commits::CommittedLogAndTree;
+use crate::scenarios::check::commits::SimCommittedLogAndTree;
 use crate::scenarios::failure::{ScenarioResult, require, tolerate};
 use crate::scenarios::history::{RecipeHistoryLine, RecipeHistoryRecorder, SESSION_ENDED};
 use crate::scenarios::recipes;
@@ -223,7 +223,7 @@ impl RecipeSimRun {
         let may_remain = [scenario.required_paths(options.actors), scenario.lasting_paths()].concat();
         self.eventually(RECIPE_INVARIANT, || {
             let world = self.world();
-            let commits = CommittedLogAndTree { log: world.oracle.records(), tree: world.oracle.tree() };
+            let commits = SimCommittedLogAndTree { log: world.oracle.records(), tree: world.oracle.tree() };
             let checked = commits.check_no_leftovers(&may_remain);
             checked.and_then(|()| scenario.check_commits(&history, &commits)).map_err(|failure| failure.to_string())
         })
@@ -258,7 +258,7 @@ impl RecipeSimRun {
         &self,
         number: usize,
         options: &RecipeSimOptions,
-    ) -> Result<(RecipeTestClient, ClientBuilder), SimViolation> {
+    ) -> Result<(RecipeScenarioActor, ClientBuilder), SimViolation> {
         let mut rng = fastrand::Rng::with_seed(options.seed ^ ((number as u64 + 1) << 32));
         let hosts: Vec<String> = (1..=options.voters + options.observers).map(|id| format!("member:{id}")).collect();
         let timeout = Duration::from_millis([1_000, 2_000, 3_000][rng.usize(..3)]);
@@ -267,7 +267,7 @@ impl RecipeSimRun {
         let client = builder.clone().connect_lazily();
         let client = client.or_else(|error| violated(0, "a client starts", error.to_string()))?;
         let journal = self.journal.for_client(format!("actor-{number}"));
-        Ok((RecipeTestClient::new(number, options.actors, client, journal, rng), builder))
+        Ok((RecipeScenarioActor::new(number, options.actors, client, journal, rng), builder))
     }
 
     /// Repeats a check until it passes. Reports a violation of `invariant` once [`CLEANUP_TIMEOUT_MS`] has elapsed.
@@ -297,9 +297,9 @@ impl RecipeSimRun {
 /// Runs an actor through the fault phase and the settle phase.
 async fn run_actor(
     scenario: Arc<dyn RecipeScenario>,
-    mut actor: RecipeTestClient,
+    mut actor: RecipeScenarioActor,
     builder: ClientBuilder,
-) -> ScenarioResult<RecipeTestClient> {
+) -> ScenarioResult<RecipeScenarioActor> {
     let required = scenario.required_paths(actor.actors);
     while tolerate(actor.create_all(&required).await)?.is_none() {
         prepare_step(&mut actor, &builder).await?;
@@ -315,7 +315,7 @@ async fn run_actor(
     Ok(actor)
 }
 
-async fn finish(scenario: &dyn RecipeScenario, actor: &mut RecipeTestClient) -> ScenarioResult {
+async fn finish(scenario: &dyn RecipeScenario, actor: &mut RecipeScenarioActor) -> ScenarioResult {
     while tolerate(actor.client.sync("/").await)?.is_none() || tolerate(scenario.finish(actor).await)?.is_none() {
         actor.idle(100).await;
     }
@@ -323,7 +323,7 @@ async fn finish(scenario: &dyn RecipeScenario, actor: &mut RecipeTestClient) -> 
 }
 
 /// Sleeps for a random time, and starts a new client if the last step closed the actor's, as a restart would.
-async fn prepare_step(actor: &mut RecipeTestClient, builder: &ClientBuilder) -> ScenarioResult {
+async fn prepare_step(actor: &mut RecipeScenarioActor, builder: &ClientBuilder) -> ScenarioResult {
     actor.idle(100).await;
     if actor.client.has_ended() {
         actor.client = require(builder.clone().connect_lazily())?;

@@ -178,7 +178,7 @@ mod long_runs {
 
 /// A function that counts the handovers in a journal. It returns the total, and the number between a Curator process
 /// and a Menagerie process.
-type HandoverCountFn = fn(&[InteropJournalLine]) -> (usize, usize);
+type CountLockOrLeaderHandoversFn = fn(&[InteropJournalLine]) -> (usize, usize);
 
 /// A finished contention run: its server and its journal.
 struct RecipeContentionRun {
@@ -186,7 +186,7 @@ struct RecipeContentionRun {
     _server: Option<ServerProcess>,
     hosts: String,
     lines: Vec<InteropJournalLine>,
-    handovers: HandoverCountFn,
+    handovers: CountLockOrLeaderHandoversFn,
     config: RecipeContentionConfig,
 }
 
@@ -210,7 +210,7 @@ impl RecipeContentionRun {
 async fn contend(
     recipe: &'static str,
     config: RecipeContentionConfig,
-    handovers: HandoverCountFn,
+    handovers: CountLockOrLeaderHandoversFn,
     has_settled: fn(&[InteropJournalLine]) -> bool,
 ) -> TestResult<Option<RecipeContentionRun>> {
     let Some(curator) = CuratorInstall::find()? else { return Ok(None) };

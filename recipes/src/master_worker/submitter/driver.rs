@@ -12,13 +12,13 @@ use super::creator::{TaskCreateRequest, TaskZnodeCreator};
 use super::receipt::ObsoleteTaskSubmitReceipts;
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::retry::{Backoff, until_answered};
-use crate::common::weak_registry::WeakRegistry;
+use crate::common::weak_value_map::WeakValueMap;
 use crate::master_worker::batch::optional;
 use crate::master_worker::paths::{MasterWorkerPaths, STATUS};
 use crate::master_worker::record::{TaskOutcomeRecord, is_keyed};
 
 /// A client's drivers, by the server path of the cluster's root.
-type TaskBatcherRegistry = WeakRegistry<String, TaskBatcherHandle>;
+type TaskBatcherRegistry = WeakValueMap<String, TaskBatcherHandle>;
 
 /// A handle to the background task that creates, reads and deletes tasks in batches. The background task ends when this
 /// handle is dropped or the client ends.

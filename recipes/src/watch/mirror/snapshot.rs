@@ -68,12 +68,12 @@ pub(super) type CacheEntries<T> = RedBlackTreeMapSync<Arc<str>, CacheEntry<T>>;
 /// The cached state of one znode. An unchanged znode keeps the same [`Arc`] across snapshots.
 pub(super) enum CacheEntry<T> {
     Readable(Arc<CachedNode<T>>),
-    Unreadable(Arc<UnreadableNode>),
+    Unreadable(Arc<UnreadableCachedNode>),
 }
 
 /// A znode that exists but could not be read or decoded.
 #[derive(Debug)]
-pub(super) struct UnreadableNode {
+pub(super) struct UnreadableCachedNode {
     pub(super) error: Error,
     /// The znode's `Stat`, or `None` if the server denied the read.
     stat: Option<Stat>,
@@ -152,14 +152,14 @@ impl<T> CacheEntry<T> {
             Ok(value) => CacheEntry::Readable(Arc::new(CachedNode { path: Arc::clone(path), value, stat })),
             Err(source) => {
                 let error = Error::Payload { path: path.to_string(), source };
-                CacheEntry::Unreadable(Arc::new(UnreadableNode { error, stat: Some(stat) }))
+                CacheEntry::Unreadable(Arc::new(UnreadableCachedNode { error, stat: Some(stat) }))
             }
         }
     }
 
     /// Creates an entry for a znode that the server refused to read.
     pub(super) fn refused(error: client::Error) -> Self {
-        CacheEntry::Unreadable(Arc::new(UnreadableNode { error: error.into(), stat: None }))
+        CacheEntry::Unreadable(Arc::new(UnreadableCachedNode { error: error.into(), stat: None }))
     }
 
     pub(super) fn readable(&self) -> Option<&Arc<CachedNode<T>>> {

@@ -2,7 +2,7 @@
 
 use super::super::args::{FlagSpec, ParsedArgs};
 use super::super::command::{ReconfigArgs, ShellCommand};
-use super::super::quota::{QuotaLimitField, QuotaLimits};
+use super::super::quota::{QuotaLimitField, QuotaLimitUpdates};
 use super::{JSON, ShellCommandSpec};
 
 pub(super) const COMMANDS: &[ShellCommandSpec] = &[
@@ -98,8 +98,8 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
     },
 ];
 
-fn limits(args: &ParsedArgs) -> Result<QuotaLimits, String> {
-    let mut limits = QuotaLimits::default();
+fn limits(args: &ParsedArgs) -> Result<QuotaLimitUpdates, String> {
+    let mut limits = QuotaLimitUpdates::default();
     for limit in QuotaLimitField::ALL {
         let flag = limit.flag();
         let Some(value) = args.value::<i64>(flag, "a number")? else { continue };

@@ -5,13 +5,13 @@ use menagerie_core::wire::proto::{IdentityRateLimit, OperatorAction, OperatorAct
 use serde_json::json;
 
 use super::{ShellCommandRunner, ShellExecutionError};
-use crate::shell::output::{OutputWriter, ShellOutputSettings};
+use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 
 impl ShellCommandRunner<'_> {
     pub(super) async fn action(
         &self,
         action: &OperatorAction,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         let Some(OperatorActionResponse { err, message, limits }) = self.client.operator_action(action).await? else {
             let message = "this server has no operator actions: connect to a member that runs Menagerie";

@@ -9,13 +9,13 @@ use super::super::connect::{connect_to, report_outages, wait_for_outage};
 use super::super::contents::{ZnodeContents, ZnodeContentsWalk, ZnodeWalkItem, has_masked_digest};
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
-use crate::shell::output::{OutputWriter, ShellOutputSettings};
+use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 
 /// The option that sets the address of the second session.
 const TO_OPTION: &str = "-to";
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn diff(&self, diff: &DiffArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn diff(&self, diff: &DiffArgs, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let other = match &diff.to {
             None => None,
             Some(hosts) => Some(connect_to(self.options, hosts, TO_OPTION).await?),
@@ -51,7 +51,7 @@ impl ShellCommandRunner<'_> {
         &self,
         diff: &DiffArgs,
         right: &Client,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<u64, ShellExecutionError> {
         let mut left = SubtreeDiffCursor::new(self.client, &diff.left);
         let mut right = SubtreeDiffCursor::new(right, &diff.right);
@@ -76,7 +76,11 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_difference(&self, difference: &ZnodeDifference, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    fn print_difference(
+        &self,
+        difference: &ZnodeDifference,
+        out: ShellOutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         let ZnodeDifference { sign, path, details } = difference;
         if self.format.json {
             let sides = match sign {

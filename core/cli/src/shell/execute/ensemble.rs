@@ -12,7 +12,7 @@ use super::super::json::StatJson;
 use super::super::watches::WatchedChangeKind;
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::shell::error::ShellError;
-use crate::shell::output::{OutputWriter, ShellOutputSettings};
+use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 
 /// Path of the configuration znode. It is read without the session's chroot.
 const CONFIG_PATH: &str = "/zookeeper/config";
@@ -25,7 +25,7 @@ impl ShellCommandRunner<'_> {
         client: bool,
         watch: bool,
         stat: bool,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         let tree = self.client.whole_tree();
         let (data, node) = if watch {
@@ -47,7 +47,11 @@ impl ShellCommandRunner<'_> {
         self.print_stat(stat, &node, out)
     }
 
-    pub(super) async fn reconfig(&self, args: &ReconfigArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn reconfig(
+        &self,
+        args: &ReconfigArgs,
+        out: ShellOutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         let members = match &args.file {
             Some(file) => Some(read_members_file(file)?),
             None => args.members.clone(),
@@ -69,7 +73,7 @@ fn config_json(
     server: Option<SocketAddr>,
     stat: bool,
     node: &Stat,
-    out: OutputWriter<'_>,
+    out: ShellOutputWriter<'_>,
 ) -> Result<(), ShellExecutionError> {
     let ensemble = parse(text)?;
     let members = ensemble.members.iter().map(|(id, member)| (id.to_string(), member.to_string().into()));

@@ -15,7 +15,7 @@ use super::super::record::{ExportEndMarker, ExportHeader, ExportedZnode};
 use super::{ShellCommandRunner, ShellExecutionError};
 use crate::pipe::IgnoreBrokenPipe;
 use crate::shell::error::ShellError;
-use crate::shell::output::{OutputWriter, ShellOutputSettings};
+use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 
 /// Counters for the summary of an export.
 #[derive(Debug, Default)]
@@ -36,7 +36,11 @@ struct ExportFileWriter {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn export(&self, export: &ExportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn export(
+        &self,
+        export: &ExportArgs,
+        out: ShellOutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         let mut contents = ZnodeContentsWalk::new(self.client, &export.path);
         // Fetch the root first, so that no file is created if it does not exist.
         let first = contents.next().await?;
@@ -83,7 +87,7 @@ impl ShellCommandRunner<'_> {
         &self,
         file: &str,
         totals: &ExportTotals,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         if self.format.json {
             let ExportTotals { znodes, bytes, ephemerals, denied, hidden } = totals;

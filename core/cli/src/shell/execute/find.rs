@@ -7,7 +7,7 @@ use super::super::find::FindFilter;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
 use super::{ShellCommandRunner, ShellExecutionError, tree};
-use crate::shell::output::OutputWriter;
+use crate::shell::output::ShellOutputWriter;
 use crate::text::java_time;
 
 impl ShellCommandRunner<'_> {
@@ -16,7 +16,7 @@ impl ShellCommandRunner<'_> {
         root: &str,
         filter: &FindFilter,
         with_stat: bool,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         let denied = if filter.contains.is_some() {
             self.find_in_data(root, filter, with_stat, out).await?
@@ -34,7 +34,7 @@ impl ShellCommandRunner<'_> {
         root: &str,
         filter: &FindFilter,
         with_stat: bool,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<u64, ShellExecutionError> {
         let mut walk = self.client.walk(root);
         let mut denied = 0;
@@ -58,7 +58,7 @@ impl ShellCommandRunner<'_> {
         root: &str,
         filter: &FindFilter,
         with_stat: bool,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<u64, ShellExecutionError> {
         let mut contents = ZnodeContentsWalk::new(self.client, root);
         let mut denied = 0;
@@ -84,7 +84,7 @@ impl ShellCommandRunner<'_> {
         path: &str,
         stat: &Stat,
         with_stat: bool,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, with_stat, stat, out);

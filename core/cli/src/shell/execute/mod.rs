@@ -21,7 +21,7 @@ use super::command::ShellCommand;
 use super::contents::is_denied;
 use super::error::ShellError;
 use super::options::ShellOptions;
-use super::output::{OutputWriter, ShellOutputSettings};
+use super::output::{ShellOutputSettings, ShellOutputWriter};
 use super::watches::ShellWatches;
 use crate::pipe::IgnoreBrokenPipe;
 
@@ -66,7 +66,7 @@ impl From<ShellError> for ShellExecutionError {
 
 impl ShellCommandRunner<'_> {
     /// Runs a command. Commands that need no server are ignored here; `Shell` handles them.
-    pub(super) async fn run(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellError> {
+    pub(super) async fn run(&self, command: &ShellCommand, out: ShellOutputWriter<'_>) -> Result<(), ShellError> {
         let done = match command {
             ShellCommand::Ls { .. }
             | ShellCommand::Get { .. }
@@ -104,7 +104,7 @@ impl ShellCommandRunner<'_> {
         })
     }
 
-    async fn run_other(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    async fn run_other(&self, command: &ShellCommand, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Sync { path } => {
                 self.client.sync(path).await?;

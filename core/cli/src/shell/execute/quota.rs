@@ -6,12 +6,12 @@ use menagerie_core::wire::quota::{LIMITS_NODE as LIMITS, QUOTA_ROOT as ROOT, Quo
 use menagerie_core::wire::{ErrorCode, path};
 
 use super::super::json::{QuotaJson, QuotaValuesJson};
-use super::super::quota::{self, QuotaLimitField, QuotaLimits, limited_path, quota_path};
+use super::super::quota::{self, QuotaLimitField, QuotaLimitUpdates, limited_path, quota_path};
 use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
-use crate::shell::output::{OutputWriter, ShellOutputSettings};
+use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn list_quota(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn list_quota(&self, path: &str, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let (tree, quota_path) = self.locate_quota(path);
         let (limits, stats) =
             (tree.get_data(&path::join(&quota_path, LIMITS)), tree.get_data(&path::join(&quota_path, STATS)));
@@ -32,7 +32,7 @@ impl ShellCommandRunner<'_> {
         Ok(writeln!(out, "Output stat for {path} {used}")?)
     }
 
-    pub(super) async fn set_quota(&self, path: &str, requested: &QuotaLimits) -> Result<(), ShellExecutionError> {
+    pub(super) async fn set_quota(&self, path: &str, requested: &QuotaLimitUpdates) -> Result<(), ShellExecutionError> {
         let (tree, quota_path) = self.locate_quota(path);
         if limited_path(&quota_path).starts_with(ROOT) {
             return Err(ShellExecutionError::Refused(format!("cannot set a quota under the path: {ROOT}")));
@@ -64,7 +64,7 @@ impl ShellCommandRunner<'_> {
         let limits_path = path::join(&quota_path, LIMITS);
         let missing = |error| refuse_if_no_node(error, format!("Quota does not exist for {path}"));
         if !only.is_empty() {
-            let cleared: QuotaLimits = only.iter().map(|limit| (*limit, -1)).collect();
+            let cleared: QuotaLimitUpdates = only.iter().map(|limit| (*limit, -1)).collect();
             return match update_limits(&tree, &limits_path, &cleared).await {
                 Err(ShellExecutionError::Client(error)) => Err(missing(error)),
                 changed => changed.map(|_| ()),
@@ -150,7 +150,11 @@ fn was_created<T>(created: Result<T, Error>) -> Result<bool, Error> {
 }
 
 /// Updates existing limits with a versioned write, and retries if another client changes them concurrently.
-async fn update_limits(tree: &Client, limits_path: &str, changes: &QuotaLimits) -> Result<Quota, ShellExecutionError> {
+async fn update_limits(
+    tree: &Client,
+    limits_path: &str,
+    changes: &QuotaLimitUpdates,
+) -> Result<Quota, ShellExecutionError> {
     loop {
         let (data, stat) = tree.get_data(limits_path).await?;
         let mut limits = parse(limits_path, &data)?;
@@ -201,8 +205,10 @@ mod tests {
 
     #[test]
     fn terminal_output_is_a_table() {
-        let limits =
-            quota::with_limits(&QuotaLimits::from([(QuotaLimitField::Count, 5), (QuotaLimitField::BytesHard, 100)]));
+        let limits = quota::with_limits(&QuotaLimitUpdates::from([
+            (QuotaLimitField::Count, 5),
+            (QuotaLimitField::BytesHard, 100),
+        ]));
         let expected = "/a\n                used  soft limit  hard limit\n\
                         znodes             2           5           -\nbytes              6           -         100\n";
         assert_eq!(table("/a", &limits, &Quota::used(2, 6)), expected);

@@ -17,7 +17,7 @@ use super::super::contents::is_denied;
 use super::super::format;
 use super::super::json::ZnodeDataJson;
 use super::{ShellCommandRunner, ShellExecutionError};
-use crate::shell::output::{OutputWriter, ShellOutputSettings};
+use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 use crate::text::{hex, java_time};
 
 /// Maximum number of children that are read and shown. By default, each child can hold up to 1 MiB of data.
@@ -28,7 +28,7 @@ const MAX_PAYLOAD_CHARS: usize = 60;
 const CONS_TIMEOUT: Duration = Duration::from_secs(2);
 
 #[derive(Serialize)]
-struct RecipeEntryJson<'a> {
+struct RecipeZnodeJson<'a> {
     recipe: String,
     part: &'static str,
     path: &'a str,
@@ -45,7 +45,7 @@ struct RecipeEntryJson<'a> {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn recipes(&self, root: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn recipes(&self, root: &str, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let now_ms = jiff::Timestamp::now().as_millisecond();
         let znodes = ClientZnodeSource { client: self.client, denied: Mutex::default() };
         let scanner = RecipeScanner { znodes: &znodes, max_entries: MAX_ENTRIES, now_ms };
@@ -81,7 +81,7 @@ impl ShellCommandRunner<'_> {
         &self,
         finding: &DetectedRecipe,
         addresses: &BTreeMap<i64, String>,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         let DetectedRecipe { path, recipe, entries, more } = finding;
         if let (RecipeKind::Counter(value), true) = (recipe, self.format.json) {
@@ -198,8 +198,8 @@ fn entry_json<'a>(
     recipe: RecipeKind,
     session: Option<i64>,
     address: Option<&'a str>,
-) -> RecipeEntryJson<'a> {
-    RecipeEntryJson {
+) -> RecipeZnodeJson<'a> {
+    RecipeZnodeJson {
         recipe: recipe.name(),
         part: entry.role.name(),
         path: &entry.path,

@@ -7,7 +7,7 @@ use super::super::contents::denied_path;
 use super::super::json::ZnodeJson;
 use super::znode::print_json;
 use super::{ShellCommandRunner, ShellExecutionError};
-use crate::shell::output::OutputWriter;
+use crate::shell::output::ShellOutputWriter;
 
 impl ShellCommandRunner<'_> {
     pub(super) async fn tree(
@@ -15,7 +15,7 @@ impl ShellCommandRunner<'_> {
         root: &str,
         depth: Option<usize>,
         with_stat: bool,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         let mut walk = self.client.walk(root).max_depth(depth.unwrap_or(usize::MAX));
         let mut drawing = TreeIndentBuilder::default();

@@ -11,10 +11,14 @@ use super::super::format;
 use super::super::json::{self, StatJson, ZnodeDataJson, ZnodeJson};
 use super::super::watches::WatchedChangeKind;
 use super::{ShellCommandRunner, ShellExecutionError};
-use crate::shell::output::{OutputWriter, ShellOutputSettings};
+use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn read(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn read(
+        &self,
+        command: &ShellCommand,
+        out: ShellOutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Ls { path, recursive: true, watch, .. } => {
                 if *watch {
@@ -61,7 +65,11 @@ impl ShellCommandRunner<'_> {
     }
 
     /// Runs `getEphemerals`, `getAllChildrenNumber` or `whoami`.
-    pub(super) async fn query(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn query(
+        &self,
+        command: &ShellCommand,
+        out: ShellOutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::GetEphemerals { prefix } => {
                 let mut paths = self.client.get_ephemerals(prefix).await?;
@@ -117,7 +125,7 @@ impl ShellCommandRunner<'_> {
     }
 
     /// Runs `stat`. As in `zkCli.sh`, a missing znode is an error, but `-w` still sets a watch for its creation.
-    async fn stat(&self, path: &str, watch: bool, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    async fn stat(&self, path: &str, watch: bool, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let stat = if watch {
             let (stat, watch) = self.client.exists_and_watch(path).await?;
             self.watches.add(path, WatchedChangeKind::Data, watch);
@@ -156,7 +164,7 @@ impl ShellCommandRunner<'_> {
         Ok(())
     }
 
-    async fn list_all(&self, path: &str, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    async fn list_all(&self, path: &str, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let mut walk = self.client.walk(path);
         while let Some(node) = walk.next().await.transpose()? {
             if self.format.json {
@@ -173,7 +181,7 @@ impl ShellCommandRunner<'_> {
         &self,
         requested: bool,
         stat: &Stat,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         if requested && self.format.for_terminal {
             let now = jiff::Timestamp::now().as_millisecond();
@@ -191,14 +199,18 @@ pub(super) fn print_json(
     mut znode: ZnodeJson<'_>,
     with_stat: bool,
     stat: &Stat,
-    out: OutputWriter<'_>,
+    out: ShellOutputWriter<'_>,
 ) -> Result<(), ShellExecutionError> {
     znode.stat = with_stat.then(|| StatJson::from(stat));
     Ok(ShellOutputSettings::json(out, &znode)?)
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn write(&self, command: &ShellCommand, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn write(
+        &self,
+        command: &ShellCommand,
+        out: ShellOutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         match command {
             ShellCommand::Set { path, data, stat, version } => {
                 let node = self.client.set_data(path, data.clone(), *version).await?;
@@ -239,7 +251,7 @@ impl ShellCommandRunner<'_> {
         path: &str,
         requested: bool,
         stat: &Stat,
-        out: OutputWriter<'_>,
+        out: ShellOutputWriter<'_>,
     ) -> Result<(), ShellExecutionError> {
         if self.format.json {
             return print_json(ZnodeJson { path, ..ZnodeJson::default() }, true, stat, out);

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bytes::{Bytes, BytesMut};
 
-use super::super::{ClientConnectionPhase, ClientSession, SessionConfig, SessionOutput};
+use super::super::{ClientConnectionPhase, ClientSessionStateMachine, SessionConfig, SessionOutput};
 use crate::client::error::ClientErrorCause;
 use crate::client::event::{WatchedEvent, WatchedEventKind};
 use crate::client::net::four_letter::ServingState;
@@ -105,7 +105,7 @@ pub(super) struct DecodedClientRequest {
 }
 
 pub(super) struct SessionHarness {
-    pub(super) session: ClientSession<RecordingCallResponder, TestWatch>,
+    pub(super) session: ClientSessionStateMachine<RecordingCallResponder, TestWatch>,
     pub(super) now: ClientSessionElapsedTime,
     /// Creates the SASL exchange for each connection.
     pub(super) new_sasl_exchange: fn() -> Option<Box<dyn SaslExchange>>,
@@ -137,7 +137,7 @@ impl SessionHarness {
         };
         change(&mut config);
         let mut harness = SessionHarness {
-            session: ClientSession::new(config, ClientSessionElapsedTime::ZERO),
+            session: ClientSessionStateMachine::new(config, ClientSessionElapsedTime::ZERO),
             now: ClientSessionElapsedTime::ZERO,
             new_sasl_exchange: || None,
             log: Vec::new(),

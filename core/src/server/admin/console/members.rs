@@ -15,7 +15,7 @@ use tokio::task::JoinSet;
 
 use crate::inspect::activity::MemberReport;
 use crate::inspect::connections;
-use crate::inspect::split::SplitBrainCheckInput;
+use crate::inspect::split::SplitBrainCheckServerStatus;
 use crate::server::monitor::{four_letter, report};
 use crate::server::quorum::PeerDiagnosticsExchange;
 use crate::server::{FourLetterClient, ServerContext, ServerId};
@@ -78,12 +78,12 @@ pub(super) struct MemberStatusCache {
     /// The latest statuses, and their monotonic expiry time in milliseconds.
     statuses: Mutex<(MemberStatuses, u64)>,
     sessions: Mutex<Option<Arc<SessionPacketRates>>>,
-    disagreement: Mutex<SplitBrainTimer>,
+    disagreement: Mutex<MemberDisagreementTimer>,
 }
 
 /// Measures how long two members have disagreed about their leader or their voters.
 #[derive(Default)]
-struct SplitBrainTimer {
+struct MemberDisagreementTimer {
     /// The disagreement at the last page load, and the epochs of the two members' last writes. Page loads can be hours
     /// apart, and only the epochs distinguish a lasting disagreement from two leader changes with the same description.
     latest: Option<(String, [Option<u32>; 2])>,
@@ -151,7 +151,7 @@ impl MemberStatusCache {
     pub(super) fn confirm_disagreement(
         &self,
         context: &ServerContext,
-        servers: &[SplitBrainCheckInput<'_>],
+        servers: &[SplitBrainCheckServerStatus<'_>],
     ) -> Option<String> {
         let (config, now_ms) = (&context.config, context.clock.monotonic_ms());
         let sync_limit_ms = u64::from(config.tick_time_ms) * u64::from(config.sync_limit_ticks?);
@@ -248,11 +248,11 @@ impl MemberStatusCache {
     }
 }
 
-impl SplitBrainTimer {
+impl MemberDisagreementTimer {
     /// Returns the first disagreement between two of `servers`, and the milliseconds since it was first seen.
-    fn observe(&mut self, servers: &[SplitBrainCheckInput<'_>], now_ms: u64) -> Option<(String, u64)> {
+    fn observe(&mut self, servers: &[SplitBrainCheckServerStatus<'_>], now_ms: u64) -> Option<(String, u64)> {
         let mut pairs = servers.iter().enumerate().flat_map(|(index, b)| servers[..index].iter().map(move |a| (a, b)));
-        let epoch = |server: &SplitBrainCheckInput<'_>| server.report.map(|report| Zxid(report.zxid).epoch());
+        let epoch = |server: &SplitBrainCheckServerStatus<'_>| server.report.map(|report| Zxid(report.zxid).epoch());
         let current = pairs.find_map(|(a, b)| Some((a.disagreement(b)?, [epoch(a), epoch(b)])));
         if current != self.latest {
             self.latest.clone_from(&current);
@@ -280,7 +280,7 @@ mod tests {
     /// they were hours apart, so the console reported separate ensembles.
     #[test]
     fn disagreement_in_a_later_epoch_is_timed_from_its_own_start() {
-        let mut tracker = SplitBrainTimer::default();
+        let mut tracker = MemberDisagreementTimer::default();
         let mut age_ms = |zxid: Zxid, now_ms: u64| {
             let reports = [1, 2].map(|id| MemberReport {
                 id: Some(id),
@@ -288,7 +288,7 @@ mod tests {
                 zxid: zxid.0,
                 ..MemberReport::default()
             });
-            let servers = reports.each_ref().map(|report| SplitBrainCheckInput {
+            let servers = reports.each_ref().map(|report| SplitBrainCheckServerStatus {
                 name: format!("{:?}", report.id),
                 id: report.id,
                 role: "leader",

@@ -20,7 +20,7 @@ const MAX_SASL_ATTEMPTS: u8 = 8;
 
 /// The SASL state of one connection.
 #[derive(Debug, Default)]
-pub(super) struct SaslLoginState {
+pub(super) struct ServerSaslLoginState {
     step: Option<Box<SaslHandshakeStage>>,
     /// Number of exchanges started since the last successful one.
     attempts: u8,
@@ -38,7 +38,7 @@ enum SaslHandshakeStage {
     VerifyingKerberos { xid: i32, token: Secret, acceptor: Option<GssAcceptor> },
 }
 
-impl SaslLoginState {
+impl ServerSaslLoginState {
     /// Returns true if a Kerberos token is waiting to be verified, or the reply to a login is delayed. No requests are
     /// taken and no output is sent until [`ClientConnection::finish_login_step`] has run.
     pub(super) fn is_waiting(&self) -> bool {

@@ -29,7 +29,7 @@ use crate::wire::frame::FrameError;
 use crate::wire::{ErrorCode, Zxid, frame};
 use gate::RequestRateLimitGate;
 use host::{ConnectionPipelineHost, PendingRequestContext};
-use login::SaslLoginState;
+use login::ServerSaslLoginState;
 pub(super) use resume::{SessionResumeAuthDecision, catch_up_for_resume, check_resume};
 use socket::{MAX_READ_AHEAD_BYTES, READ_CHUNK_BYTES};
 
@@ -42,7 +42,7 @@ pub(super) const MAX_UNAUTHENTICATED_FRAME_BYTES: usize = 64 << 10;
 pub(super) struct ClientConnection {
     pipeline: RequestPipeline<PendingRequestContext>,
     host: ConnectionPipelineHost,
-    login: SaslLoginState,
+    login: ServerSaslLoginState,
     gate: RequestRateLimitGate,
     /// True once the client has stopped sending. Its earlier requests are still served.
     is_eof: bool,
@@ -53,16 +53,16 @@ pub(super) struct ClientConnection {
 /// The state that a connection keeps while it is idle.
 ///
 /// Most sessions only ping, so the full [`ClientConnection`] is freed after a ping and rebuilt when there is work.
-struct ParkedConnection {
+struct IdleConnectionState {
     context: Arc<ServerContext>,
     conn: ConnId,
     session: i64,
     handle: Arc<ConnectionHandle>,
     ids_bytes: usize,
-    login: SaslLoginState,
+    login: ServerSaslLoginState,
 }
 
-impl ParkedConnection {
+impl IdleConnectionState {
     fn unpark(self) -> Box<ClientConnection> {
         let mut connection = ClientConnection::new(self.context, self.conn, self.session, self.handle, BytesMut::new());
         (connection.host.ids_bytes, connection.login) = (self.ids_bytes, self.login);
@@ -92,7 +92,7 @@ impl ClientConnection {
             pipeline: RequestPipeline::new(Arc::clone(&context.outstanding)),
             memory: context.registry.received.reservation(),
             host: ConnectionPipelineHost::new(context, conn, session, handle, input),
-            login: SaslLoginState::default(),
+            login: ServerSaslLoginState::default(),
             gate: RequestRateLimitGate::default(),
             is_eof: false,
         }
@@ -129,10 +129,10 @@ impl ClientConnection {
         self.pipeline.is_idle() && self.host.input.is_empty()
     }
 
-    fn park(mut self: Box<Self>) -> ParkedConnection {
+    fn park(mut self: Box<Self>) -> IdleConnectionState {
         let ConnectionPipelineHost { ref context, conn, session, ref handle, ids_bytes, .. } = self.host;
         let (context, handle) = (Arc::clone(context), Arc::clone(handle));
-        ParkedConnection { context, conn, session, handle, ids_bytes, login: std::mem::take(&mut self.login) }
+        IdleConnectionState { context, conn, session, handle, ids_bytes, login: std::mem::take(&mut self.login) }
     }
 
     /// Runs iterations until the connection closes. Returns `None` if it becomes idle first.

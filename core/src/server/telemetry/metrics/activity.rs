@@ -10,7 +10,7 @@ use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use super::namespaces::NamespaceMetricsTable;
-use super::operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
+use super::operation::{BoundedZnodePath, OpCodeMetricGroup, SampledMessageClass};
 use super::timeline::WriteLatencyTracker;
 use super::values::CounterMetric;
 use crate::inspect::activity::{MemberReport, ReportedClientIdentity};
@@ -18,7 +18,7 @@ use crate::state::auth;
 use crate::wire::{Id, Zxid};
 
 const OPERATIONS: usize = OpCodeMetricGroup::ALL.len();
-const CLASSES: usize = ActivitySamplingClass::Trigger as usize + 1;
+const CLASSES: usize = SampledMessageClass::Trigger as usize + 1;
 /// The number of samples per second and class that the sampling rate aims not to exceed.
 const TARGET_SAMPLES: u64 = 512;
 /// After each `BURST_SAMPLES` samples of a class within one second, its sampling rate is divided by `2^BURST_SHIFT` at
@@ -155,9 +155,9 @@ impl RequestActivityMetrics {
         if !self.is_enabled() || session == 0 {
             return;
         }
-        if let Some(weight) = self.draw(ActivitySamplingClass::Trigger, watchers / 2, fastrand::u32(..)) {
+        if let Some(weight) = self.draw(SampledMessageClass::Trigger, watchers / 2, fastrand::u32(..)) {
             let path = BoundedZnodePath::new(path.as_bytes());
-            if let Some(mut buffer) = self.admit(ActivitySamplingClass::Trigger) {
+            if let Some(mut buffer) = self.admit(SampledMessageClass::Trigger) {
                 buffer.triggers.push(SampledWatchTriggeringChange { session, path, weight: weight * watchers as u64 });
             }
         }
@@ -198,14 +198,14 @@ impl RequestActivityMetrics {
     /// Decides whether to sample a message, and returns the sample's weight if so. Each significant bit of `size`
     /// doubles the chance.
     #[inline]
-    fn draw(&self, class: ActivitySamplingClass, size: usize, random: u32) -> Option<u64> {
+    fn draw(&self, class: SampledMessageClass, size: usize, random: u32) -> Option<u64> {
         let shift = self.settings.shifts[class as usize].load(Ordering::Relaxed);
         let shift = shift.saturating_sub(usize::BITS - size.leading_zeros());
         (random.trailing_zeros() >= shift).then_some(1_u64 << shift)
     }
 
     /// Counts a sample of `class`, and returns the buffer unless it is full.
-    fn admit(&self, class: ActivitySamplingClass) -> Option<MutexGuard<'_, ActivitySampleBuffer>> {
+    fn admit(&self, class: SampledMessageClass) -> Option<MutexGuard<'_, ActivitySampleBuffer>> {
         let mut buffer = self.buffer();
         let shift = &self.settings.shifts[class as usize];
         let current = shift.load(Ordering::Relaxed);
@@ -224,7 +224,7 @@ impl RequestActivityMetrics {
     #[cold]
     fn record_sample(
         &self,
-        class: ActivitySamplingClass,
+        class: SampledMessageClass,
         message: &ClientTrafficEvent<'_>,
         client: SampledClientIdentity,
         weight: u64,
@@ -394,7 +394,7 @@ mod tests {
     #[test]
     fn a_new_batch_for_each_message_does_not_bias_the_estimate() {
         let tracker = RequestActivityMetrics::new(true, 0);
-        tracker.settings.shifts[ActivitySamplingClass::Read as usize].store(7, Ordering::Relaxed);
+        tracker.settings.shifts[SampledMessageClass::Read as usize].store(7, Ordering::Relaxed);
         for _ in 0..100_000 {
             ConnectionActivityCounts::default().record(&tracker, &message(OpCodeMetricGroup::Exists, 10, 0), client);
         }

@@ -19,7 +19,7 @@ pub(crate) use activity::{
 pub(crate) use batch::ReplyBatchMetrics;
 pub(crate) use ensemble::{EnsembleMetrics, ZabMetricsRecorder, ZabMetricsSample};
 pub(crate) use namespaces::{MAX_NAMESPACES, OTHER_NAMESPACES, is_plain_namespace, namespace_of};
-pub(crate) use operation::{ActivitySamplingClass, BoundedZnodePath, OpCodeMetricGroup};
+pub(crate) use operation::{BoundedZnodePath, OpCodeMetricGroup, SampledMessageClass};
 #[cfg(feature = "admin")]
 pub(crate) use values::bucket_of;
 pub(crate) use values::{CounterMetric, Histogram, MetricSummaryValues, SummaryMetric, ThreadStallTimer, nth_sample};

@@ -14,7 +14,7 @@ const EVENT_PATH_OFFSET: usize = 28;
 
 /// A class of messages with its own sampling rate, so that a flood of one class does not hide the others.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub(crate) enum ActivitySamplingClass {
+pub(crate) enum SampledMessageClass {
     Read,
     Write,
     /// A watch event sent to one client.
@@ -38,8 +38,8 @@ macro_rules! operations {
             }
 
             /// Returns the sampling class, or `None` for the operations that are counted but never sampled.
-            pub(crate) fn class(self) -> Option<ActivitySamplingClass> {
-                const CLASSES: &[Option<ActivitySamplingClass>] = &[$($class,)*];
+            pub(crate) fn class(self) -> Option<SampledMessageClass> {
+                const CLASSES: &[Option<SampledMessageClass>] = &[$($class,)*];
                 CLASSES[self as usize]
             }
 
@@ -50,8 +50,8 @@ macro_rules! operations {
     };
 }
 
-const READ: Option<ActivitySamplingClass> = Some(ActivitySamplingClass::Read);
-const WRITE: Option<ActivitySamplingClass> = Some(ActivitySamplingClass::Write);
+const READ: Option<SampledMessageClass> = Some(SampledMessageClass::Read);
+const WRITE: Option<SampledMessageClass> = Some(SampledMessageClass::Write);
 
 operations! {
     Exists = "exists", READ, Some(0);
@@ -75,7 +75,7 @@ operations! {
     Other = "other", READ, None;
     Ping = "ping", None, None;
     MemberReport = "memberReport", None, None;
-    WatchEvent = WATCH_EVENT_OP, Some(ActivitySamplingClass::Event), Some(EVENT_PATH_OFFSET);
+    WatchEvent = WATCH_EVENT_OP, Some(SampledMessageClass::Event), Some(EVENT_PATH_OFFSET);
 }
 
 impl From<OpCode> for OpCodeMetricGroup {

@@ -30,9 +30,9 @@ pub(crate) struct WriteLatencyTracker {
 struct WriteLatencyTrackerState {
     /// The role to which the records belong.
     role: Option<ZabRole>,
-    proposed: WriteStageTimestamps,
-    durable: WriteStageTimestamps,
-    committed: WriteStageTimestamps,
+    proposed: WriteStageTimesByZxid,
+    durable: WriteStageTimesByZxid,
+    committed: WriteStageTimesByZxid,
     /// The last transaction of each batch that is not applied yet, with the leader's wall-clock time in its header.
     unapplied: VecDeque<(Zxid, i64)>,
     applied: Zxid,
@@ -50,15 +50,15 @@ struct LearnerLagTracker {
 
 /// The monotonic times, in milliseconds, at which one stage reached each zxid.
 #[derive(Debug, Default)]
-struct WriteStageTimestamps {
+struct WriteStageTimesByZxid {
     marks: VecDeque<(Zxid, u64)>,
     /// The last zxid whose time is no longer known.
     forgotten: Zxid,
 }
 
-impl WriteStageTimestamps {
+impl WriteStageTimesByZxid {
     fn after(zxid: Zxid) -> Self {
-        WriteStageTimestamps { marks: VecDeque::new(), forgotten: zxid }
+        WriteStageTimesByZxid { marks: VecDeque::new(), forgotten: zxid }
     }
 
     fn last(&self) -> Zxid {
@@ -108,7 +108,7 @@ impl WriteLatencyTracker {
             // Restart the timing. The log may have been truncated since the last role, and transactions received while
             // syncing with the leader can be old enough to distort the latencies.
             let (proposed, committed) =
-                (WriteStageTimestamps::after(log.last()), WriteStageTimestamps::after(log.committed()));
+                (WriteStageTimesByZxid::after(log.last()), WriteStageTimesByZxid::after(log.committed()));
             *state = WriteLatencyTrackerState {
                 role: Some(role),
                 proposed,
@@ -262,7 +262,7 @@ mod tests {
 
     #[test]
     fn marks_are_bounded_and_forgotten_times_are_not_guessed() {
-        let mut marks = WriteStageTimestamps::default();
+        let mut marks = WriteStageTimesByZxid::default();
         for zxid in 1..=100_000 {
             marks.advance(Zxid(zxid), zxid as u64 / 10);
         }
@@ -283,7 +283,7 @@ mod tests {
         {
             let mut state = timeline.lock();
             (state.proposed, state.committed) =
-                (WriteStageTimestamps::after(Zxid(9)), WriteStageTimestamps::after(Zxid(9)));
+                (WriteStageTimesByZxid::after(Zxid(9)), WriteStageTimesByZxid::after(Zxid(9)));
             state.record_learners([follower(3, 0), follower(2, 0)].into_iter(), 50);
         }
         assert_eq!(lags(60), [(2, 0, 0, 0), (3, 0, 0, 0)], "a learner that has just synced is not behind");

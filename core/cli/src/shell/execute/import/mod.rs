@@ -21,7 +21,7 @@ use super::super::progress::amount;
 use super::super::record::{ExportedZnode, ExportedZnodeKind};
 use super::{ShellCommandRunner, ShellExecutionError, create_if_missing};
 use crate::shell::error::{PERMISSION_HINT, describe, is_session_gone};
-use crate::shell::output::{OutputWriter, ShellOutputSettings};
+use crate::shell::output::{ShellOutputSettings, ShellOutputWriter};
 use file::{ExportFileReader, ValidatedExportFile};
 
 /// Maximum number of failures that are printed individually. Conflicts have a separate limit of the same size.
@@ -80,7 +80,11 @@ impl ImportTotals {
 }
 
 impl ShellCommandRunner<'_> {
-    pub(super) async fn import(&self, import: &ImportArgs, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    pub(super) async fn import(
+        &self,
+        import: &ImportArgs,
+        out: ShellOutputWriter<'_>,
+    ) -> Result<(), ShellExecutionError> {
         let file = ValidatedExportFile::check(&import.file)?;
         if file.unreadable > 0 {
             note!(
@@ -125,7 +129,7 @@ impl ShellCommandRunner<'_> {
         }
     }
 
-    fn print_imported(&self, job: &ImportJob<'_>, out: OutputWriter<'_>) -> Result<(), ShellExecutionError> {
+    fn print_imported(&self, job: &ImportJob<'_>, out: ShellOutputWriter<'_>) -> Result<(), ShellExecutionError> {
         let ImportTotals { created, updated, unchanged, skipped, conflicts, failed, bytes } = &job.totals;
         if self.format.json {
             let totals = json!({ "file": job.options.file, "dryRun": job.options.dry_run, "created": created,

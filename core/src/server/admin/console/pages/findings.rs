@@ -8,7 +8,7 @@ use super::operator::button;
 use crate::inspect::diagnosis::{
     DiagnosticFinding, DiagnosticFindingKind, MemberDiagnosisInput, MemberQueryOutcome, diagnose,
 };
-use crate::inspect::split::SplitBrainCheckInput;
+use crate::inspect::split::SplitBrainCheckServerStatus;
 use crate::server::admin::console::context::ConsoleRequest;
 use crate::server::admin::console::members::MemberStatusQueryResult;
 use crate::server::admin::console::params::link;
@@ -49,18 +49,24 @@ pub(super) fn card(request: &ConsoleRequest, members: &[MemberDisplayStatus]) ->
 
 /// Returns one sentence that shows that two members are not in the same ensemble, if there are such members.
 fn conflict(request: &ConsoleRequest, members: &[MemberDisplayStatus]) -> Option<String> {
-    let servers: Vec<SplitBrainCheckInput<'_>> = members.iter().filter_map(compared).collect();
+    let servers: Vec<SplitBrainCheckServerStatus<'_>> = members.iter().filter_map(compared).collect();
     let mut pairs = (0..servers.len()).flat_map(|b| (0..b).map(move |a| (a, b)));
     let confirmed = request.console.members.confirm_disagreement(&request.context, &servers);
     pairs.find_map(|(a, b)| servers[a].contradiction(&servers[b])).or(confirmed)
 }
 
 /// Returns `None` for a member that neither sent a report nor is serving.
-fn compared(member: &MemberDisplayStatus) -> Option<SplitBrainCheckInput<'_>> {
+fn compared(member: &MemberDisplayStatus) -> Option<SplitBrainCheckServerStatus<'_>> {
     let report = member.report();
     let role = report.map(|report| report.role.as_str()).or(member.mode())?;
     // A member's listed client address can be a loopback address, at which this server would query itself.
-    Some(SplitBrainCheckInput { name: member.label(), id: Some(member.id), role, report, has_listed_address: false })
+    Some(SplitBrainCheckServerStatus {
+        name: member.label(),
+        id: Some(member.id),
+        role,
+        report,
+        has_listed_address: false,
+    })
 }
 
 fn observation(member: &MemberDisplayStatus, reports_damage: bool) -> Option<MemberDiagnosisInput<'_>> {

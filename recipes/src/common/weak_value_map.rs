@@ -5,19 +5,19 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
 /// Shared values by key. The registry does not keep its values alive.
 #[derive(Debug)]
-pub(crate) struct WeakRegistry<K, V>(Mutex<WeakRegistryEntries<K, V>>);
+pub(crate) struct WeakValueMap<K, V>(Mutex<WeakValueMapEntries<K, V>>);
 
 #[derive(Debug)]
-struct WeakRegistryEntries<K, V> {
+struct WeakValueMapEntries<K, V> {
     values: BTreeMap<K, Weak<V>>,
     /// The size at which the entries of dropped values are removed. It is twice the size that the last sweep
     /// left, so that the amortized cost of an insert does not grow linearly with the map.
     sweep_at: usize,
 }
 
-impl<K: Ord, V> WeakRegistry<K, V> {
+impl<K: Ord, V> WeakValueMap<K, V> {
     pub(crate) fn new() -> Self {
-        WeakRegistry(Mutex::new(WeakRegistryEntries { values: BTreeMap::new(), sweep_at: 0 }))
+        WeakValueMap(Mutex::new(WeakValueMapEntries { values: BTreeMap::new(), sweep_at: 0 }))
     }
 
     /// Returns the value for `key` if it is still in use, and otherwise calls `create` while the registry is locked.
@@ -43,7 +43,7 @@ impl<K: Ord, V> WeakRegistry<K, V> {
         self.lock().values.iter().filter(|(_, value)| value.strong_count() > 0).map(|(key, _)| key.clone()).collect()
     }
 
-    fn lock(&self) -> MutexGuard<'_, WeakRegistryEntries<K, V>> {
+    fn lock(&self) -> MutexGuard<'_, WeakValueMapEntries<K, V>> {
         // Poisoning is ignored: the state is consistent after every statement.
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -55,7 +55,7 @@ mod tests {
 
     #[test]
     fn dropped_values_are_swept_in_batches() {
-        let registry = WeakRegistry::new();
+        let registry = WeakValueMap::new();
         let _used: Vec<_> = (0..100).map(|key| registry.get_or_create(key, || "first")).collect();
         let lengths = (100..1000).map(|key| {
             registry.get_or_create(key, || "first");
