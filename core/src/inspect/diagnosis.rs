@@ -32,8 +32,8 @@ const DISK_FACTOR: f64 = 5.0;
 const ALWAYS_SLOW_FSYNC_MS: f64 = 250.0;
 /// The duration from which a single fsync, or a learner's lag, is reported, in milliseconds.
 const STALL_MS: u64 = 1000;
-/// The median write latency from which a member is reported even without a known cause, in milliseconds. The median
-/// must come from at least `MIN_LATENCY_SAMPLES` writes.
+/// The median write latency from which the slowest member is reported even without a known cause, in milliseconds.
+/// The median must come from at least `MIN_LATENCY_SAMPLES` writes.
 const HIGH_LATENCY_MS: f64 = 250.0;
 const MIN_LATENCY_SAMPLES: u64 = 10;
 /// Free space is low if it is below both this size and [`LOW_SPACE_PERCENT`] of the file system.

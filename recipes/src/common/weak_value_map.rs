@@ -1,9 +1,9 @@
-//! A registry that lets the handles of a recipe share a value for as long as one of them uses it.
+//! A map that lets the handles of a recipe share a value for as long as one of them uses it.
 
 use std::collections::BTreeMap;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 
-/// Shared values by key. The registry does not keep its values alive.
+/// Shared values by key. The map does not keep its values alive.
 #[derive(Debug)]
 pub(crate) struct WeakValueMap<K, V>(Mutex<WeakValueMapEntries<K, V>>);
 
@@ -20,7 +20,7 @@ impl<K: Ord, V> WeakValueMap<K, V> {
         WeakValueMap(Mutex::new(WeakValueMapEntries { values: BTreeMap::new(), sweep_at: 0 }))
     }
 
-    /// Returns the value for `key` if it is still in use, and otherwise calls `create` while the registry is locked.
+    /// Returns the value for `key` if it is still in use, and otherwise calls `create` while the map is locked.
     pub(crate) fn get_or_create(&self, key: K, create: impl FnOnce() -> V) -> Arc<V> {
         let mut entries = self.lock();
         if let Some(value) = entries.values.get(&key).and_then(Weak::upgrade) {

@@ -127,7 +127,8 @@ impl TaskAssignment {
             if is_exhausted { TaskAssignmentEndReason::DeadLetter } else { TaskAssignmentEndReason::Retry },
         );
         if !was_alone {
-            // Emptying the inbox may take several multis or several masters.
+            // Record that the worker had several tasks. Otherwise a master that finds only one left in the inbox would
+            // count the worker's death as a failure of that task.
             transition.mark_inbox_shared(paths);
         }
         transition
@@ -318,7 +319,7 @@ async fn rename_dead_letter(client: &Client, path: &str) -> Result<(), Error> {
     optional(delete.create(&renamed, data, options).commit().await).map(drop)
 }
 
-/// Deletes the dead letter at `path`, if there is one. Keeps one with an ID child that was created after `max_czxid`.
+/// Deletes the dead letter at `path`, if any, unless it was created after `max_czxid` and has an ID child.
 pub(super) async fn delete_dead_letter(client: &Client, path: &str, max_czxid: Zxid) -> Result<(), Error> {
     match until_answered(|| client.delete(path, Version::Any)).await {
         Err(error) if error.is_not_empty() => {}

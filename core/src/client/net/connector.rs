@@ -170,7 +170,7 @@ async fn connect_to_any<S, F: Future<Output = io::Result<S>>>(
 }
 
 /// Connects to the first address that accepts. Attempts are staggered and run in parallel, because a host name may
-/// resolve to machines that are down. The addresses before `previous` get a longer head start.
+/// resolve to machines that are down. The attempt on `previous` waits longer for the earlier ones.
 async fn connect_in_order<S, F: Future<Output = io::Result<S>>>(
     addresses: Vec<SocketAddr>,
     previous: Option<SocketAddr>,

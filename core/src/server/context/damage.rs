@@ -44,7 +44,7 @@ pub(crate) struct DataLossStatusPublisher {
 }
 
 impl DataLossStatusPublisher {
-    /// Creates a reporter for a member that recovered with the given loss, if any.
+    /// Creates a publisher for a member that recovered with the given loss, if any.
     pub(crate) fn new(loss: Option<String>) -> (Self, watch::Receiver<DataLossStatus>) {
         let (status, receiver) = watch::channel(DataLossStatus::default());
         (DataLossStatusPublisher { reason: loss.unwrap_or_default(), status, is_serving: false }, receiver)
