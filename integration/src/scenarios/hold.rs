@@ -4,7 +4,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use menagerie_core::client::Client;
-use menagerie_recipes::election::LeaderContext;
+use menagerie_recipes::election::ElectionWinnerContext;
 use menagerie_recipes::{GuardLossReason, GuardLossSignal, HeldResource};
 use tokio::time::Instant;
 
@@ -38,7 +38,7 @@ impl RecordableGuard for HeldResource {
     }
 }
 
-impl RecordableGuard for LeaderContext {
+impl RecordableGuard for ElectionWinnerContext {
     fn owner(&self) -> (i64, &Client) {
         (self.epoch().number(), self.client())
     }

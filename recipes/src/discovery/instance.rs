@@ -218,7 +218,7 @@ mod tests {
     }
 
     #[derive(Debug, PartialEq, Deserialize)]
-    struct TestPayload {
+    struct TestServiceInstancePayload {
         weight: u32,
     }
 
@@ -226,8 +226,11 @@ mod tests {
     fn unknown_and_missing_json_fields_are_tolerated() {
         let text =
             r#"{"name":"a","id":"1","payload":{"@class":"com.example.P","weight":2},"registrationTimeUTC":0,"new":[]}"#;
-        let instance: ServiceInstance<TestPayload> = serde_json::from_str(text).unwrap();
-        assert_eq!((instance.payload, instance.service_type), (Some(TestPayload { weight: 2 }), ServiceType::Dynamic));
+        let instance: ServiceInstance<TestServiceInstancePayload> = serde_json::from_str(text).unwrap();
+        assert_eq!(
+            (instance.payload, instance.service_type),
+            (Some(TestServiceInstancePayload { weight: 2 }), ServiceType::Dynamic)
+        );
     }
 
     #[test]

@@ -5,7 +5,7 @@ use std::ops::ControlFlow;
 use menagerie_core::client::Client;
 
 use super::candidate::CandidateOptions;
-use super::{CampaignBuilder, ElectionNamingScheme, ElectionRunBuilder, LeaderContext, LeaderWatcher};
+use super::{CampaignBuilder, ElectionNamingScheme, ElectionRunBuilder, ElectionWinnerContext, LeaderWatcher};
 use crate::common::error::Error;
 use crate::guard::revocation_request::RevocationRequestEncoding;
 use crate::session::ambient::{self, on_client};
@@ -41,7 +41,7 @@ impl Election {
     /// Runs `work` whenever candidate `id` is the leader of the election at `path`. See [`ElectionHandle::run`].
     pub fn run<'a, F, W, R>(path: impl Into<String>, id: impl Into<String>, work: F) -> ElectionRunBuilder<'a, F>
     where
-        F: FnMut(LeaderContext) -> W + 'a,
+        F: FnMut(ElectionWinnerContext) -> W + 'a,
         W: Future<Output = ControlFlow<R>>,
     {
         Election::at(path).run(id, work)
@@ -134,7 +134,7 @@ impl ElectionHandle {
     /// variables (`async |leader| …`) if the run is awaited in place. It must own its data if the run is spawned.
     pub fn run<'a, F, W, R>(&self, id: impl Into<String>, work: F) -> ElectionRunBuilder<'a, F>
     where
-        F: FnMut(LeaderContext) -> W + 'a,
+        F: FnMut(ElectionWinnerContext) -> W + 'a,
         W: Future<Output = ControlFlow<R>>,
     {
         ElectionRunBuilder::new(self.candidate(id), work)
@@ -202,7 +202,7 @@ impl ElectionHandle {
     /// Asks the current leader to resign. Returns that leader, or `None` if there is none.
     ///
     /// The leader receives the request through [`HeldResource::revocation`](crate::HeldResource::revocation) or
-    /// [`LeaderContext::revocation`], and may ignore it unless it set [`CampaignBuilder::revoke_after`] or
+    /// [`ElectionWinnerContext::revocation`], and may ignore it unless it set [`CampaignBuilder::revoke_after`] or
     /// [`ElectionRunBuilder::revoke_after`]. The request does not overwrite the leader's id. Works only for candidates
     /// that use [`ElectionNamingScheme::Latch`].
     ///

@@ -62,8 +62,8 @@ impl LeadershipGuard {
 
     /// Returns a cloneable context for the leader's work. The context does not keep the leadership alive. Once it has
     /// reported a loss it stays lost, so get a new one after `regain`.
-    pub fn context(&self) -> LeaderContext {
-        LeaderContext {
+    pub fn context(&self) -> ElectionWinnerContext {
+        ElectionWinnerContext {
             client: self.held.client().clone(),
             directory: self.directory.clone(),
             path: self.held.path().to_owned(),
@@ -74,12 +74,13 @@ impl LeadershipGuard {
         }
     }
 
-    /// Starts a multi that is applied only if this candidate is still the leader. See [`LeaderContext::fenced`].
+    /// Starts a multi that is applied only if this candidate is still the leader. See
+    /// [`ElectionWinnerContext::fenced`].
     pub fn fenced(&self) -> FencedMulti {
         self.context().fenced()
     }
 
-    /// Publishes `data` to the election's observers. See [`LeaderContext::proclaim`].
+    /// Publishes `data` to the election's observers. See [`ElectionWinnerContext::proclaim`].
     pub async fn proclaim(&self, data: impl Into<Bytes>) -> Result<(), Error> {
         self.context().proclaim(data).await
     }
@@ -150,7 +151,7 @@ impl Deref for LeadershipGuard {
 /// # Ok(()) });
 /// ```
 #[derive(Debug, Clone)]
-pub struct LeaderContext {
+pub struct ElectionWinnerContext {
     client: Client,
     directory: String,
     path: String,
@@ -160,7 +161,7 @@ pub struct LeaderContext {
     shutdown: ShutdownSignal,
 }
 
-impl LeaderContext {
+impl ElectionWinnerContext {
     /// Returns the leader's candidate id.
     pub fn id(&self) -> &str {
         &self.id
@@ -192,7 +193,7 @@ impl LeaderContext {
     }
 
     pub(super) fn with_shutdown(self, shutdown: &ShutdownSignal) -> Self {
-        LeaderContext { shutdown: shutdown.clone(), ..self }
+        ElectionWinnerContext { shutdown: shutdown.clone(), ..self }
     }
 
     /// Waits until another client asks this leader to resign. See [`HeldResource::revocation`].

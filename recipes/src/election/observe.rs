@@ -51,7 +51,7 @@ pub struct LeaderInfo {
     pub session: i64,
     /// The time at which the leader became a candidate, by the server's clock.
     pub since: SystemTime,
-    /// The data that the leader has [proclaimed](super::LeaderContext::proclaim), if any.
+    /// The data that the leader has [proclaimed](super::ElectionWinnerContext::proclaim), if any.
     pub proclamation: Option<Bytes>,
 }
 

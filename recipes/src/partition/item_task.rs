@@ -47,7 +47,7 @@ pub(super) struct PartitionItemLockTask {
 }
 
 /// A lock that the application has handed back, with the reply channel if it called `release`.
-struct ReleasedPartitionItemLock {
+struct PartitionItemLockToRelease {
     held: HeldResource,
     reply: Option<PartitionReleaseResultSender>,
 }
@@ -113,7 +113,7 @@ impl PartitionItemLockTask {
 
     /// Offers the lock to the application as a share and waits for its release. Returns `None` if the share had to be
     /// revoked.
-    async fn offer_share(&self, held: HeldResource) -> Result<Option<ReleasedPartitionItemLock>, Error> {
+    async fn offer_share(&self, held: HeldResource) -> Result<Option<PartitionItemLockToRelease>, Error> {
         let held = Arc::new(held);
         let _release_on_drop = PartitionItemLockGuard(Arc::downgrade(&held));
         let (share, mut on_release) =
@@ -137,7 +137,7 @@ impl PartitionItemLockTask {
             held.force_release(GuardLossReason::Revoked).await?;
             return Ok(None);
         };
-        Ok(Arc::into_inner(held).map(|held| ReleasedPartitionItemLock { held, reply: reply.ok() }))
+        Ok(Arc::into_inner(held).map(|held| PartitionItemLockToRelease { held, reply: reply.ok() }))
     }
 
     async fn recalled_or_lost(&self, held: &HeldResource) {

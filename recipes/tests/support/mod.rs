@@ -15,7 +15,7 @@ use std::time::Duration;
 use futures_util::future::Either;
 use menagerie_core::client::{Client, SessionState};
 use menagerie_core::wire::OpCode;
-use menagerie_recipes::election::LeaderContext;
+use menagerie_recipes::election::ElectionWinnerContext;
 
 pub(crate) use menagerie_recipes::testing::{
     FaultProxy, LONG_SESSION_TIMEOUT, LimitedPollOutcome, PausedClockGuard, ProxyFault, TestService, WAIT_TIMEOUT,
@@ -103,7 +103,7 @@ pub(crate) fn lock_ignoring_poison<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 /// Leader work for `Election::run` that waits until leadership is lost and then campaigns again.
-pub(crate) async fn lead_until_lost(lead: LeaderContext) -> ControlFlow<()> {
+pub(crate) async fn lead_until_lost(lead: ElectionWinnerContext) -> ControlFlow<()> {
     lead.lost().await;
     ControlFlow::Continue(())
 }
