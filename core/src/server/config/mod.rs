@@ -31,7 +31,7 @@ pub use admin::{AdminConfig, ConsoleConfig};
 pub use audit::{AuditConfig, AuditFormat};
 pub use proxies::KnownProxiesConfig;
 pub use quorum_auth::{QuorumAuthConfig, QuorumAuthMechanism};
-pub use throttle::{ConnectRequestThrottleConfig, ServerThrottlingConfig};
+pub use throttle::{ConnectRequestThrottleConfig, ThrottleConfig};
 pub use tls::{CertificateIdField, ServerTlsConfig};
 pub use tracking::ActivityTrackingConfig;
 

@@ -7,8 +7,8 @@ use std::time::Duration;
 use super::sasl::SaslConfig;
 use super::{
     ActivityTrackingConfig, AdminConfig, AuditConfig, AuthConfig, Compression, ConfigError, ConfigWarning,
-    DEFAULT_CLIENT_PORT, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumProtocolConfig,
-    ServerThrottlingConfig, ServerTlsConfig,
+    DEFAULT_CLIENT_PORT, FourLetterWhitelist, KnownProxiesConfig, PurgeInterval, QuorumProtocolConfig, ServerTlsConfig,
+    ThrottleConfig,
 };
 use crate::storage::DEFAULT_MAX_ENTRY_BYTES;
 use crate::wire::ensemble::EnsembleConfig;
@@ -55,7 +55,7 @@ pub struct ServerConfig {
     pub global_outstanding_limit: u32,
     /// Throttles for writes, large requests, heavy clients and new sessions. Only `throttleHeavyClients` is on by
     /// default.
-    pub throttle: ServerThrottlingConfig,
+    pub throttle: ThrottleConfig,
     /// `jute.maxbuffer`, in bytes: the maximum size of a client frame.
     pub jute_maxbuffer: usize,
     /// `jute.maxbuffer.extrasize`, in bytes: how much larger than `jute_maxbuffer` a transaction may be. Values below
@@ -190,7 +190,7 @@ impl Default for ServerConfig {
             client_tcp_keep_alive: false,
             eager_acl_check: false,
             global_outstanding_limit: 1000,
-            throttle: ServerThrottlingConfig::default(),
+            throttle: ThrottleConfig::default(),
             jute_maxbuffer: 0xf_ffff,
             jute_maxbuffer_extra: 0,
             pre_alloc_kb: 65_536,

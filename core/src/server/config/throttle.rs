@@ -2,7 +2,7 @@
 
 /// Throttle settings from `zoo.cfg`. ZooKeeper's throttles are off by default.
 #[derive(Clone, Debug, PartialEq)]
-pub struct ServerThrottlingConfig {
+pub struct ThrottleConfig {
     /// `request_throttle_max_requests`: maximum number of in-flight writes. `None` means unlimited.
     pub max_requests: Option<u32>,
     /// `request_stale_latency_check`: treat a write as stale if the throttle delayed it for longer than its session's
@@ -23,9 +23,9 @@ pub struct ServerThrottlingConfig {
     pub connect_requests: ConnectRequestThrottleConfig,
 }
 
-impl Default for ServerThrottlingConfig {
+impl Default for ThrottleConfig {
     fn default() -> Self {
-        ServerThrottlingConfig {
+        ThrottleConfig {
             max_requests: None,
             stale_latency_check: false,
             drop_stale: true,

@@ -525,14 +525,14 @@ impl PreSessionConnection<'_> {
 mod tests {
     #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
     use super::*;
-    use crate::server::config::{FourLetterWhitelist, ServerThrottlingConfig};
+    use crate::server::config::{FourLetterWhitelist, ThrottleConfig};
     use crate::server::frontend::connection::tests::{context, socket_pair};
     use crate::state::watch::OneShotWatchKind;
 
     /// Regression test: `wchs`, `wchp` and `wchc` scanned all watches in one step, which stalled writes.
     #[tokio::test]
     async fn watch_listings_let_writes_run_between_their_steps() {
-        let (mut context, _events) = context(&ServerThrottlingConfig::default());
+        let (mut context, _events) = context(&ThrottleConfig::default());
         Arc::get_mut(&mut context).unwrap().config.four_letter_words = FourLetterWhitelist::all();
         let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
         let handle = ConnectionHandle::new(remote, context.clock, metrics, &context.registry);
@@ -553,7 +553,7 @@ mod tests {
     /// against the per-address session limit.
     #[tokio::test]
     async fn refused_connect_does_not_count_as_a_session() {
-        let (context, events) = context(&ServerThrottlingConfig::default());
+        let (context, events) = context(&ThrottleConfig::default());
         let (remote, metrics) = (SocketAddr::from(([127, 0, 0, 1], 1)), Arc::clone(&context.metrics));
         let handle = Arc::new(ConnectionHandle::new(remote, context.clock, metrics, &context.registry));
         let admit = || ConnectionLimiter::new(0, 0, u32::MAX).admit(remote.ip()).unwrap();

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
-use super::ServerThrottlingConfig;
+use super::ThrottleConfig;
 
 /// Tracks the total size of in-flight large requests.
 #[derive(Debug)]
@@ -22,7 +22,7 @@ pub(crate) struct LargeRequestPermit {
 }
 
 impl LargeRequestLimiter {
-    pub(crate) fn new(config: &ServerThrottlingConfig) -> Self {
+    pub(crate) fn new(config: &ThrottleConfig) -> Self {
         LargeRequestLimiter {
             threshold: config.large_threshold,
             max_bytes: config.large_max_bytes,
@@ -56,7 +56,7 @@ mod tests {
 
     #[test]
     fn reserved_bytes_are_released_on_drop() {
-        let config = ServerThrottlingConfig { large_threshold: Some(10), large_max_bytes: 100, ..Default::default() };
+        let config = ThrottleConfig { large_threshold: Some(10), large_max_bytes: 100, ..Default::default() };
         let limiter = Arc::new(LargeRequestLimiter::new(&config));
         assert!(!limiter.is_large(10) && limiter.is_large(11));
         let first = limiter.reserve(60).unwrap();
@@ -66,6 +66,6 @@ mod tests {
         assert!(limiter.reserve(61).is_none() && limiter.reserve(60).is_some());
         drop(second);
         assert_eq!(limiter.bytes.load(Ordering::Relaxed), 0);
-        assert!(!LargeRequestLimiter::new(&ServerThrottlingConfig::default()).is_large(usize::MAX));
+        assert!(!LargeRequestLimiter::new(&ThrottleConfig::default()).is_large(usize::MAX));
     }
 }

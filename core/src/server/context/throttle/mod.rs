@@ -7,7 +7,7 @@ mod memory_budget;
 mod read_gate;
 mod requests;
 
-use crate::server::config::{ConnectRequestThrottleConfig, ServerThrottlingConfig};
+use crate::server::config::{ConnectRequestThrottleConfig, ThrottleConfig};
 pub(crate) use connect_requests::{ConnectRequestKind, ConnectRequestThrottle};
 pub(crate) use large::{LargeRequestLimiter, LargeRequestPermit};
 pub(crate) use memory_budget::{ClientBufferBudget, MemoryReservation};

@@ -9,7 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tokio_util::sync::PollSemaphore;
 
-use super::ServerThrottlingConfig;
+use super::ThrottleConfig;
 
 /// Maximum bytes of in-flight writes across the ensemble: about 32 maximum-size writes, and no practical limit on small
 /// ones.
@@ -76,7 +76,7 @@ pub(crate) struct WritePermitWaiter {
 }
 
 impl WriteThrottle {
-    pub(crate) fn new(config: &ServerThrottlingConfig) -> Self {
+    pub(crate) fn new(config: &ThrottleConfig) -> Self {
         WriteThrottle {
             byte_permits: Arc::new(Semaphore::new(MAX_INFLIGHT_BYTES)),
             member_count: Arc::new(AtomicUsize::new(1)),
@@ -185,7 +185,7 @@ mod tests {
 
     #[tokio::test]
     async fn permits_are_limited_and_granted_in_fifo_order() {
-        let throttle = WriteThrottle::new(&ServerThrottlingConfig { max_requests: Some(1), ..Default::default() });
+        let throttle = WriteThrottle::new(&ThrottleConfig { max_requests: Some(1), ..Default::default() });
         let (mut first, mut second, mut third) = (throttle.waiter(), throttle.waiter(), throttle.waiter());
         let write_permit = first.try_acquire(1).unwrap();
         assert!(second.try_acquire(1).is_none() && second.is_waiting());
@@ -202,7 +202,7 @@ mod tests {
     /// Regression test: a waiter that took a free permit also kept the one that its place in the queue was granted.
     #[tokio::test]
     async fn waiter_that_takes_a_free_permit_leaves_the_queue() {
-        let throttle = WriteThrottle::new(&ServerThrottlingConfig { max_requests: Some(2), ..Default::default() });
+        let throttle = WriteThrottle::new(&ThrottleConfig { max_requests: Some(2), ..Default::default() });
         let (mut first, mut second) = (throttle.waiter(), throttle.waiter());
         let held = [first.try_acquire(1).unwrap(), first.try_acquire(1).unwrap()];
         assert!(second.try_acquire(1).is_none() && poll_briefly(&mut second).await.is_none());
@@ -218,14 +218,14 @@ mod tests {
 
     #[test]
     fn permits_are_immediate_without_a_limit() {
-        let mut waiter = WriteThrottle::new(&ServerThrottlingConfig::default()).waiter();
+        let mut waiter = WriteThrottle::new(&ThrottleConfig::default()).waiter();
         assert!((0..10_000).all(|_| waiter.try_acquire(1).is_some()));
     }
 
     /// Regression test: 200 clients that each wrote 1 MB made the leader drop both followers.
     #[tokio::test]
     async fn inflight_bytes_are_limited_and_an_oversized_write_runs_alone() {
-        let throttle = WriteThrottle::new(&ServerThrottlingConfig::default());
+        let throttle = WriteThrottle::new(&ThrottleConfig::default());
         throttle.set_member_count(3);
         let (mut first, mut second) = (throttle.waiter(), throttle.waiter());
         let large = MAX_INFLIGHT_BYTES / 3 - 10;
@@ -244,7 +244,7 @@ mod tests {
     #[tokio::test]
     async fn waiting_write_is_admitted_after_the_member_count_changes() {
         for (before, after) in [(3, 5), (5, 3)] {
-            let throttle = WriteThrottle::new(&ServerThrottlingConfig::default());
+            let throttle = WriteThrottle::new(&ThrottleConfig::default());
             throttle.set_member_count(before);
             let (mut first, mut second) = (throttle.waiter(), throttle.waiter());
             let whole_share = first.try_acquire(MAX_INFLIGHT_BYTES / before).unwrap();
@@ -260,15 +260,14 @@ mod tests {
 
     #[test]
     fn delayed_write_is_refused_or_marked_stale() {
-        let config = ServerThrottlingConfig { op_wait_ms: Some(10), ..Default::default() };
+        let config = ThrottleConfig { op_wait_ms: Some(10), ..Default::default() };
         let throttle = WriteThrottle::new(&config);
         assert_eq!(throttle.decide(10, 5, true), QueuedWriteDecision::Execute);
         assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::Refuse);
         assert_eq!(throttle.decide(11, 5, false), QueuedWriteDecision::Execute);
-        let throttle = WriteThrottle::new(&ServerThrottlingConfig { stale_latency_check: true, ..config.clone() });
+        let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, ..config.clone() });
         assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::DropStale);
-        let throttle =
-            WriteThrottle::new(&ServerThrottlingConfig { stale_latency_check: true, drop_stale: false, ..config });
+        let throttle = WriteThrottle::new(&ThrottleConfig { stale_latency_check: true, drop_stale: false, ..config });
         assert_eq!(throttle.decide(11, 5, true), QueuedWriteDecision::Stale);
     }
 }

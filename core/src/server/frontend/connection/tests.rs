@@ -14,7 +14,7 @@ use super::*;
 use crate::replica::SharedReplicaState;
 use crate::replica::pipeline::REQUEST_HEADER_BYTES;
 use crate::server::ServerConfig;
-use crate::server::config::ServerThrottlingConfig;
+use crate::server::config::ThrottleConfig;
 use crate::server::context::registry::ConnectionRegistry;
 use crate::server::context::throttle::{ConnectRequestThrottle, LargeRequestLimiter, WriteThrottle};
 use crate::server::disk::snapshotter::Snapshotter;
@@ -29,7 +29,7 @@ use crate::wire::txn::{CreateTxn, Txn, TxnHeader};
 use crate::wire::{Acl, OpCode};
 
 pub(in crate::server::frontend) fn context(
-    throttle: &ServerThrottlingConfig,
+    throttle: &ThrottleConfig,
 ) -> (Arc<ServerContext>, std::sync::mpsc::Receiver<EventLoopInput>) {
     let (events, received) = crate::server::mailbox::open();
     let shared = Arc::new(SharedReplicaState::for_tests());
@@ -98,7 +98,7 @@ fn connection(context: Arc<ServerContext>) -> (ClientConnection, Arc<ConnectionH
 /// Returns a connection to a server with the default throttle settings, and the receiver of that server's events.
 pub(super) fn default_connection()
 -> (ClientConnection, Arc<ConnectionHandle>, std::sync::mpsc::Receiver<EventLoopInput>) {
-    let (context, events) = context(&ServerThrottlingConfig::default());
+    let (context, events) = context(&ThrottleConfig::default());
     let (connection, handle) = connection(context);
     (connection, handle, events)
 }
@@ -174,7 +174,7 @@ fn backpressure_limits_pending_request_bytes() {
 /// Regression test: a queued read blocked all later writes, so alternating reads and writes were not pipelined.
 #[test]
 fn read_between_writes_is_forwarded() {
-    let (context, events) = context(&ServerThrottlingConfig::default());
+    let (context, events) = context(&ThrottleConfig::default());
     let (mut connection, handle) = connection(Arc::clone(&context));
     for xid in 1..=9 {
         let request = if xid % 2 == 0 { read_request(xid) } else { write_request(xid) };
@@ -229,7 +229,7 @@ fn record_load(connection: &ClientConnection, writes: &[(i64, u64)]) {
 #[test]
 fn large_writes_are_forwarded_one_at_a_time_beside_a_light_writer() {
     for (heavy_clients, at_once) in [(true, vec![1]), (false, vec![1, 2, 3])] {
-        let (context, events) = context(&ServerThrottlingConfig { heavy_clients, ..ServerThrottlingConfig::default() });
+        let (context, events) = context(&ThrottleConfig { heavy_clients, ..ThrottleConfig::default() });
         let (mut connection, handle) = connection(context);
         record_load(&connection, &[(2, 1)]);
         for xid in 1..=3 {
@@ -270,7 +270,7 @@ pub(super) async fn receive_xid(client: &mut TcpStream) -> i32 {
 /// Regression test: thousands of expensive reads ran back to back, ahead of all other requests.
 #[tokio::test]
 async fn expensive_read_waits_at_the_gate_while_pings_and_other_clients_are_served() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let gate = &context.registry.read_gate;
     let permit = gate.acquire(usize::MAX).await;
     let (mut waiting, _, first) = spawn_connection(Arc::clone(&context)).await;
@@ -319,7 +319,7 @@ fn serving_a_backlog_of_cheap_reads_counts_as_a_heartbeat() {
 /// Regression test: the backlog of a killed client counted as heartbeats, and so kept its session and its locks alive.
 #[tokio::test]
 async fn backlog_of_a_disconnected_client_is_no_heartbeat() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let gate = &context.registry.read_gate;
     let permit = gate.acquire(usize::MAX).await;
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
@@ -341,8 +341,7 @@ async fn backlog_of_a_disconnected_client_is_no_heartbeat() {
 /// the permit that it was then granted, and other clients had to wait for it.
 #[tokio::test]
 async fn delayed_login_leaves_the_queue_for_write_permits() {
-    let (context, _events) =
-        context(&ServerThrottlingConfig { max_requests: Some(1), ..ServerThrottlingConfig::default() });
+    let (context, _events) = context(&ThrottleConfig { max_requests: Some(1), ..ThrottleConfig::default() });
     let permit = context.write_throttle.waiter().try_acquire(1).unwrap();
     let (mut connection, _handle) = connection(Arc::clone(&context));
     connection.host.input.extend_from_slice(&write_request(1));
@@ -361,7 +360,7 @@ async fn delayed_login_leaves_the_queue_for_write_permits() {
 /// had to wait for them.
 #[tokio::test]
 async fn closed_connection_takes_no_request_after_a_delayed_login() {
-    let (mut context, _events) = context(&ServerThrottlingConfig::default());
+    let (mut context, _events) = context(&ThrottleConfig::default());
     Arc::get_mut(&mut context).unwrap().auth.super_digest = Some("super:unknown".into());
     let (mut connection, handle) = connection(context);
     let login = AuthPacket { kind: 0, scheme: "digest".into(), auth: Some("super:wrong".into()) }.to_bytes();
@@ -379,7 +378,7 @@ async fn closed_connection_takes_no_request_after_a_delayed_login() {
 
 #[tokio::test]
 async fn client_that_stops_reading_leaves_the_gate() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let gate = &context.registry.read_gate;
     let _permit = gate.acquire(usize::MAX).await;
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
@@ -407,7 +406,7 @@ fn read_behind_a_large_write_stays_local() {
 /// A connection with no pending request may submit one even above `globalOutstandingLimit`.
 #[test]
 fn global_limit_pauses_only_connections_with_pending_requests() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let outstanding = Arc::clone(&context.outstanding);
     outstanding.store(context.config.global_outstanding_limit as usize + 1, Ordering::Relaxed);
     let (mut connection, handle) = connection(context);
@@ -432,8 +431,7 @@ fn global_limit_pauses_only_connections_with_pending_requests() {
 
 #[test]
 fn write_is_throttled_after_waiting_too_long_for_a_permit() {
-    let throttle =
-        ServerThrottlingConfig { max_requests: Some(1), op_wait_ms: Some(20), ..ServerThrottlingConfig::default() };
+    let throttle = ThrottleConfig { max_requests: Some(1), op_wait_ms: Some(20), ..ThrottleConfig::default() };
     let (context, events) = context(&throttle);
     let metrics = Arc::clone(&context.metrics);
     let (mut connection, handle) = connection(context);
@@ -455,8 +453,7 @@ fn write_is_throttled_after_waiting_too_long_for_a_permit() {
 /// iteration.
 #[test]
 fn write_throttled_during_submit_is_answered_immediately() {
-    let throttle =
-        ServerThrottlingConfig { max_requests: Some(1), op_wait_ms: Some(20), ..ServerThrottlingConfig::default() };
+    let throttle = ThrottleConfig { max_requests: Some(1), op_wait_ms: Some(20), ..ThrottleConfig::default() };
     let (context, events) = context(&throttle);
     let others = context.write_throttle.waiter().try_acquire(1).unwrap();
     let (mut connection, _handle) = connection(Arc::clone(&context));
@@ -472,11 +469,7 @@ fn write_throttled_during_submit_is_answered_immediately() {
 
 #[test]
 fn stale_write_closes_the_connection_and_drops_later_requests() {
-    let throttle = ServerThrottlingConfig {
-        max_requests: Some(1),
-        stale_latency_check: true,
-        ..ServerThrottlingConfig::default()
-    };
+    let throttle = ThrottleConfig { max_requests: Some(1), stale_latency_check: true, ..ThrottleConfig::default() };
     let (context, events) = context(&throttle);
     let (metrics, outstanding) = (Arc::clone(&context.metrics), Arc::clone(&context.outstanding));
     let (mut connection, handle) = connection(context);
@@ -499,11 +492,7 @@ fn stale_write_closes_the_connection_and_drops_later_requests() {
 
 #[test]
 fn large_requests_beyond_their_limit_close_the_connection() {
-    let throttle = ServerThrottlingConfig {
-        large_threshold: Some(100),
-        large_max_bytes: 1500,
-        ..ServerThrottlingConfig::default()
-    };
+    let throttle = ThrottleConfig { large_threshold: Some(100), large_max_bytes: 1500, ..ThrottleConfig::default() };
     let (context, events) = context(&throttle);
     let metrics = Arc::clone(&context.metrics);
     let (mut first, _handle) = connection(Arc::clone(&context));
@@ -541,7 +530,7 @@ fn identities_per_connection_are_limited() {
 /// Regression test: the audit record of a write listed a login that had arrived after the write.
 #[test]
 fn audit_records_have_the_identities_that_a_write_arrived_with() {
-    let (mut context, events) = context(&ServerThrottlingConfig::default());
+    let (mut context, events) = context(&ThrottleConfig::default());
     let (audit, writer) = AuditLog::open();
     Arc::get_mut(&mut context).unwrap().audit = audit;
     let (mut connection, handle) = connection(context);
@@ -562,7 +551,7 @@ fn audit_records_have_the_identities_that_a_write_arrived_with() {
 
 #[test]
 fn requests_update_connection_stats_and_metrics() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let metrics = Arc::clone(&context.metrics);
     let (mut connection, handle) = connection(context);
     connection.host.input.extend_from_slice(&request(-2, OpCode::Ping, b""));
@@ -662,7 +651,7 @@ fn nothing_is_sent_after_a_dropped_event() {
 /// Shutdown must also close connections that register after it began, because an open connection would block it.
 #[test]
 fn shutdown_closes_existing_and_late_connections() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let [early, late] = [(); 2].map(|()| connection(Arc::clone(&context)).1);
     context.registry.insert(1, Arc::clone(&early));
     assert!(!is_closed(&early));
@@ -674,7 +663,7 @@ fn shutdown_closes_existing_and_late_connections() {
 /// A connection is parked after each ping, and any activity must unpark it.
 #[tokio::test]
 async fn parked_connection_wakes_on_request_event_and_close() {
-    let (context, events) = context(&ServerThrottlingConfig::default());
+    let (context, events) = context(&ThrottleConfig::default());
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     // Only an unparked connection has a pipeline, which holds a reference to this counter.
     let is_parked = || Arc::strong_count(&context.outstanding) == 1;
@@ -696,7 +685,7 @@ async fn parked_connection_wakes_on_request_event_and_close() {
 
 #[test]
 fn batched_replies_each_complete_a_request_and_release_its_permit() {
-    let (context, events) = context(&ServerThrottlingConfig { max_requests: Some(2), ..Default::default() });
+    let (context, events) = context(&ThrottleConfig { max_requests: Some(2), ..Default::default() });
     let (mut connection, handle) = connection(context);
     (1..=5).for_each(|xid| connection.host.input.extend_from_slice(&write_request(xid)));
     connection.iterate(None);
@@ -713,7 +702,7 @@ fn batched_replies_each_complete_a_request_and_release_its_permit() {
 /// `globalOutstandingLimit`, and above that limit no sockets were read.
 #[tokio::test]
 async fn pings_are_read_while_requests_are_paused() {
-    let (context, events) = context(&ServerThrottlingConfig::default());
+    let (context, events) = context(&ThrottleConfig::default());
     let (mut client, handle, serving) = spawn_paused_connection(context).await;
     handle.activity_ms.store(0, Ordering::Relaxed);
     client.write_all(&request(-2, OpCode::Ping, b"")).await.unwrap();
@@ -725,7 +714,7 @@ async fn pings_are_read_while_requests_are_paused() {
 /// Regression test: pings were ignored while the server was blocked writing a large reply.
 #[tokio::test]
 async fn pings_are_read_while_output_is_blocked() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let (mut client, handle, serving) = spawn_connection(context).await;
     handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
@@ -740,7 +729,7 @@ async fn pings_are_read_while_output_is_blocked() {
 /// no session was left to expire.
 #[tokio::test(start_paused = true)]
 async fn blocked_connection_of_a_closed_session_times_out() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let (_client, handle, serving) = spawn_connection(context).await;
     handle.timeout_ms.store(30_000, Ordering::Relaxed);
     let start = tokio::time::Instant::now();
@@ -755,7 +744,7 @@ async fn blocked_connection_of_a_closed_session_times_out() {
 /// Once the read-ahead buffer is full, the server cannot see pings, so it must not treat the client as silent.
 #[tokio::test]
 async fn session_stays_alive_while_the_read_ahead_buffer_is_full() {
-    let (context, events) = context(&ServerThrottlingConfig::default());
+    let (context, events) = context(&ThrottleConfig::default());
     let (mut client, handle, serving) = spawn_paused_connection(context).await;
     client.write_all(&request(2, OpCode::SetData, &vec![0; 100_000])).await.unwrap();
     wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= 64 << 10).await;
@@ -774,7 +763,7 @@ async fn session_stays_alive_while_the_read_ahead_buffer_is_full() {
 /// kept the session alive for as long as the socket stayed open.
 #[tokio::test]
 async fn blocked_output_does_not_keep_a_paused_session_alive() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let (mut client, handle, serving) = spawn_paused_connection(context).await;
     client.write_all(&request(2, OpCode::SetData, &vec![0; 100_000])).await.unwrap();
     wait_until(|| handle.input_bytes.load(Ordering::Relaxed) >= 64 << 10).await;
@@ -792,8 +781,7 @@ async fn blocked_output_does_not_keep_a_paused_session_alive() {
 /// place in the queue for permits. The writes of all other clients then waited for it.
 #[tokio::test]
 async fn blocked_output_releases_the_permits_of_answered_writes() {
-    let (context, _events) =
-        context(&ServerThrottlingConfig { max_requests: Some(2), ..ServerThrottlingConfig::default() });
+    let (context, _events) = context(&ThrottleConfig { max_requests: Some(2), ..ThrottleConfig::default() });
     let (mut client, handle, serving) = spawn_connection(Arc::clone(&context)).await;
     client.write_all(&[write_request(1), write_request(2), write_request(3)].concat()).await.unwrap();
     wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 3).await;
@@ -818,7 +806,7 @@ async fn blocked_output_releases_the_permits_of_answered_writes() {
 /// A client may send its last requests, including `closeSession`, and disconnect immediately.
 #[tokio::test]
 async fn requests_sent_before_eof_are_executed_in_order() {
-    let (context, events) = context(&ServerThrottlingConfig::default());
+    let (context, events) = context(&ThrottleConfig::default());
     let (mut client, handle, serving) = spawn_paused_connection(context).await;
     client.write_all(&request(2, OpCode::CloseSession, b"")).await.unwrap();
     wait_until(|| handle.input_bytes.load(Ordering::Relaxed) > 0).await;
@@ -851,7 +839,7 @@ fn limit_rate(context: &ServerContext, per_second: u32) {
 /// received nothing until its read timeout, and all its queued requests failed.
 #[test]
 fn rate_limited_client_that_does_not_ping_gets_a_reply_in_time() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     limit_rate(&context, 1);
     let send = |client: &mut ClientConnection, now_ms: u64, frame: Bytes| {
         client.host.input.extend_from_slice(&frame);
@@ -875,7 +863,7 @@ fn rate_limited_client_that_does_not_ping_gets_a_reply_in_time() {
 /// Regression test: when a client shut down its sending side, the requests that a rate limit was holding were dropped.
 #[tokio::test]
 async fn rate_limited_requests_are_answered_after_eof() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     limit_rate(&context, 10);
     let (mut client, handle, serving) = spawn_connection(context).await;
     handle.timeout_ms.store(30_000, Ordering::Relaxed);
@@ -893,7 +881,7 @@ async fn rate_limited_requests_are_answered_after_eof() {
 #[tokio::test]
 async fn close_session_is_executed_after_the_client_disconnects() {
     for is_output_blocked in [false, true] {
-        let (context, events) = context(&ServerThrottlingConfig::default());
+        let (context, events) = context(&ThrottleConfig::default());
         let (mut client, handle, serving) = spawn_connection(context).await;
         client.write_all(&write_request(1)).await.unwrap();
         wait_until(|| handle.pending_requests.load(Ordering::Relaxed) == 1).await;
@@ -925,7 +913,7 @@ async fn close_session_is_executed_after_the_client_disconnects() {
 /// seconds, so their client could not reconnect.
 #[tokio::test]
 async fn backlog_of_a_disconnected_client_is_truncated() {
-    let (context, events) = context(&ServerThrottlingConfig::default());
+    let (context, events) = context(&ThrottleConfig::default());
     let (client, handle, serving) = spawn_connection(context).await;
     handle.queue(ConnectionOutboxMessage::Event(vec![0; 15 << 20].into()));
     handle.wake();
@@ -972,7 +960,7 @@ fn pending_request_does_not_retain_the_input_buffer() {
 /// Regression test: sixty connections of one client could each hold 16 MiB of unread events.
 #[test]
 fn slow_readers_are_closed_when_total_queued_output_is_too_large() {
-    let (context, _events) = context(&ServerThrottlingConfig::default());
+    let (context, _events) = context(&ThrottleConfig::default());
     let handles: Vec<Arc<ConnectionHandle>> = (0..6).map(|_| connection(Arc::clone(&context)).1).collect();
     let event = |bytes: usize| ConnectionOutboxMessage::Event(vec![0; bytes].into());
     for handle in &handles[..5] {
