@@ -22,7 +22,7 @@
 //!  Client (clones) --- commands: unbounded, in call order ---> SessionDriver   task that owns the stream
 //!     ^  Call <--------- oneshot: reply bytes ----------------     |  ^
 //!     '  OneshotWatch, PersistentWatch <--- WatchEventQueue --     v  |
-//!                                                             ClientSessionStateMachine    sans-I/O state machine
+//!                                                             ClientSessionStateMachine    performs no I/O
 //!                                                                |     |
 //!                                               ClientRequestQueue     ClientWatchTable
 //! ```
@@ -33,7 +33,7 @@
 //! The client logs warnings while no server is available or the chroot is missing. `Client::unavailable_reason` returns
 //! the same information.
 //!
-//! The `ClientSessionStateMachine` state machine and its components perform no I/O and read no clock: time is an
+//! `ClientSessionStateMachine` and its components perform no I/O and read no clock: time is an
 //! argument, and bytes and connection events are inputs and outputs. The client does not depend on the data tree, Zab
 //! or the server.
 

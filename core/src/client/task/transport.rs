@@ -1,4 +1,4 @@
-//! The session task. It owns the stream and the timer, feeds the `ClientSessionStateMachine` state machine and executes
+//! The session task. It owns the stream and the timer, feeds the `ClientSessionStateMachine` and executes
 //! its outputs. After an expiry it continues with the client's next session.
 
 use std::convert::Infallible;
