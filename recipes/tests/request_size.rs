@@ -16,7 +16,7 @@ use tokio::sync::Semaphore;
 
 const SERVER_LIMIT: usize = 10_000;
 
-async fn start() -> TestResult<(Server, Client)> {
+pub(crate) async fn start() -> TestResult<(Server, Client)> {
     let builder = Server::builder().max_request_bytes(SERVER_LIMIT);
     let server = builder.max_session_timeout(crate::support::LONG_SESSION_TIMEOUT).start().await?;
     let client = TestService::external(server.connect_string()).client().await?;

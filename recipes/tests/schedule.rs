@@ -609,3 +609,19 @@ async fn runner_with_a_large_status_survives_repeated_disconnects() -> TestResul
     assert_eq!(faults.available_permits(), 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn status_above_the_server_limit_loses_its_oldest_records() -> TestResult {
+    let (server, client) = crate::request_size::start().await?;
+    let service = TestService::external(server.connect_string());
+    let options = |schedule: Schedule| schedule.history(200).id("x".repeat(200));
+    let mut hourly = HourlyScheduleFixture::start(&service, &client, options).await?;
+    // Each record takes about 360 bytes, and the server accepts 10,000.
+    for hour in 1..=35 {
+        drop(hourly.run_at(hour * HOUR).await?);
+    }
+    let status = wait_for_status(&hourly.schedule, |status| status.started == 35).await?;
+    assert!((10..35).contains(&status.history.len()), "{status:?}");
+    assert_eq!(status.history.last().map(|record| record.scheduled), Some(at(35 * HOUR)));
+    Ok(())
+}

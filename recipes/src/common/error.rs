@@ -23,6 +23,16 @@ use super::codec::CodecError;
 /// # drop(guard);
 /// # Ok(()) });
 /// ```
+///
+/// # Oversized writes
+///
+/// A write above the client's [`max_request_bytes`](client::ClientBuilder::max_request_bytes) is not sent, and fails
+/// with [`Error::Client`] and the code `BADARGUMENTS`.
+///
+/// If only the server's `jute.maxbuffer` is exceeded, the server closes the connection. A recipe stops retrying a write
+/// above 4 KiB once three more requests of that size have lost their connection too. It then returns `BADARGUMENTS` in
+/// [`Error::Client`] if it has verified that nothing was written, and otherwise in [`Error::Indeterminate`]. A very
+/// unreliable network can have the same effect.
 #[derive(Debug, Clone, thiserror::Error)]
 #[non_exhaustive]
 pub enum Error {
@@ -76,8 +86,7 @@ pub enum Error {
     },
     /// A write may or may not have been applied, and there is no way to find out.
     ///
-    /// A recipe may also return this error when it stops retrying a write that seems to exceed the server's
-    /// `jute.maxbuffer`. The code of `source` is then `BADARGUMENTS`.
+    /// If the code of `source` is `BADARGUMENTS`, the write seems to be [too large](Error#oversized-writes).
     #[error("write may or may not have been applied ({detail}): {source}")]
     Indeterminate {
         /// A description of the write.

@@ -169,6 +169,10 @@ impl Schedule {
     ///
     /// The runs that ended first are removed first. An interrupted run has no known end, so its start counts instead.
     /// Its record stays at least until the next change of the status, even above the limit.
+    ///
+    /// Whenever the status seems to [exceed the server's size limit](Error#oversized-writes), the leader logs a warning
+    /// and removes the older half of these records. Under [`GuardLossPolicy::Suspended`], the first disconnect ends the
+    /// leadership before it can do so, and the schedule stalls until `records` is lowered.
     pub fn history(mut self, records: usize) -> Self {
         self.history = records.clamp(1, MAX_HISTORY);
         self

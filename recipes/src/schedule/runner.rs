@@ -18,6 +18,7 @@ use super::runs::{ActiveScheduleRuns, EndedScheduleRun};
 use super::status::{ScheduleStatus, ScheduleTickHistoryEntry, ScheduleTickOutcome};
 use super::tick::ScheduleTick;
 use crate::common::error::{Error, GuardLossReason};
+use crate::common::request_size;
 use crate::common::retry::{self, ResettingBackoff};
 use crate::common::shutdown::ShutdownSignal;
 use crate::execution::attempt::{panic_error, run_attempt};
@@ -294,7 +295,7 @@ impl ScheduleLeaderTerm<'_> {
         // Trim first, so that the outcome of an old, interrupted run is written at least once.
         status.trim(schedule.history);
         let restarts = schedule.take_over(&mut status, now)?;
-        let mut token = self.write(&status).await?;
+        let mut token = self.write(&mut status).await?;
         for interrupted in restarts {
             if self.shutdown.is_requested() {
                 status.undo_restart(interrupted);
@@ -302,7 +303,7 @@ impl ScheduleLeaderTerm<'_> {
                 self.start(runs, handler, interrupted.scheduled, token)?;
             }
             // Write the status again, so that the next restarted run gets a higher fencing token.
-            token = runs.during(self.write(&status)).await?;
+            token = runs.during(self.write(&mut status)).await?;
         }
         let mut has_stopped_run = false;
         loop {
@@ -322,7 +323,7 @@ impl ScheduleLeaderTerm<'_> {
             }
             if status != before {
                 status.trim(schedule.history);
-                let token = runs.during(self.write(&status)).await?;
+                let token = runs.during(self.write(&mut status)).await?;
                 if status.missed > before.missed {
                     let count = status.missed - before.missed;
                     warn!(path = schedule.path, first = %before.next, count, "scheduled ticks were missed");
@@ -383,13 +384,22 @@ impl ScheduleLeaderTerm<'_> {
         }
     }
 
-    /// Stores `status`, and returns the zxid of the write.
-    async fn write(&self, status: &ScheduleStatus) -> Result<FencingToken, Error> {
-        let data = status.encode()?;
+    /// Stores `status`, and returns the zxid of the write. Shortens the history if it seems too large for the server.
+    async fn write(&self, status: &mut ScheduleStatus) -> Result<FencingToken, Error> {
         let outcomes = loop {
-            match self.held.fenced().set_data(&self.schedule.path, data.clone(), Version::Any).commit().await {
+            let data = status.encode()?;
+            match self.held.fenced().set_data(&self.schedule.path, data, Version::Any).commit().await {
                 // The write is idempotent, so it is safe to retry.
-                Err(Error::Client(error)) if error.is_retryable() => retry::pause_after(&error).await,
+                Err(Error::Client(error)) if error.is_retryable() => {
+                    // An unreliable network can fail the probe too, so this must not end the runner.
+                    if let Err(error) = request_size::probe(self.held.client(), &error).await {
+                        warn!(path = self.schedule.path, %error, "schedule status seems too large; halving history");
+                        let ended =
+                            status.history.iter().filter(|run| run.outcome != ScheduleTickOutcome::Running).count();
+                        status.trim(ended.div_ceil(2));
+                    }
+                    retry::pause_after(&error).await;
+                }
                 written => break written?,
             }
         };
