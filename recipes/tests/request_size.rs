@@ -133,3 +133,17 @@ async fn large_member_is_recreated_after_repeated_disconnects() -> TestResult {
     assert_eq!(faults.available_permits(), 0);
     Ok(())
 }
+
+#[tokio::test]
+async fn polling_does_not_repeat_an_oversized_claim() -> TestResult {
+    let service = TestService::start().await?;
+    let (client, faults) = flaky_client(&service).await?;
+    let queue = || Queue::<String>::at(service.path("queue")).on(&client);
+    queue().put(&large()).await?;
+    faults.add_permits(100);
+    assert!(soon("the first poll returns", Box::pin(queue().try_take())).await??.is_none());
+    let remaining = faults.available_permits();
+    assert!(soon("the second poll returns", Box::pin(queue().try_take())).await??.is_none());
+    assert_eq!(faults.available_permits(), remaining);
+    Ok(())
+}

@@ -8,6 +8,7 @@ use std::task::{Context, Poll, Wake, Waker};
 use std::time::Duration;
 
 use menagerie_core::client::{self, Client};
+use menagerie_core::wire::path;
 use tokio::sync::Notify;
 use tokio::sync::futures::Notified;
 use tokio::time::Instant;
@@ -47,7 +48,13 @@ impl QueueBacklogKeepAlive {
     pub(super) fn get_or_create(&self, config: &QueueConfig, client: &Client) -> Arc<QueueBacklogCache> {
         let _retained = self.slot().take();
         let key = (client.complete_path("/"), config.items(), config.locks(), config.layout as usize);
-        client.extension(QueueBacklogCacheRegistry::new).get_or_create(key, QueueBacklogCache::default)
+        let oversized = client.extension(OversizedQueueItems::default);
+        let create = || QueueBacklogCache {
+            directory: client.complete_path(&config.items()),
+            oversized,
+            ..QueueBacklogCache::default()
+        };
+        client.extension(QueueBacklogCacheRegistry::new).get_or_create(key, create)
     }
 
     /// Keeps `backlog` and its watches alive for the next take.
@@ -68,6 +75,20 @@ type QueueBacklogCacheKey = (String, String, String, usize);
 pub(super) struct QueueBacklogCache {
     state: Mutex<QueueBacklogState>,
     notifier: Arc<NotifyWaker>,
+    /// The path of the items directory, including the chroot.
+    directory: String,
+    oversized: Arc<OversizedQueueItems>,
+}
+
+/// The items that a session found too large to claim, by their path including the chroot.
+///
+/// A claim above the server's limit closes the connection, so these records outlast both a listing and the backlog.
+type OversizedQueueItems = Mutex<BTreeMap<String, OversizedQueueItem>>;
+
+#[derive(Debug)]
+struct OversizedQueueItem {
+    version_and_len: (i32, usize),
+    retry_at: Instant,
 }
 
 #[derive(Debug, Default)]
@@ -78,13 +99,10 @@ struct QueueBacklogState {
     view: Option<Box<CachedQueueView>>,
     /// The items that takes in this process are currently claiming.
     claimed: BTreeSet<String>,
-    /// The items that are too large to be claimed.
-    oversized: BTreeSet<String>,
-    /// The version and data length that each item had when it was found too large. Unlike `oversized`, this outlasts a
-    /// listing, because a claim above the server's limit closes the connection and so causes the next listing.
-    oversized_states: BTreeMap<String, (i32, usize)>,
-    /// The time at which `oversized` and `oversized_states` are cleared.
-    oversized_until: Option<Instant>,
+    /// The items that are skipped until the next listing, because they can be neither claimed nor moved.
+    skipped: BTreeSet<String>,
+    /// The time at which `skipped` is cleared even without a listing.
+    skipped_until: Option<Instant>,
     /// The items that seemed free but could not be claimed. The next pick treats them as locked, unless a watch event
     /// explains the failure.
     missed: BTreeSet<String>,
@@ -127,12 +145,13 @@ impl LocalItemReservation {
 
     /// Returns `true`, and skips the item until the next listing, if it was too large with this version and length.
     pub(super) fn skip_if_oversized(&self, version_and_len: (i32, usize)) -> bool {
-        let mut state = self.backlog.state();
-        let is_oversized = state.oversized_states.get(&self.name) == Some(&version_and_len);
-        if is_oversized {
-            state.oversized.insert(self.name.clone());
-        }
-        is_oversized
+        let path = path::join(&self.backlog.directory, &self.name);
+        let retry_at = match self.backlog.oversized().get(&path) {
+            Some(item) if item.version_and_len == version_and_len => item.retry_at,
+            _ => return false,
+        };
+        self.backlog.skip(&self.name, retry_at);
+        true
     }
 }
 
@@ -170,10 +189,23 @@ impl QueueBacklogCache {
         error: &client::Error,
     ) {
         warn!(path = config.root, item = name, %error, "queue item too large to claim; skipping it");
+        let retry_at = Instant::now() + OVERSIZED_TIMEOUT;
+        self.oversized().insert(path::join(&self.directory, name), OversizedQueueItem { version_and_len, retry_at });
+        self.skip(name, retry_at);
+    }
+
+    /// Skips an item until the next listing, and at most until `retry_at`.
+    pub(super) fn skip(&self, name: &str, retry_at: Instant) {
         let mut state = self.state();
-        state.oversized.insert(name.to_owned());
-        state.oversized_states.insert(name.to_owned(), version_and_len);
-        state.oversized_until.get_or_insert_with(|| Instant::now() + OVERSIZED_TIMEOUT);
+        state.skipped.insert(name.to_owned());
+        state.skipped_until = Some(state.skipped_until.unwrap_or(retry_at).min(retry_at));
+    }
+
+    /// Returns the session's oversized items, after removing the expired records.
+    fn oversized(&self) -> MutexGuard<'_, BTreeMap<String, OversizedQueueItem>> {
+        let mut items = self.oversized.lock().unwrap_or_else(PoisonError::into_inner);
+        items.retain(|_, item| item.retry_at > Instant::now());
+        items
     }
 
     /// Picks a free item that is not in `tried`.
@@ -214,7 +246,7 @@ impl QueueBacklogCache {
         let mut context = Context::from_waker(&waker);
         if !view.apply_item_events(config, &mut context)? {
             // Item names repeat if the directory has been recreated.
-            state.oversized.clear();
+            state.skipped.clear();
             return Ok(Err(QueueStateToFetch::Lists(view)));
         }
         if view.index.has_delayed() && now_ms.is_none() {
@@ -264,11 +296,10 @@ impl Drop for QueueViewRefreshGuard<'_> {
 
 impl QueueBacklogState {
     fn choose(&mut self, index: &QueueItemIndex, tried: &BTreeSet<String>) -> Option<String> {
-        if self.oversized_until.take_if(|until| *until <= Instant::now()).is_some() {
-            self.oversized.clear();
-            self.oversized_states.clear();
+        if self.skipped_until.take_if(|until| *until <= Instant::now()).is_some() {
+            self.skipped.clear();
         }
-        let excluded = [&self.claimed, &self.oversized, tried];
+        let excluded = [&self.claimed, &self.skipped, tried];
         let mut free = index.free().filter(|key| excluded.iter().all(|names| !names.contains(key.name())));
         let first = free.next()?;
         let name = if self.contended_takes == 0 { first } else { pick_random(first, free) }.name().to_owned();
