@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use crate::support::{ProxyFault, TestResult, TestService, soon, start_with_proxy, wait_for_children};
 use futures_util::StreamExt;
-use menagerie_core::client::{Client, Version};
+use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::embedded::Server;
-use menagerie_core::wire::{CreateMode, ErrorCode, OpCode};
+use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::{Error, Group, Lock, OptimisticTxnRunner, Queue};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -15,6 +15,8 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
 
 const SERVER_LIMIT: usize = 10_000;
+/// The proxy of `flaky_client` corrupts this address, so that the server refuses an ACL that contains it.
+const REFUSED_ADDRESS: &str = "192.0.2.1";
 
 pub(crate) async fn start() -> TestResult<(Server, Client)> {
     let builder = Server::builder().max_request_bytes(SERVER_LIMIT);
@@ -50,6 +52,10 @@ async fn relay(socket: TcpStream, upstream: String, faults: Arc<Semaphore>) -> s
         }
         let mut frame = length.to_be_bytes().to_vec();
         (&mut requests).take(length.into()).read_to_end(&mut frame).await?;
+        if let Some(start) = frame.windows(REFUSED_ADDRESS.len()).position(|bytes| bytes == REFUSED_ADDRESS.as_bytes())
+        {
+            frame[start] = b'x';
+        }
         to_server.write_all(&frame).await?;
     }
 }
@@ -145,5 +151,21 @@ async fn polling_does_not_repeat_an_oversized_claim() -> TestResult {
     let remaining = faults.available_permits();
     assert!(soon("the second poll returns", Box::pin(queue().try_take())).await??.is_none());
     assert_eq!(faults.available_permits(), remaining);
+    Ok(())
+}
+
+#[tokio::test]
+async fn item_with_a_refused_acl_does_not_block_the_queue() -> TestResult {
+    let (server, owner) = start().await?;
+    owner.create("/queue", "", CreateMode::Persistent).await?;
+    let acl = vec![Acl::world(Perms::ALL), Acl::ip(Perms::READ, REFUSED_ADDRESS)];
+    owner.create("/queue/queue-", "undecodable", CreateOptions::new(CreateMode::PersistentSequential).acl(acl)).await?;
+    let (client, _faults) = flaky_client(&TestService::external(server.connect_string())).await?;
+    let queue = Queue::<String>::at("/queue").on(&client);
+    queue.put(&"next".to_owned()).await?;
+    let next = soon("the next item is delivered", Box::pin(queue.take())).await??;
+    assert_eq!(next.payload(), "next");
+    next.ack().await?;
+    assert_eq!(queue.len().await?, 1);
     Ok(())
 }

@@ -9,7 +9,8 @@ use bytes::Bytes;
 use menagerie_core::client::Client;
 use menagerie_core::wire::{ErrorCode, Stat, path};
 use tokio::sync::futures::Notified;
-use tracing::{Instrument, debug_span};
+use tokio::time::Instant;
+use tracing::{Instrument, debug_span, warn};
 
 use super::backlog::{FreeQueueItemSearchResult, LocalItemReservation, QueueBacklogCache, QueueBacklogKeepAlive};
 use super::claim::QueueItemClaimer;
@@ -153,6 +154,12 @@ impl<T> QueueItemTaker<T> {
             // not block the queue.
             Err(Error::Client(error)) if error.code() == Some(ErrorCode::BadArguments) => {
                 reserved.backlog.mark_oversized(&self.config, &reserved.name, version_and_len, &error);
+                Ok(QueueTakeOutcome::Missed)
+            }
+            // The server no longer accepts the item's ACL, which its dead letter must keep.
+            Err(error @ Error::Invalid(_)) => {
+                warn!(item = path, %error, "cannot move queue item to dead letters; skipping it");
+                reserved.backlog.skip(&reserved.name, Instant::now() + MAX_WAIT);
                 Ok(QueueTakeOutcome::Missed)
             }
             Ok(QueueTakeOutcome::Missed) => {
