@@ -126,6 +126,7 @@ impl PersistentNode {
     /// - The error in [`PersistentNodeStatus::Ended`] if the znode is no longer maintained.
     /// - [`Error::Client`] if the data is too large or the server rejects it. The previous data is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
+    /// - [`Error::Indeterminate`] if the data seems [too large](Error#oversized-writes) for the server.
     ///
     /// # Cancel safety
     /// The update starts at the first poll. Dropping the future after that does not cancel it.
@@ -238,6 +239,7 @@ impl IntoFuture for PersistentNodeBuilder {
     /// # Errors
     /// [`Error::Client`] if the server rejects a request. An existing znode that cannot be overwritten is left
     /// unchanged. If only the write of the `touch` child fails, an adopted znode remains, with the new data.
+    /// Also fails if the data is [too large](Error#oversized-writes).
     ///
     /// # Cancel safety
     /// Dropping the future removes its watch and deletes the znode in the background, even if it was adopted. A timeout

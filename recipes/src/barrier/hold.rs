@@ -82,6 +82,7 @@ impl IntoFuture for BarrierHoldBuilder {
     /// # Errors
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server rejects a request.
+    /// - [`Error::Client`] or [`Error::Indeterminate`] if the payload is [too large](Error#oversized-writes).
     ///
     /// # Cancel safety
     /// Dropping the future leaves no znode or watch behind.

@@ -95,6 +95,7 @@ impl<T: Serialize + DeserializeOwned> ServiceRegistry<T> {
     /// - [`Error::Payload`] if the instance cannot be serialized.
     /// - [`Error::NoClient`] if no client was set and the ambient client cannot connect.
     /// - [`Error::Client`] if the server rejects the request, for example with `NOAUTH`.
+    /// - [`Error::Client`] or [`Error::Indeterminate`] if the record is [too large](Error#oversized-writes).
     pub async fn register(&self, instance: ServiceInstance<T>) -> Result<ServiceRegistrationGuard<T>, Error> {
         check_name(&instance.name)?;
         check_name(&instance.id)?;
@@ -172,6 +173,7 @@ impl<T: Serialize + DeserializeOwned + Clone> ServiceRegistrationGuard<T> {
     /// - [`Error::Client`] if the record is too large or the server rejects it. The previous record is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
     /// - The error that ended the registration, such as [`Error::Client`] if the client was closed.
+    /// - [`Error::Indeterminate`] if the record seems [too large](Error#oversized-writes) for the server.
     ///
     /// # Cancel safety
     /// The update starts when the future is first polled. Dropping the future after that does not cancel it.

@@ -79,6 +79,7 @@ impl IntoFuture for CampaignBuilder {
     /// - [`Error::ForeignNames`] if the path is used by another recipe or profile.
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server rejects a request.
+    /// - [`Error::Client`] or [`Error::Indeterminate`] if the id is [too large](Error#oversized-writes).
     ///
     /// # Cancel safety
     /// Dropping the future leaves the queue in the background.

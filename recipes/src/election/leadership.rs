@@ -231,6 +231,7 @@ impl ElectionWinnerContext {
     /// # Errors
     /// - [`Error::Lost`] or [`Error::SessionExpired`] if this candidate is no longer the leader.
     /// - [`Error::Client`] if the server rejects the write.
+    /// - [`Error::Client`] or [`Error::Indeterminate`] if `data` is [too large](Error#oversized-writes).
     ///
     /// # Cancel safety
     /// If the future is dropped, the data may or may not have been published.

@@ -159,6 +159,7 @@ where
     /// - [`Error::Client`] if the client was closed or the server rejects a request. If it rejects the resignation
     ///   after `ControlFlow::Continue` or a revocation, the leader's znode remains until the ACL is repaired or the
     ///   session ends.
+    /// - [`Error::Client`] or [`Error::Indeterminate`] if the id is [too large](Error#oversized-writes).
     ///
     /// Session expiry is not an error: the run continues in a new session.
     ///

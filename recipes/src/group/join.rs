@@ -122,6 +122,7 @@ impl<T: 'static> IntoFuture for GroupJoinBuilder<T> {
     /// - [`Error::Payload`] if the codec cannot encode the payload.
     /// - [`Error::Client`] if the server rejects the create.
     /// - `Error::Timeout` if the timeout elapses, for example while another session uses the id.
+    /// - [`Error::Client`] or [`Error::Indeterminate`] if the payload is [too large](Error#oversized-writes).
     ///
     /// # Cancel safety
     /// Dropping the future leaves no znode or watch behind.
@@ -181,6 +182,7 @@ impl<T> GroupMemberGuard<T> {
     /// - [`Error::Payload`] if the codec cannot encode the payload.
     /// - [`Error::Client`] if the payload is too large or the server rejects it. The previous payload is kept.
     /// - [`Error::Timeout`] if no server has responded for a session timeout. The update stays queued.
+    /// - [`Error::Indeterminate`] if the payload seems [too large](Error#oversized-writes) for the server.
     ///
     /// # Cancel safety
     /// The update starts at the first poll. Dropping the future after that does not cancel it.

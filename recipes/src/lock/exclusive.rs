@@ -87,6 +87,7 @@ impl ExclusiveLockBuilder {
     /// Sets the data of the lock znode, for example to show operators which process holds it.
     ///
     /// A line with a GUID is appended to the data.
+    /// Acquiring fails if the data is [too large](crate::Error#oversized-writes).
     pub fn payload(mut self, payload: impl Into<Bytes>) -> Self {
         self.payload = payload.into();
         self

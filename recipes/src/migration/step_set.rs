@@ -118,6 +118,7 @@ impl Migration {
     /// - [`Error::Path`] if a path is invalid.
     /// - [`Error::Timeout`] if the timeout elapses.
     /// - [`Error::Client`] if the server denies access to the records or the lock.
+    /// - [`Error::Indeterminate`] if a step seems [too large](Error#oversized-writes) for the server.
     ///
     /// # Cancel safety
     /// Dropping the future releases the lock in the background. Steps that were already applied stay applied.

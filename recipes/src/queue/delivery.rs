@@ -223,6 +223,7 @@ impl<T> QueueDelivery<T> {
     ///   queue immediately.
     /// - [`Error::Invalid`] if the server no longer accepts the item's ACL. The item is returned to the queue.
     /// - The errors of [`QueueDelivery::ack`].
+    /// - [`Error::Client`] or [`Error::Indeterminate`] if the item is [too large](Error#oversized-writes) to copy.
     pub async fn nack_after(self, delay: Duration) -> Result<(), Error> {
         let client = self.held.client().clone();
         let now_ms = ShutdownOutageTimeout::new(&client).apply(&self.item, self.config.now_ms(&client)).await?;
@@ -287,6 +288,7 @@ impl<T> QueueDelivery<T> {
     ///   The item is then returned to the queue.
     /// - [`Error::Invalid`] if the server no longer accepts the item's ACL. The item is returned to the queue.
     /// - The errors of [`QueueDelivery::ack`].
+    /// - [`Error::Client`] or [`Error::Indeterminate`] if the item is [too large](Error#oversized-writes) to copy.
     ///
     /// # Cancel safety
     /// If the future is dropped, the item is either rejected or returned to the queue.

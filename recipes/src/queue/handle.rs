@@ -219,6 +219,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Full`] if the queue is bounded, and either it has no space and `fail_when_full` is set, or the put
     ///   has more items than the limit.
     /// - [`Error::Invalid`] if the layout does not support one of the options.
+    /// - [`Error::Client`] if the item is [too large](Error#oversized-writes).
     pub fn put(&self, item: &T) -> QueuePutBuilder {
         self.put_all(std::slice::from_ref(item))
     }
@@ -400,6 +401,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// - [`Error::Invalid`] if the dead letter belongs to another queue.
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     /// - [`Error::Client`] if the server rejects a request, for example if this client may not read the dead letter.
+    /// - [`Error::Client`] if the item is [too large](Error#oversized-writes).
     pub async fn put_back(&self, letter: &DeadLetter<T>) -> Result<bool, Error> {
         let put_back = |session| async move {
             dead_letter::put_back(&session, self.config(), &letter.path, letter.czxid, &letter.data).await

@@ -83,6 +83,7 @@ impl<T: Send + Sync + 'static> SharedValue<T> {
     /// # Errors
     /// Returns [`Error::Indeterminate`] if it is unknown whether the write was applied. See the [module
     /// documentation](super).
+    /// Also fails if the value is [too large](Error#oversized-writes).
     pub async fn set(&self, value: &T) -> Result<(), Error> {
         let data = self.encode(value)?;
         let SharedValue { without_receipts, parents, .. } = *self;

@@ -147,6 +147,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
     /// - [`Error::Payload`] if the message cannot be encoded.
     /// - [`Error::Client`] if the server rejects the request.
+    /// - [`Error::Client`] if the message is [too large](Error#oversized-writes).
     pub async fn publish(&self, message: &T) -> Result<(), Error> {
         let payload = self.codec.encode(message).map_err(|source| Error::payload(&self.path, source))?;
         let span = debug_span!("topic.publish", path = self.path);

@@ -95,6 +95,7 @@ impl TwoPhaseCoordinatorBuilder {
     /// - [`Error::Client`] if the server rejects the request.
     /// - [`Error::Indeterminate`] if the session ended before the outcome was known. If the transaction was created,
     ///   [`TwoPhaseCommit::unfinished`](super::TwoPhaseCommit::unfinished) lists it.
+    /// - [`Error::Client`] if the payload is [too large](Error#oversized-writes).
     ///
     /// # Cancel safety
     /// Dropping the future deletes the transaction in the background. If a participant has already voted or the session

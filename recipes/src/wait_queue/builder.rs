@@ -118,7 +118,7 @@ macro_rules! options {
         }
 
         /// Sets the data of the contender's znode, for example to identify this process in contender lists. Empty by
-        /// default.
+        /// default. Acquiring fails if the data is [too large](crate::Error#oversized-writes).
         pub fn payload(mut self, payload: impl Into<bytes::Bytes>) -> Self {
             self.options.payload = payload.into();
             self
