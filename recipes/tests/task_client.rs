@@ -8,7 +8,7 @@ use crate::support::task_cluster::{MasterWorkerFixture, completed};
 use crate::support::{FaultProxy, ProxyFault, TestResult, TestService, expire_and_wait, soon, wait_for_fault};
 use futures_util::future::try_join_all;
 use futures_util::{StreamExt, TryStreamExt};
-use menagerie_core::client::Client;
+use menagerie_core::client::{Client, CreateOptions};
 use menagerie_core::server::{Server, ServerConfig};
 use menagerie_core::wire::{Acl, CreateMode, OpCode, Perms};
 use menagerie_recipes::Error;
@@ -415,5 +415,21 @@ async fn closing_directly_after_a_submit_leaves_no_receipt() -> TestResult {
     }
     let receipts = cluster.service.client().await?.get_children(&cluster.path("receipts")).await?;
     assert!(receipts.is_empty(), "{receipts:?}");
+    Ok(())
+}
+
+/// Regression test: a client without a default ACL turned a protected dead letter into a task that was open to all.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn requeued_task_inherits_the_acl_unless_the_client_has_its_own() -> TestResult {
+    let cluster = MasterWorkerFixture::start().await?;
+    fill_backlog(&cluster.tasks().await?, 1).await?;
+    let letter = cluster.path("dead/task-old");
+    let own = vec![Acl::world(Perms::parse("cdrw").ok_or("invalid permissions")?)];
+    for (default, expected) in [(Acl::open(), Acl::read_only()), (own.clone(), own)] {
+        let client = Client::builder().hosts(cluster.service.hosts()).acl(default).connect().await?;
+        client.create(&letter, "echo", CreateOptions::new(CreateMode::Persistent).acl(Acl::read_only())).await?;
+        let task = cluster.tasks_on(&client).requeue_raw("task-old").await?;
+        assert_eq!(client.get_acl(&cluster.path(&format!("tasks/{}", task.name()))).await?.0, expected);
+    }
     Ok(())
 }

@@ -347,6 +347,11 @@ impl Client {
         WeakClient { inner: Arc::downgrade(&self.inner), bound, chroot: self.chroot.clone() }
     }
 
+    /// Returns the [default ACL](super::ClientBuilder::acl) of the znodes that this client creates.
+    pub fn default_acl(&self) -> &[Acl] {
+        &self.inner.defaults.acl
+    }
+
     /// Returns this session's value of type `T`, creating it with `init` on first use.
     ///
     /// All handles share the value while they use the same session, and a new session starts without it. It is dropped

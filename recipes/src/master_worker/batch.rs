@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use crate::common::error::is_session_over;
 use crate::common::request_size::{MIN_SERVER_LIMIT_BYTES, SIZE_PROBES, exceeds_server_limit, is_too_large};
 use crate::common::retry::pause_after;
+use crate::reliable_write::acl::CopiedAcl;
 
 /// The maximum number of items in one multi. An item is the list of operations for one task.
 pub(super) const MAX_WRITE_ITEMS: usize = 256;
@@ -30,7 +31,7 @@ const TARGET_REPLY_BYTES: usize = 2 << 20;
 pub(super) enum MasterWorkerMultiOp {
     Check(String, Version),
     Create(String, Bytes),
-    CreateSequential(String, Bytes),
+    CreateTask(String, Bytes, CreateMode, CopiedAcl),
     Set(String, Bytes, Version),
     Delete(String),
 }
@@ -41,7 +42,7 @@ impl MasterWorkerMultiOp {
             + match self {
                 MasterWorkerMultiOp::Check(path, _) | MasterWorkerMultiOp::Delete(path) => path.len(),
                 MasterWorkerMultiOp::Create(path, data)
-                | MasterWorkerMultiOp::CreateSequential(path, data)
+                | MasterWorkerMultiOp::CreateTask(path, data, ..)
                 | MasterWorkerMultiOp::Set(path, data, _) => path.len() + data.len(),
             }
     }
@@ -50,8 +51,8 @@ impl MasterWorkerMultiOp {
         match self {
             MasterWorkerMultiOp::Check(path, version) => multi.check(path, *version),
             MasterWorkerMultiOp::Create(path, data) => multi.create(path, data.clone(), CreateMode::Persistent),
-            MasterWorkerMultiOp::CreateSequential(path, data) => {
-                multi.create(path, data.clone(), CreateMode::PersistentSequential)
+            MasterWorkerMultiOp::CreateTask(path, data, mode, acl) => {
+                multi.create(path, data.clone(), acl.options(*mode))
             }
             MasterWorkerMultiOp::Set(path, data, version) => multi.set_data(path, data.clone(), *version),
             MasterWorkerMultiOp::Delete(path) => multi.delete(path, Version::Any),

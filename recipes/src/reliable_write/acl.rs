@@ -6,7 +6,7 @@ use menagerie_core::wire::{Acl, CreateMode};
 use crate::common::retry::until_answered;
 
 /// The ACL for the copy of a znode. The default value selects the client's default ACL.
-#[derive(Debug, Default)]
+#[derive(Debug, Clone, Default)]
 pub(crate) struct CopiedAcl(Option<Vec<Acl>>);
 
 impl CopiedAcl {

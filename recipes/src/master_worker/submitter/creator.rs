@@ -19,6 +19,7 @@ use crate::master_worker::batch::{
 };
 use crate::master_worker::paths::{ID_PREFIX, MasterWorkerPaths, TASK_PREFIX};
 use crate::master_worker::record::TaskRecord;
+use crate::reliable_write::acl::CopiedAcl;
 use crate::reliable_write::sequential::created_name;
 
 /// How long an idle submitter waits before it deletes its last receipt znode. A write during that time includes the
@@ -45,6 +46,7 @@ pub(super) struct TaskCreateRequest {
     pub(super) name: Option<String>,
     /// The znodes of a dead letter to delete in the same multi.
     pub(super) replaces: Vec<String>,
+    pub(super) acl: CopiedAcl,
     pub(super) reply: oneshot::Sender<Result<String, Error>>,
 }
 
@@ -192,17 +194,15 @@ impl<'a> TaskZnodeCreator<'a> {
         }
         let (mut keyed, mut items) = (BTreeSet::new(), Vec::new());
         for request in self.queue.iter().take(self.writer.max_items()) {
-            let data = request.data.clone();
-            let create = match &request.name {
+            let (path, mode) = match &request.name {
                 Some(name) if !keyed.insert(name) => break,
-                Some(name) => MasterWorkerMultiOp::Create(self.paths.task(name), data),
+                Some(name) => (self.paths.task(name), CreateMode::Persistent),
                 None => match self.own_numbers.next() {
-                    Some(number) => {
-                        MasterWorkerMultiOp::Create(self.paths.task(&format!("{TASK_PREFIX}{number}")), data)
-                    }
-                    None => MasterWorkerMultiOp::CreateSequential(self.paths.task(TASK_PREFIX), data),
+                    Some(number) => (self.paths.task(&format!("{TASK_PREFIX}{number}")), CreateMode::Persistent),
+                    None => (self.paths.task(TASK_PREFIX), CreateMode::PersistentSequential),
                 },
             };
+            let create = MasterWorkerMultiOp::CreateTask(path, request.data.clone(), mode, request.acl.clone());
             let create_id = request.name.as_ref().and_then(|name| {
                 let id = TaskRecord::decode(&request.data).id?;
                 Some(MasterWorkerMultiOp::Create(self.paths.task_id(name, id), Bytes::new()))
@@ -245,8 +245,9 @@ impl<'a> TaskZnodeCreator<'a> {
         // The tasks outlive the session, so even a submitter that is bound to it checks in the next one.
         let (client, paths) = (self.client.unbound(), self.paths);
         let lowest = self.counter.take().map_or(0, |counter| counter.number);
-        let is_sequential =
-            |item: &Vec<MasterWorkerMultiOp>| matches!(item[0], MasterWorkerMultiOp::CreateSequential(..));
+        let is_sequential = |item: &Vec<MasterWorkerMultiOp>| {
+            matches!(item[0], MasterWorkerMultiOp::CreateTask(_, _, CreateMode::PersistentSequential, _))
+        };
         let found = match receipt::resolve(&client, paths, &receipt, before).await {
             Ok(UnconfirmedMultiOutcome::NotApplied) => return self.receipts.add(receipt),
             Ok(UnconfirmedMultiOutcome::Applied(zxid)) if items.iter().any(is_sequential) => {
@@ -267,7 +268,7 @@ impl<'a> TaskZnodeCreator<'a> {
         let is_complete = found.len() == items.iter().filter(|item| is_sequential(item)).count();
         let mut creates = items.iter().map(|item| &item[0]);
         self.reply(items.len(), |request| {
-            if let Some(MasterWorkerMultiOp::Create(path, _)) = creates.next() {
+            if let Some(MasterWorkerMultiOp::CreateTask(path, _, CreateMode::Persistent, _)) = creates.next() {
                 return Ok(path::name(path).to_owned());
             }
             // If some tasks have already finished and been deleted, the others are recognized by their content.

@@ -14,7 +14,7 @@ use std::sync::{Arc, Mutex, PoisonError};
 
 use bytes::Bytes;
 use menagerie_core::client::Client;
-use menagerie_core::wire::Zxid;
+use menagerie_core::wire::{Acl, Zxid};
 
 pub use self::dead_letter::DeadLetter;
 use self::driver::TaskBatcherHandle;
@@ -32,6 +32,7 @@ use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::retry::until_answered;
 use crate::master_worker::transition::{dead_letter_znodes, delete_dead_letter};
+use crate::reliable_write::acl::CopiedAcl;
 use crate::session::ambient::{self, on_client};
 
 /// A client that submits tasks to a master-worker cluster. It is cheap to clone, and continues across session expiries.
@@ -177,7 +178,8 @@ impl TaskClient {
     /// The new task has a new name, the same input and options except for the delay, no used attempts, and no
     /// idempotency key. The failed task's outcome does not change. On a read-only server, this waits for a quorum.
     ///
-    /// Like a submitted task, the new task gets this client's default ACL, which is open unless you set it.
+    /// The new task gets this client's default ACL, or the dead letter's ACL if the default is open. Copying an ACL with
+    /// `digest` entries needs admin permission on the dead letter. Without it, the task gets the open default.
     ///
     /// # Errors
     /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.
@@ -214,12 +216,15 @@ impl TaskClient {
         let not_found = || Error::DeadLetterNotFound { task: task.to_owned() };
         // List before reading: if the listed ID child can still be deleted, the data belongs to the same dead letter.
         let (znodes, _) = dead_letter_znodes(&driver.client, &path).await?.ok_or_else(not_found)?;
+        // A configured ACL takes precedence: the dead letter's ACL may be open, or may exclude other workers.
+        let inherits_acl = driver.client.default_acl() == Acl::open();
+        let acl = if inherits_acl { CopiedAcl::read(&driver.client, &path).await? } else { CopiedAcl::default() };
         let (data, _) = optional(until_answered(|| driver.client.get_data(&path)).await)?.ok_or_else(not_found)?;
         let record = TaskRecord { history: TaskAttemptHistory::default(), ..TaskRecord::decode(&data) };
         if let Some(expected) = kind {
             dead_letter::check_kind(task, &record.kind, expected)?;
         }
-        let name = match driver.create(record.encode(), None, znodes).await {
+        let name = match driver.create(record.encode(), None, znodes, acl).await {
             // The dead letter was removed or replaced after the read.
             Err(Error::Client(error)) if error.is_no_node() => return Err(not_found()),
             created => created?,

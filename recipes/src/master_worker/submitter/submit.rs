@@ -18,6 +18,7 @@ use crate::common::random;
 use crate::master_worker::batch::MAX_WRITE_ITEMS;
 use crate::master_worker::record::{TaskRecord, check_word, keyed_name};
 use crate::master_worker::span::TaskSubmitSpan;
+use crate::reliable_write::acl::CopiedAcl;
 
 /// The maximum length of an idempotency key in bytes.
 const MAX_KEY_BYTES: usize = 256;
@@ -213,7 +214,7 @@ impl<O: 'static> IntoFuture for SubmitTaskBuilder<O> {
             let (driver, span) = template.begin().await?;
             template.record.id = key.is_some().then(random::guid);
             let name = key.map(|key| keyed_name(&template.record.kind, &key));
-            let name = driver.create(template.encode(payload), name, Vec::new()).await?;
+            let name = driver.create(template.encode(payload), name, Vec::new(), CopiedAcl::default()).await?;
             if let Some(span) = &span {
                 span.record_task(&name);
             }
@@ -236,7 +237,9 @@ impl<'a, O: 'static> IntoFuture for SubmitAllTasksBuilder<'a, O> {
                 while !is_exhausted && pending.len() < MAX_PENDING_SUBMITS {
                     match payloads.next() {
                         Some(Ok(payload)) => {
-                            pending.push_back(Either::Left(driver.create(template.encode(payload), None, Vec::new())));
+                            let data = template.encode(payload);
+                            let created = driver.create(data, None, Vec::new(), CopiedAcl::default());
+                            pending.push_back(Either::Left(created));
                         }
                         Some(Err(error)) => pending.push_back(Either::Right(ready(Err(error.into())))),
                         None => is_exhausted = true,
