@@ -2,6 +2,7 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::ops::Range;
+use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -25,6 +26,10 @@ use crate::reliable_write::sequential::created_name;
 /// How long an idle submitter waits before it deletes its last receipt znode. A write during that time includes the
 /// deletion, which saves a transaction.
 const RECEIPT_LINGER: Duration = Duration::from_secs(1);
+
+/// How often cancelled requests are discarded while a batch waits for a server. Otherwise callers that time out and
+/// submit again would use more and more memory during an outage.
+const PRUNE_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The sequence number from which submitters choose the task names themselves. The server's counter stops at
 /// `i32::MAX`, and the margin covers the tasks that can be created during [`MAX_COUNTER_AGE`].
@@ -94,8 +99,10 @@ impl<'a> TaskZnodeCreator<'a> {
 
     /// Serves requests until all senders are gone.
     pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<TaskCreateRequest>) {
+        // These requests are newer than those in `self.queue`, and older than those in the channel.
+        let mut backlog: VecDeque<TaskCreateRequest> = VecDeque::new();
         loop {
-            if self.queue.is_empty() {
+            if self.queue.is_empty() && backlog.is_empty() {
                 let next = if self.receipts.is_empty() {
                     Ok(requests.recv().await)
                 } else {
@@ -108,14 +115,25 @@ impl<'a> TaskZnodeCreator<'a> {
                 }
             }
             while self.queue.len() < MAX_WRITE_ITEMS
-                && let Ok(request) = requests.try_recv()
+                && let Some(request) = backlog.pop_front().or_else(|| requests.try_recv().ok())
             {
                 self.queue.push_back(request);
             }
             self.queue.retain(|request| !request.reply.is_closed());
-            if !self.queue.is_empty()
-                && let Err(error) = self.create_batch().await
-            {
+            if self.queue.is_empty() {
+                continue;
+            }
+            let created = {
+                let mut batch = pin!(self.create_batch());
+                loop {
+                    if let Ok(created) = timeout(PRUNE_INTERVAL, batch.as_mut()).await {
+                        break created;
+                    }
+                    backlog.extend(std::iter::from_fn(|| requests.try_recv().ok()));
+                    backlog.retain(|request| !request.reply.is_closed());
+                }
+            };
+            if let Err(error) = created {
                 self.reply(self.queue.len(), |_| Err(error.clone()));
             }
         }
@@ -310,4 +328,40 @@ impl<'a> TaskZnodeCreator<'a> {
 fn is_same_task(one: &Bytes, other: &Bytes) -> bool {
     let (one, other) = (TaskRecord::decode(one), TaskRecord::decode(other));
     one.kind == other.kind && one.payload == other.payload
+}
+
+#[cfg(test)]
+mod tests {
+    #![allow(clippy::unwrap_used, reason = "a test fails by panicking")]
+    use futures_util::FutureExt;
+
+    use super::*;
+
+    /// Regression test: the input of every submit that its caller gave up stayed in memory until the outage ended.
+    #[tokio::test]
+    async fn cancelled_submit_is_freed_during_an_outage() {
+        let client = Client::builder().hosts("127.0.0.1:1").connect_lazily().unwrap();
+        let (paths, receipts) = (MasterWorkerPaths::new("/"), ObsoleteTaskSubmitReceipts::default());
+        let (sender, requests) = mpsc::unbounded_channel();
+        let submit = |data: Bytes| {
+            let (reply, answer) = oneshot::channel();
+            let acl = CopiedAcl::default();
+            sender.send(TaskCreateRequest { data, name: None, replaces: Vec::new(), acl, reply }).unwrap();
+            answer
+        };
+        let mut run = Box::pin(TaskZnodeCreator::new(&client, &paths, &receipts).run(requests));
+        // The first batch waits for a server.
+        let _first = submit(Bytes::new());
+        assert!(run.as_mut().now_or_never().is_none());
+        let (mut waiting, input) = (submit(Bytes::new()), Bytes::from(vec![0_u8; 8]));
+        drop(submit(input.clone()));
+        for _ in 0..100 {
+            assert!(timeout(Duration::from_millis(50), run.as_mut()).await.is_err());
+            if input.is_unique() {
+                break;
+            }
+        }
+        assert!(input.is_unique(), "the cancelled submit is still queued");
+        assert!(matches!(waiting.try_recv(), Err(oneshot::error::TryRecvError::Empty)));
+    }
 }

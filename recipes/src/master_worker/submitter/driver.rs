@@ -24,7 +24,8 @@ type TaskBatcherRegistry = WeakValueMap<String, TaskBatcherHandle>;
 /// A handle to the background task that creates, reads and deletes tasks in batches. The background task ends when this
 /// handle is dropped or the client ends.
 ///
-/// The channels hold one entry for each caller that is waiting, and bulk operations limit their own entries.
+/// The channels hold one entry for each caller that is waiting, and bulk operations limit their own entries. The
+/// entries of cancelled submits are discarded even during an outage.
 #[derive(Debug)]
 pub(super) struct TaskBatcherHandle {
     pub(super) client: Client,
