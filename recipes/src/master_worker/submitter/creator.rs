@@ -99,7 +99,7 @@ impl<'a> TaskZnodeCreator<'a> {
 
     /// Serves requests until all senders are gone.
     pub(super) async fn run(mut self, mut requests: mpsc::UnboundedReceiver<TaskCreateRequest>) {
-        // These requests are newer than those in `self.queue`, and older than those in the channel.
+        // Requests stay in order: first `self.queue`, then the backlog, then the channel.
         let mut backlog: VecDeque<TaskCreateRequest> = VecDeque::new();
         loop {
             if self.queue.is_empty() && backlog.is_empty() {
@@ -139,7 +139,7 @@ impl<'a> TaskZnodeCreator<'a> {
         }
     }
 
-    /// Deletes the used receipts. Gives up during an outage, because the master deletes them eventually.
+    /// Deletes the obsolete receipts. Gives up during an outage, because the master deletes them eventually.
     async fn delete_receipts(&mut self) {
         let (client, receipts) = (self.client.unbound(), self.receipts);
         let delete = async {
@@ -324,7 +324,8 @@ impl<'a> TaskZnodeCreator<'a> {
     }
 }
 
-/// Returns `true` if two task records have the same kind and input. Ignores all fields, since a retry changes some.
+/// Returns `true` if two task records have the same kind and input. Ignores the options and the history, because a
+/// retry changes them.
 fn is_same_task(one: &Bytes, other: &Bytes) -> bool {
     let (one, other) = (TaskRecord::decode(one), TaskRecord::decode(other));
     one.kind == other.kind && one.payload == other.payload

@@ -94,7 +94,8 @@ impl TaskBatcherHandle {
         driver
     }
 
-    /// Queues the creation of a task. The future returns its name, and dropping it withdraws a request that is unsent.
+    /// Queues the creation of a task. The future returns its name. Dropping the future withdraws the request, unless
+    /// it is already part of a batch.
     pub(super) fn create(
         self: &Arc<Self>,
         data: Bytes,

@@ -144,7 +144,7 @@ impl<O> TaskHandle<O> {
         let cancelled = TaskOutcomeRecord::Cancelled.encode();
         let status = match until_answered(|| client.create(&path, cancelled.clone(), CreateMode::Persistent)).await {
             Ok(_) => return Ok(true),
-            // The status may be from an earlier try whose reply was lost.
+            // This call may have created the status itself, in a request whose reply was lost.
             Err(error) if error.is_node_exists() => optional(until_answered(|| client.get_data(&path)).await)?,
             Err(error) if error.is_no_node() => None,
             Err(error) => return Err(error.into()),

@@ -178,8 +178,8 @@ impl TaskClient {
     /// The new task has a new name, the same input and options except for the delay, no used attempts, and no
     /// idempotency key. The failed task's outcome does not change. On a read-only server, this waits for a quorum.
     ///
-    /// The new task gets this client's default ACL, or the dead letter's ACL if the default is open. Copying an ACL with
-    /// `digest` entries needs admin permission on the dead letter. Without it, the task gets the open default.
+    /// The new task gets this client's default ACL, or the dead letter's ACL if the default is open. Copying an ACL
+    /// with `digest` entries needs admin permission on the dead letter. Without it, the task gets the open default.
     ///
     /// # Errors
     /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.

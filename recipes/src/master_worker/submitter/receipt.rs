@@ -42,7 +42,7 @@ impl ObsoleteTaskSubmitReceipts {
         self.paths().is_empty()
     }
 
-    /// Like [`SizeLimitedMultiWriter::commit`], but also deletes the used receipts.
+    /// Like [`SizeLimitedMultiWriter::commit`], but also deletes the obsolete receipts.
     pub(super) async fn commit(
         &self,
         writer: &mut SizeLimitedMultiWriter,
@@ -71,7 +71,7 @@ impl ObsoleteTaskSubmitReceipts {
     }
 }
 
-/// The fate of a multi whose reply was lost.
+/// The outcome of a multi whose reply was lost.
 pub(super) enum UnconfirmedMultiOutcome {
     Applied(Zxid),
     /// The multi was not applied and never will be.
@@ -115,9 +115,9 @@ pub(super) fn next_number(directory: &Stat) -> u32 {
 
 /// Finds the sequential tasks that the transaction `zxid` created, and returns their names and data in order.
 ///
-/// The transaction created `count` tasks with consecutive numbers, none of them below `lowest`. Between `lowest` and
-/// them are only the tasks created since the counter was read, so one step of the search is usually enough. Tasks that
-/// have already been deleted are missing from the result.
+/// The transaction used `count` consecutive numbers, none of them below `lowest`. Its tasks with an idempotency key
+/// also used one each. Few other tasks were created since `lowest` was read, so one step of the search is usually
+/// enough. Tasks that have been deleted or cannot be read are missing from the result.
 pub(super) async fn find_tasks(
     client: &Client,
     paths: &MasterWorkerPaths,

@@ -29,9 +29,9 @@ type TaskStatusWithInputIndex = (usize, Result<(TaskOutcomeRecord, Option<Onesho
 
 /// The outcomes of many tasks in the order of their completion. Each item has the index of its task in the input.
 ///
-/// An item is like the return value of [`TaskHandle::result`](super::TaskHandle::result). A task that could not be
-/// submitted yields that error first. The stream watches the 16,384 oldest tasks that it has not yielded, so a later
-/// task that finishes early is yielded once it is in that window.
+/// An item is like the return value of [`TaskHandle::result`](super::TaskHandle::result). The errors of tasks that
+/// could not be submitted come first. The stream watches at most 16,384 tasks at a time, in the order of the input, so
+/// a later task that finishes early is yielded once it is in that window.
 ///
 /// Outcomes stay on the server until the stream is polled or they expire, and a task is deleted only after its outcome
 /// was yielded. The stream ends once all deletions are done. If it is dropped earlier, the remaining tasks still run,

@@ -187,6 +187,7 @@ impl<'a> AssignmentInbox<'a> {
         }
     }
 
+    /// Schedules a listing and a write of the registration, because `run` may have been dropped during a write.
     fn forget_request_in_flight(&mut self) {
         (self.needs_listing, self.advertised) = (true, None);
     }

@@ -200,8 +200,8 @@ impl Worker {
     /// Registers the worker and executes tasks, continuing in the client's next session after each expiry.
     ///
     /// # Errors
-    /// [`Error::Invalid`] if a name is invalid or a kind has two handlers. Also fails if the client has ended or the
-    /// server rejects a request that the worker depends on, or the deletion of the worker's znode at shutdown.
+    /// [`Error::Invalid`] if a name is invalid or a kind has two handlers. Also fails if the client has ended, or if
+    /// the server rejects a request that the worker depends on. That includes deleting the worker's znode at shutdown.
     ///
     /// # Cancel safety
     /// Dropping the future cancels the running handlers and unregisters the worker. For its tasks this counts as a
