@@ -37,13 +37,18 @@ pub fn purge(disk: &dyn Disk, snap_dir: &Path, log_dir: &Path, retain: usize) ->
         purge_superseded(disk, snap_dir, log_dir)?;
     }
     let mut removed = Vec::new();
-    for file in snapshots.into_iter().filter(|file| file.zxid < oldest) {
+    for (file, next) in snapshots.iter().zip(&snapshots[1..]).filter(|(file, _)| file.zxid < oldest) {
+        // A snapshot at an epoch change may be the last sign of a gap in a log that ZooKeeper wrote. A DIFF sync would
+        // cross that gap if a power failure undid only the removal of an older snapshot.
+        if !removed.is_empty() && (file.zxid.counter() == 0 || file.zxid.epoch() != next.zxid.epoch()) {
+            let _ = disk.sync_dir(snap_dir);
+        }
         disk.remove(&file.path).map_err(Error::io("remove", &file.path))?;
-        removed.push(file.path);
+        removed.push(file.path.clone());
     }
     if !removed.is_empty() {
         // A power failure may undo only some removals of logs. A DIFF sync avoids the resulting gap if it precedes the
-        // oldest snapshot. An error is ignored, so that a purge still frees space on a full disk.
+        // oldest snapshot. Fsync errors are ignored, so that a purge still frees space on a full disk.
         let _ = disk.sync_dir(snap_dir);
     }
     for (_, path) in logs.into_iter().take(first_log) {

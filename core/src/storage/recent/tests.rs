@@ -127,6 +127,22 @@ fn gap_is_not_crossed_after_its_snapshot_is_purged() {
     }
 }
 
+/// Regression test: a power failure restored a snapshot from before the gap, but not the one that marked the gap.
+#[test]
+fn gap_is_not_crossed_after_a_power_failure_during_a_purge() {
+    let (old, new) = (zxids_in_epoch(1, 5..=7), zxids_in_epoch(3, 1..=4));
+    for in_gap in [Zxid::new(1, 9), Zxid::new(2, 5), Zxid::new(3, 0)] {
+        for (steps, lost) in (0..8).flat_map(|steps| (0..3).map(move |lost| (steps, lost))) {
+            let (mem, disk) = disk_with(&[&old[..], &new[..]], &[old[0], in_gap, new[1]]);
+            mem.insert_file(Path::new("/snap/snapshot.300000004"), b"0123456789\0\0\0\x01/");
+            mem.fail_after(steps, std::io::ErrorKind::Other);
+            let _ = crate::storage::purge(&mem, Path::new(SNAP), Path::new(LOG), 1);
+            mem.crash_losing_dir_change(lost);
+            assert_eq!(all(&disk, new[3]), (new[0], new[1..].to_vec()), "{in_gap} {steps} {lost}");
+        }
+    }
+}
+
 #[test]
 fn entries_start_after_corruption_or_a_torn_tail() {
     let one = zxids_in_epoch(0, 1..=9);
