@@ -93,6 +93,10 @@ pub fn start(
         // These files only waste space, so an error must not prevent the start.
         let _ = recovery::remove_temporary_files(disk.as_ref(), &snap_dir.join(name));
     }
+    // An interrupted salvage never reuses its snapshot, and replaces no file until the snapshot has been moved.
+    for file in snapshot_files(disk.as_ref(), &snap_dir.join(SALVAGE_DIR)).unwrap_or_default() {
+        let _ = disk.remove(&file.path);
+    }
     let startup = StorageStartupContext { disk, snap_dir, log_dir, options };
     let mut checked = startup.check();
     if checked.as_ref().is_err_and(Error::is_damage) && damage::is_loss_accepted(disk.as_ref(), snap_dir)? {

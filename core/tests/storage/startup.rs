@@ -392,6 +392,18 @@ fn start_deletes_partial_snapshots_in_subdirectories() {
     }
 }
 
+/// A staged backup must stay, because the other members may be about to commit the restore.
+#[test]
+fn start_deletes_an_uninstalled_salvage_but_keeps_a_staged_backup() {
+    for (dir, remaining) in [("/data/salvage", 0), ("/data/restore-staged", 1)] {
+        let (mem, history) = member();
+        mem.create_dir_all(Path::new(dir)).unwrap();
+        history.write_snapshot(&mem, dir);
+        assert_eq!(start(&mem).history, INTACT);
+        assert_eq!(mem.list(Path::new(dir)).unwrap().len(), remaining, "{dir}");
+    }
+}
+
 /// Regression test: a crash during a standalone server's salvage left epoch files that contradicted its data, so the
 /// server reported a loss when it later became a member.
 #[test]
