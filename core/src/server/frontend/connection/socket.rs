@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Buf;
+use tokio::io::Interest;
 use tokio::time::Instant;
 
 use super::{ClientConnection, ConnectionCloseInitiator, buffers};
@@ -133,8 +134,14 @@ impl ClientConnection {
         }
         buffers::release(self.pipeline.output());
         // Queued messages take priority over the socket, so a steady stream of watch events would hide the pings.
-        if !self.host.handle.is_idle() && self.can_read_ahead() {
-            self.read_input(stream);
+        if !self.host.handle.is_idle() {
+            if self.can_read_ahead() {
+                self.read_input(stream);
+            } else if !self.is_eof && stream.tcp().try_io(Interest::READABLE, || Ok(())).is_ok() {
+                // The input buffer is full, and the socket is readable, so it may hold pings. A dead client still
+                // expires: either the events end and its input is read, or they fill the socket and the write blocks.
+                self.record_heartbeat();
+            }
         }
         Ok(())
     }
@@ -241,5 +248,31 @@ mod tests {
         }
         assert!(!handle.is_idle());
         assert_eq!(registry.take_touched_sessions().len(), 1);
+    }
+
+    /// Regression test: a backlog of watch events kept the read-ahead buffer full, so pings went unseen. The session
+    /// could expire while its client was reading the events.
+    #[tokio::test]
+    async fn unread_input_is_a_heartbeat_while_watch_events_are_sent() {
+        for has_unread_input in [false, true] {
+            let (mut connection, handle, _events) = default_connection();
+            let (mut client, mut stream) = socket_pair().await;
+            handle.session.store(1, Ordering::Relaxed);
+            while connection.can_read_ahead() {
+                connection.host.input.extend_from_slice(&read_request(1));
+            }
+            let input_bytes = connection.host.input.len();
+            if has_unread_input {
+                client.write_all(&read_request(2)).await.unwrap();
+                stream.readable().await.unwrap();
+            }
+            // The output is small, because progress on a blocked socket would also count as a heartbeat.
+            connection.pipeline.output().extend_from_slice(&[0; 100]);
+            handle.queue(ConnectionOutboxMessage::Event(vec![0; 100].into()));
+            stream.writable().await.unwrap();
+            connection.write_output(&mut stream).await.unwrap();
+            assert_eq!(connection.host.context.registry.take_touched_sessions().len(), usize::from(has_unread_input));
+            assert_eq!(connection.host.input.len(), input_bytes);
+        }
     }
 }
