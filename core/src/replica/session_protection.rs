@@ -31,6 +31,9 @@ pub(super) enum UnguessablePasswordMode {
     ReleaseProposed,
     /// ZooKeeper's passwords. The clients of `sessions` have not been seen to reconnect since the release. By the
     /// monotonic time `until_ms`, each of them has either reconnected or timed out.
+    ///
+    /// A new leader does not resume this wait. Reconnects are not replicated, so it would have to delay ZooKeeper
+    /// servers after every election, for as long as any released session is open.
     Draining { sessions: BTreeSet<i64>, until_ms: u64 },
 }
 
