@@ -430,7 +430,7 @@ async fn existing_shared_value_opens_on_a_read_only_server() -> TestResult {
     }
 }
 
-/// Regression test: a holder that could not read its own znode reported only that its client was closed.
+/// Regression test: a holder that could not read its own znode reported that its client was closed.
 #[tokio::test]
 async fn loss_of_an_unreadable_znode_mentions_the_acl() -> TestResult {
     let service = TestService::start().await?;
@@ -438,11 +438,12 @@ async fn loss_of_an_unreadable_znode_mentions_the_acl() -> TestResult {
     service.create_znode(&path).await?;
     let builder = Client::builder().hosts(service.hosts()).session_timeout(LONG_SESSION_TIMEOUT);
     let client = builder.acl(unreadable()?).connect().await?;
-    let message = match Lock::acquire(&path).on(&client).await {
-        Ok(guard) => soon("the lock is lost", guard.lost()).await?.to_string(),
-        Err(error) => error.to_string(),
+    let error = match Lock::acquire(&path).on(&client).await {
+        Ok(guard) => Error::Lost { path: path.clone(), loss: soon("the lock is lost", guard.lost()).await? },
+        Err(error) => error,
     };
-    assert!(message.contains("ACL"), "{message}");
+    assert!(error.to_string().contains("ACL"), "{error}");
+    assert!(!error.is_session_over(), "{error:?}");
     Ok(())
 }
 

@@ -345,7 +345,7 @@ pub enum GuardedWorkError<E> {
 /// # let guard = Lock::acquire("/lock").on(&client).await?;
 /// client.delete(guard.path(), -1).await?; // simulate a delete by another client
 /// let next = match guard.lost().await {
-///     GuardLossReason::Released | GuardLossReason::SessionClosed => "stop",
+///     GuardLossReason::Released | GuardLossReason::SessionClosed | GuardLossReason::WatchRefused => "stop",
 ///     GuardLossReason::NodeDeleted | GuardLossReason::Revoked | GuardLossReason::LeaseEnded => "reacquire",
 ///     _ => "reacquire after reconnecting",
 /// };
@@ -365,10 +365,13 @@ pub enum GuardLossReason {
     /// A server reported that the session has expired.
     #[error("the session has expired")]
     SessionExpired,
-    /// The session can no longer be used, for example because the client was closed or its runtime shut down. Also
-    /// reported if the server refuses to let the holder read its own znode, because a deletion could not be detected.
-    #[error("the client was closed, or an ACL does not let it read the znode")]
+    /// The session can no longer be used, for example because the client was closed or its runtime shut down.
+    #[error("the client was closed")]
     SessionClosed,
+    /// The server refused to let the holder read and watch its own znode, usually because of an ACL, so a deletion
+    /// could not be detected. The session continues.
+    #[error("the server refused to watch the znode; check that its ACL lets this client read it")]
+    WatchRefused,
     /// Another client deleted the znode.
     #[error("the znode was deleted")]
     NodeDeleted,

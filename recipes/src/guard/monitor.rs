@@ -13,7 +13,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug};
 
-use crate::common::error::{Error, GuardLossReason};
+use crate::common::error::{Error, GuardLossReason, is_session_over};
 use crate::common::metrics;
 use crate::common::retry::{self, until_answered};
 
@@ -149,9 +149,10 @@ async fn node_loss_after_read(
             Err(error) if error.is_no_node() => return GuardLossReason::NodeDeleted,
             Err(error) if error.is_session_expired() => return GuardLossReason::SessionExpired,
             Err(error) if error.is_retryable() => retry::pause_after(&error).await,
+            Err(error) if is_session_over(&error) => return GuardLossReason::SessionClosed,
             Err(error) => {
                 debug!(path = node.path, %error, "cannot watch the held znode");
-                return GuardLossReason::SessionClosed;
+                return GuardLossReason::WatchRefused;
             }
         }
         let Some(read_call) = client.upgrade().map(|client| client.get_data_and_watch(&node.path)) else {

@@ -143,7 +143,8 @@ impl Master {
         while !shutdown.is_requested() {
             match self.run_term(&session, &paths, &shutdown).await {
                 Err(Error::SessionExpired) => session = next_session(&client)?,
-                Err(Error::Lost { loss, .. }) if loss != GuardLossReason::SessionClosed => {}
+                Err(Error::Lost { loss, .. })
+                    if !matches!(loss, GuardLossReason::SessionClosed | GuardLossReason::WatchRefused) => {}
                 Err(Error::Client(error)) if error.is_no_node() => {
                     warn!(name = self.name, %error, "master-worker directories were deleted; recreating them");
                     backoff.pause().await;

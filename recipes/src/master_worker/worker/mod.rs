@@ -236,7 +236,8 @@ impl Worker {
             match self.work(&session, &paths, &slots, &shutdown).await {
                 Err(Error::SessionExpired) if shutdown.is_requested() => {}
                 Err(Error::SessionExpired) => session = next_session(&client)?,
-                Err(Error::Lost { loss, .. }) if loss != GuardLossReason::SessionClosed => {}
+                Err(Error::Lost { loss, .. })
+                    if !matches!(loss, GuardLossReason::SessionClosed | GuardLossReason::WatchRefused) => {}
                 end => end?,
             }
         }
