@@ -155,7 +155,10 @@ impl Ensemble {
         if let Some(member) = self.members.get_mut(&id) {
             member.is_paused = true;
             member.proxy.set(ProxyLinkState::BLOCKED);
-            member.pause_guard = member.server.as_ref().map(server::Server::pause);
+            // Replacing a guard would let the member process the events that were queued since the first pause.
+            if member.pause_guard.is_none() {
+                member.pause_guard = member.server.as_ref().map(server::Server::pause);
+            }
         }
     }
 
@@ -431,6 +434,21 @@ mod tests {
         let after_resume = ensemble.members[&1].proxy.link_state();
         ensemble.stop().await;
         assert_eq!((while_paused, after_resume), (ProxyLinkState::BLOCKED, ProxyLinkState::OPEN));
+    }
+
+    /// Regression test: a second `pause` dropped the first guard, so the member processed its queued events.
+    #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+    async fn second_pause_keeps_the_first_guard() {
+        let mut ensemble = Ensemble::start(2).await.unwrap();
+        ensemble.pause(1);
+        // Guards cannot be compared. Without the server, `pause` cannot create one, so a remaining guard is the first.
+        let server = ensemble.members.get_mut(&1).unwrap().server.take();
+        ensemble.pause(1);
+        let has_guard = ensemble.members[&1].pause_guard.is_some();
+        ensemble.members.get_mut(&1).unwrap().server = server;
+        ensemble.resume(1);
+        ensemble.stop().await;
+        assert!(has_guard);
     }
 
     /// Regression test: after `pause` and `kill`, `heal` opened the member's links before `resume` was called.
