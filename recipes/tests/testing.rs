@@ -280,6 +280,18 @@ async fn watch_check_fails_if_a_server_does_not_answer() -> TestResult {
     Ok(())
 }
 
+/// Regression test: the error did not say which server had failed to answer.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn watch_check_names_a_killed_member() -> TestResult {
+    let mut service = TestService::ensemble(3).await?;
+    let members = service.members_mut().ok_or("no ensemble")?;
+    let address = members.address(1).ok_or("no member 1")?.to_string();
+    members.kill(1).await;
+    let message = service.assert_no_watches().await.err().ok_or("the assertion passed")?.to_string();
+    assert!(message.contains(&address), "{message}");
+    Ok(())
+}
+
 /// Regression test: `partition` waited until the operating system gave up on connecting to an unreachable server.
 #[cfg(target_os = "linux")]
 #[tokio::test]

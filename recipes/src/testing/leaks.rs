@@ -33,7 +33,8 @@ impl TestService {
         for server in self.hosts().split(',') {
             let metrics = four_letter_word(server, "mntr").await?;
             let count = metrics.lines().find_map(|line| line.strip_prefix("zk_watch_count\t"));
-            total += count.ok_or("mntr output has no zk_watch_count")?.trim().parse::<usize>()?;
+            let count = count.ok_or_else(|| format!("{server} reports no watch count; check that it is serving"))?;
+            total += count.trim().parse::<usize>()?;
         }
         Ok(total)
     }
@@ -170,7 +171,9 @@ pub(super) async fn four_letter_word(server: &str, word: &str) -> Result<String>
         socket.write_all(word.as_bytes()).await?;
         socket.read_to_string(&mut text).await
     };
-    soon(&format!("the answer of {server} to {word}"), query).await??;
+    soon(&format!("the answer of {server} to {word}"), query)
+        .await?
+        .map_err(|error| format!("{server} did not answer {word}: {error}; check that it is running"))?;
     Ok(text)
 }
 
