@@ -343,7 +343,10 @@ async fn import_and_copy_explain_a_missing_permission() {
         ("cp /open /a/b", "the ACL of /a forbids creating children"),
     ] {
         let message = stderr(&checked_output(&server, home.path(), args, 1));
-        assert!(message.contains(expected) && message.contains("`addauth` adds credentials"), "{args}: {message}");
+        assert!(
+            message.contains(expected) && message.contains("`help addauth` lists the ways to log in"),
+            "{args}: {message}"
+        );
     }
 }
 

@@ -9,7 +9,8 @@ use super::command::ShellCommand;
 use super::parser::CommandParseError;
 
 /// The hint for a missing permission in a command that works on many znodes.
-pub(super) const PERMISSION_HINT: &str = "`getAcl` shows the ACL of a znode or its parent; `addauth` adds credentials";
+pub(super) const PERMISSION_HINT: &str =
+    "`getAcl` shows the ACL of a znode or its parent; `help addauth` lists the ways to log in";
 
 /// An error of a shell command. Its `Display` text may include details and a hint on further lines.
 #[derive(Debug, thiserror::Error)]
@@ -202,7 +203,9 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
             return Some("start the new servers first, and wait until they have synced with the leader".to_owned());
         }
         ErrorCode::NoAuth if matches!(command, ShellCommand::Reconfig(_)) => {
-            return Some("you need write permission on /zookeeper/config; `addauth` adds credentials".to_owned());
+            return Some(
+                "you need write permission on /zookeeper/config; `help addauth` lists the ways to log in".to_owned(),
+            );
         }
         ErrorCode::NoAuth
             if matches!(command, ShellCommand::Import(_) | ShellCommand::Copy { .. } | ShellCommand::Move { .. }) =>
@@ -234,7 +237,9 @@ fn hint(error: &Error, command: &ShellCommand, path: &str, acl_path: &str) -> Op
             Some(format!("`stat {path}` shows the current aclVersion"))
         }
         ErrorCode::BadVersion => Some(format!("`stat {path}` shows the current dataVersion")),
-        ErrorCode::NoAuth => Some(format!("`getAcl {acl_path}` shows the ACL; `addauth` adds credentials")),
+        ErrorCode::NoAuth => {
+            Some(format!("`getAcl {acl_path}` shows the ACL; `help addauth` lists the ways to log in"))
+        }
         ErrorCode::Unimplemented if matches!(command, ShellCommand::Create { ttl: Some(_), .. }) => {
             Some("TTL znodes need extendedTypesEnabled=true in the server's zoo.cfg".to_owned())
         }

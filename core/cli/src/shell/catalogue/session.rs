@@ -25,7 +25,9 @@ pub(super) const COMMANDS: &[ShellCommandSpec] = &[
         flags: &[],
         args: "scheme auth",
         summary: "add credentials, for example: addauth digest bob:secret",
-        notes: "  This command is not saved in the history file.",
+        notes: "  This command is not saved in the history file.\n  \
+                For a sasl ACL, start the shell with --login sasl:USER or --jaas instead.\n  \
+                For an x509 ACL, start it with a key store in --client-configuration.",
         parse: |args| {
             let scheme = args.require("the scheme")?;
             Ok(ShellCommand::AddAuth { scheme, auth: args.next().unwrap_or_default().into() })

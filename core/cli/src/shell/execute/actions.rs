@@ -19,7 +19,7 @@ impl ShellCommandRunner<'_> {
         };
         if err != 0 {
             let is_denied = err == ErrorCode::NoAuth.code();
-            let hint = if is_denied { "\n  hint: --login and `addauth` add credentials" } else { "" };
+            let hint = if is_denied { "\n  hint: `help addauth` lists the ways to log in" } else { "" };
             return Err(ShellExecutionError::Refused(message + hint));
         }
         match (*action == OperatorAction::ListRateLimits, self.format.json) {

@@ -59,8 +59,8 @@ impl ShellCommandRunner<'_> {
                     && let Some(reason) = totals.incomplete_reason()
                 {
                     return Err(ShellExecutionError::Refused(format!(
-                        "{name} was not replaced: {reason}\n  hint: `addauth` adds credentials; to keep a partial \
-                         export, write it to a new file"
+                        "{name} was not replaced: {reason}\n  hint: `help addauth` lists the ways to log in; to keep \
+                         a partial export, write it to a new file"
                     )));
                 }
                 file.finish().map_err(|error| with_file_name(name, error.into()))?;
