@@ -37,7 +37,7 @@ async fn use_all_recipes(client: &Client) -> TestResult<BoxedGuards> {
         Box::new(Semaphore::at("/app/pool", SemaphoreLimit::Fixed(2)).on(client).acquire_many(2).await?),
         Box::new(Election::campaign("/app/deep/er/leader", "host-1").on(client).await?),
         Box::new(Group::join("/app/group", "host-1").on(client).await?),
-        Box::new(PersistentNode::start("/app/presence/one", PersistentNodeKind::Ephemeral, "").on(client).await?),
+        Box::new(PersistentNode::start("/app/nodes/one", PersistentNodeKind::Ephemeral, "").on(client).await?),
         Box::new(Barrier::hold("/app/barriers/one").on(client).await?),
         Box::new(
             ServiceRegistry::at("/app/services")
@@ -156,7 +156,7 @@ async fn recipe_znodes_get_the_clients_acl() -> TestResult {
     let counter = Counter::at("/app/counter").on(&client);
     counter.add(1).await?;
     Topic::<u32>::at("/app/topic").on(&client).publish(&1).await?;
-    assert_eq!(Sequence::next("/app/names").on(&client).await?.number, 0);
+    assert_eq!(Sequence::next("/app/sequence").on(&client).await?.number, 0);
     guards.push(Box::new(SharedValue::<u32>::open("/app/config/size", 1).on(&client).await?));
     guards.push(Box::new(RwLock::write("/app/changed").on(&client).await?.downgrade().await?));
     guards.push(Box::new(Lock::acquire("/app/durable").on(&client).durable("host-1").await?));

@@ -15,7 +15,7 @@ use menagerie_recipes::{Error, Sequence, with_client};
 async fn concurrent_callers_get_unique_numbers_without_gaps() -> TestResult {
     const EACH: usize = 20;
     let service = TestService::start().await?;
-    let path = service.path("names");
+    let path = service.path("sequence");
     let mut tasks = Vec::new();
     for _ in 0..3 {
         let sequence = Sequence::at(&path).on(&service.client().await?);
@@ -42,7 +42,7 @@ async fn concurrent_callers_get_unique_numbers_without_gaps() -> TestResult {
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn lost_reply_neither_skips_nor_repeats_a_number() -> TestResult {
     let (service, client, proxy) = start_with_proxy().await?;
-    let path = service.path("names");
+    let path = service.path("sequence");
     let sequence = Sequence::at(&path).on(&client);
     // Create the parent first, so that the faults hit the sequential creates.
     assert_eq!(sequence.next().await?.number, 0);
@@ -66,7 +66,7 @@ async fn lost_reply_neither_skips_nor_repeats_a_number() -> TestResult {
 #[tokio::test]
 async fn cancelled_next_leaves_no_znode_and_numbers_keep_increasing() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("names");
+    let path = service.path("sequence");
     let sequence = Sequence::at(&path).on(&client);
     let mut last = sequence.next().await?.number;
     for polls in 1.. {
@@ -87,7 +87,7 @@ async fn cancelled_next_leaves_no_znode_and_numbers_keep_increasing() -> TestRes
 #[tokio::test]
 async fn name_consists_of_prefix_and_number() -> TestResult {
     let (service, client) = start_with_client().await?;
-    let path = service.path("names");
+    let path = service.path("sequence");
     let (first, second) = with_client(client.clone(), async {
         Ok::<_, Error>((Sequence::next(&path).prefix("worker-").await?, Sequence::next(&path).await?))
     })

@@ -33,9 +33,8 @@
 //! The client logs warnings while no server is available or the chroot is missing. `Client::unavailable_reason` returns
 //! the same information.
 //!
-//! `ClientSessionStateMachine` and its components perform no I/O and read no clock: time is an
-//! argument, and bytes and connection events are inputs and outputs. The client does not depend on the data tree, Zab
-//! or the server.
+//! `ClientSessionStateMachine` and its components perform no I/O and read no clock: time is an argument, and bytes and
+//! connection events are inputs and outputs. The client does not depend on the data tree, Zab or the server.
 
 mod builder;
 mod call;

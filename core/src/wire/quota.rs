@@ -19,9 +19,8 @@ const BYTES_HARD: &str = "byteHardLimit";
 
 /// Znode and byte counts, representing either a quota's limits or its current usage. A missing value means no limit.
 ///
-/// The text format is `count=4,bytes=-1`, or
-/// `count=-1,bytes=-1=;byteHardLimit=100;countHardLimit=4` with hard limits. The extra `=` matches ZooKeeper's output.
-/// Unknown keys are preserved.
+/// The text format is `count=4,bytes=-1`, or `count=-1,bytes=-1=;byteHardLimit=100;countHardLimit=4` with hard limits.
+/// The extra `=` matches ZooKeeper's output. Unknown keys are preserved.
 #[derive(Debug, Clone, Default, PartialEq, Eq)]
 pub struct Quota {
     numbers: BTreeMap<String, i64>,

@@ -1,7 +1,6 @@
 //! The event loop that all simulations share: virtual time, peer links, disks, crashes and fault injection.
 //!
-//! A simulation adds its own state through [`SimSystemModel`] and its own behaviour through
-//! [`SimWorldCallbacks`].
+//! A simulation adds its own state through [`SimSystemModel`] and its own behaviour through [`SimWorldCallbacks`].
 
 use std::collections::VecDeque;
 use std::fmt::Debug;

@@ -24,8 +24,7 @@
 //!
 //! - Subscriptions survive reconnects and the deletion of the topic's directories. They do not recreate them, but wait
 //!   for the next publish.
-//! - Messages that were deleted before they could be read are counted in the next message's
-//!   [`TopicMessage::missed`].
+//! - Messages that were deleted before they could be read are counted in the next message's [`TopicMessage::missed`].
 //! - A restore from a backup sets the sequence numbers back. A subscriber that is ahead of them starts again at the
 //!   oldest retained message, so it can receive messages twice, and [`TopicMessage::is_missed_exact`] is `false`. It
 //!   cannot detect the restore once new messages have reached its position, so start subscribers before publishers.

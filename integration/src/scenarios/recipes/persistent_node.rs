@@ -14,7 +14,7 @@ use super::prelude::*;
 use crate::scenarios::failure::require_unless_timed_out;
 
 const NAME: &str = "persistent-node";
-const PATH: &str = "/presence";
+const PATH: &str = "/persistent-node";
 /// The data that an actor writes into another actor's znode.
 const FOREIGN: &str = "foreign";
 

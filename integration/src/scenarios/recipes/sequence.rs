@@ -20,7 +20,7 @@ impl RecipeScenario for SequenceScenario {
     }
 
     async fn act(&self, actor: &RecipeScenarioActor) -> ScenarioResult {
-        let next = Sequence::next("/names").on(&actor.client).prefix("order-").into_future();
+        let next = Sequence::next("/sequence").on(&actor.client).prefix("order-").into_future();
         let name = actor.record_or_cancel(NAME, (actor.journal.id(), 0), next, |name| Some(name.number as i64)).await?;
         ensure!(name.text == format!("order-{:010}", name.number), "number {} has the name {name}", name.number);
         Ok(())
@@ -44,11 +44,11 @@ impl RecipeScenario for SequenceScenario {
 
     fn lasting_paths(&self) -> Vec<String> {
         // The parent of the sequential znodes remains, because it holds the sequence counter.
-        vec!["/names".to_owned()]
+        vec!["/sequence".to_owned()]
     }
 }
 
 fn sequence_number(txn: &Txn) -> Option<i64> {
     let Txn::Create(_, created) = txn else { return None };
-    created.path.strip_prefix("/names/")?.rsplit_once("-name-")?.1.parse().ok()
+    created.path.strip_prefix("/sequence/")?.rsplit_once("-name-")?.1.parse().ok()
 }

@@ -163,7 +163,7 @@ impl<T: Send + Sync + 'static> CacheMirrorUpdater<T> {
         client: &Client,
         watch: &mut PersistentWatch,
     ) -> Result<PendingCacheWatchEvents, client::Error> {
-        let span = debug_span!("mirror.read", root = &**self.scope.root(), znodes = tracing::field::Empty);
+        let span = debug_span!("cache.read", root = &**self.scope.root(), znodes = tracing::field::Empty);
         let known = self.known();
         let mut pending = PendingCacheWatchEvents::default();
         let mut reading = pin!(self.read(client, vec![Arc::clone(self.scope.root())], None, &known));

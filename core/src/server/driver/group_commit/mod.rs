@@ -63,8 +63,8 @@ pub(crate) struct GroupCommitPolicy {
     window: ProposalRateWindow,
     /// The number of write-rate measurement windows left in the current phase.
     windows_left: u32,
-    /// The number of consecutive trials that have succeeded, or failed, up to the last index of
-    /// [`DELAYING_WINDOWS`] or [`BACKOFF_WINDOWS`]. One of the two is zero.
+    /// The number of consecutive trials that have succeeded, or failed, up to the last index of [`DELAYING_WINDOWS`] or
+    /// [`BACKOFF_WINDOWS`]. One of the two is zero.
     successes: usize,
     failures: usize,
     /// The number of proposals that completes a batch.
