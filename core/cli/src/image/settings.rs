@@ -205,10 +205,12 @@ impl ZooCfgBuilder {
     }
 
     fn apply_defaults(&mut self, flags: &str) {
-        if !self.values.contains_key("dataDir") && Path::new(BITNAMI_VOLUME).is_dir() {
-            for key in ["dataDir", "dataLogDir"] {
-                self.set_default(key, &format!("{BITNAMI_VOLUME}/data"));
-            }
+        if Path::new(BITNAMI_VOLUME).is_dir() {
+            self.set_default("dataDir", &format!("{BITNAMI_VOLUME}/data"));
+        }
+        // Bitnami's image has only this volume, so logs in `/datalog` would be lost with the container.
+        if let Some(dir) = self.values.get("dataDir").filter(|dir| dir.starts_with(BITNAMI_VOLUME)).cloned() {
+            self.set_default("dataLogDir", &dir);
         }
         let not_in_flags = FLAG_DEFAULTS.into_iter().filter(|(key, _)| !flags.contains(&format!("-Dzookeeper.{key}=")));
         for (key, value) in DEFAULTS.into_iter().chain(not_in_flags) {

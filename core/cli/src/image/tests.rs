@@ -48,6 +48,15 @@ fn flags_without_effect_keep_the_defaults() {
     assert_eq!(config.data_log_dir, Path::new("/datalog"));
 }
 
+/// Regression test: the logs went to `/datalog`, which Bitnami's users do not mount, and were lost with the container.
+#[test]
+fn logs_stay_on_bitnamis_volume_if_the_data_directory_is_named() {
+    let mut settings = ZooCfgBuilder::default();
+    settings.set("dataDir", Some("/bitnami/zookeeper/data"));
+    settings.finish(&mut EnvVariables::new([]), "").unwrap();
+    assert!(settings.to_string().contains("dataLogDir=/bitnami/zookeeper/data\n"), "{settings}");
+}
+
 #[test]
 fn both_forms_of_the_server_list_give_the_same_ensemble() {
     let official = fresh("ZOO_MY_ID=2|ZOO_SERVERS=server.1=a:1:2;2181 server.2=b:1:2;2181\nserver.3=[::1]:1:2;2181");
