@@ -59,6 +59,7 @@ metadata:
 spec:
   serviceName: menagerie-members
   # The members are listed in ZOO_SERVERS. To add one, change that list as well as this number.
+  # Add only one per rollout: with two more, the old list and the new one can each have a quorum of their own.
   replicas: 3
   ordinals:
     start: 1
