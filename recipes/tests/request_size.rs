@@ -8,6 +8,7 @@ use futures_util::StreamExt;
 use menagerie_core::client::{Client, CreateOptions, Version};
 use menagerie_core::embedded::Server;
 use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
+use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::{Error, Group, Lock, OptimisticTxnRunner, Queue};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -167,5 +168,23 @@ async fn item_with_a_refused_acl_does_not_block_the_queue() -> TestResult {
     assert_eq!(next.payload(), "next");
     next.ack().await?;
     assert_eq!(queue.len().await?, 1);
+    Ok(())
+}
+
+/// Regression test: the size of the copied ACL was ignored, so the request seemed small and was retried forever.
+#[tokio::test]
+async fn requeue_fails_if_the_copied_acl_makes_it_too_large() -> TestResult {
+    let (_server, client) = start().await?;
+    let tasks = TaskClient::new().on(&client);
+    // The first submit creates the cluster's directories.
+    drop(tasks.submit_raw("echo", "").await?);
+    client.create("/dead/task-old", format!("echo {}", "x".repeat(3000)), CreateMode::Persistent).await?;
+    // Each of these entries takes 28 bytes.
+    let readers = (100..380).map(|host| Acl::ip(Perms::READ, format!("10.100.10{}.1{:02}", host / 100, host % 100)));
+    let acl: Vec<_> = readers.chain(Acl::open()).collect();
+    client.set_acl("/dead/task-old", acl, Version::Any).await?;
+    let requeued = soon("the requeue fails", Box::pin(tasks.requeue_raw("task-old"))).await?.map(drop);
+    assert!(matches!(requeued, Err(Error::TaskTooLarge { .. })), "{requeued:?}");
+    assert!(client.exists("/dead/task-old").await?.is_some());
     Ok(())
 }

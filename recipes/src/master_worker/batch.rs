@@ -41,9 +41,10 @@ impl MasterWorkerMultiOp {
         OP_OVERHEAD_BYTES
             + match self {
                 MasterWorkerMultiOp::Check(path, _) | MasterWorkerMultiOp::Delete(path) => path.len(),
-                MasterWorkerMultiOp::Create(path, data)
-                | MasterWorkerMultiOp::CreateTask(path, data, ..)
-                | MasterWorkerMultiOp::Set(path, data, _) => path.len() + data.len(),
+                MasterWorkerMultiOp::CreateTask(path, data, _, acl) => path.len() + data.len() + acl.size(),
+                MasterWorkerMultiOp::Create(path, data) | MasterWorkerMultiOp::Set(path, data, _) => {
+                    path.len() + data.len()
+                }
             }
     }
 

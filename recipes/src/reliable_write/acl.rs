@@ -21,6 +21,12 @@ impl CopiedAcl {
         }
     }
 
+    /// Returns the encoded size of the copied entries in bytes, or 0 for the default value.
+    pub(crate) fn size(&self) -> usize {
+        // An entry has three integers: the permissions and the lengths of its two strings.
+        self.0.iter().flatten().map(|entry| 3 * size_of::<i32>() + entry.id.scheme.len() + entry.id.id.len()).sum()
+    }
+
     /// Returns the options that create a znode with this ACL.
     pub(crate) fn options(&self, mode: CreateMode) -> CreateOptions {
         match &self.0 {
