@@ -181,8 +181,13 @@ impl TaskClient {
     /// The new task gets this client's default ACL, or the dead letter's ACL if the default is open. Copying an ACL
     /// with `digest` entries needs admin permission on the dead letter. Without it, the task gets the open default.
     ///
+    /// A dead letter has the default ACL of the worker or master that wrote it. If that denies another worker read or
+    /// write permission, the new task can stall there until you change its ACL. To avoid that, set a default ACL on
+    /// this client.
+    ///
     /// # Errors
     /// [`Error::DeadLetterNotFound`] if there is no such dead letter, and [`Error::Invalid`] if its kind is not `T`.
+    /// [`Error::Client`] with `INVALIDACL` if the server no longer accepts the copied ACL; the dead letter then stays.
     /// Otherwise the same as for [`SubmitTaskBuilder`].
     ///
     /// # Cancel safety
