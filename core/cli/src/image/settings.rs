@@ -6,6 +6,7 @@ use std::path::Path;
 
 use menagerie_core::properties::{PropertyEntry, escape_value};
 use menagerie_core::server::config::ConfigError;
+use menagerie_core::storage::{Disk, RealDisk, log_files};
 
 use super::variables::{EnvVariables, contradiction, split_list};
 
@@ -205,11 +206,12 @@ impl ZooCfgBuilder {
     }
 
     fn apply_defaults(&mut self, flags: &str) {
-        if Path::new(BITNAMI_VOLUME).is_dir() {
-            self.set_default("dataDir", &format!("{BITNAMI_VOLUME}/data"));
-        }
-        // Bitnami's image has only this volume, so logs in `/datalog` would be lost with the container.
-        if let Some(dir) = self.values.get("dataDir").filter(|dir| dir.starts_with(BITNAMI_VOLUME)).cloned() {
+        let bitnami_dir = match self.values.get("dataDir") {
+            Some(dir) => uses_bitnami_log_dir(&RealDisk, dir).then(|| dir.clone()),
+            None => Path::new(BITNAMI_VOLUME).is_dir().then(|| format!("{BITNAMI_VOLUME}/data")),
+        };
+        if let Some(dir) = bitnami_dir {
+            self.set_default("dataDir", &dir);
             self.set_default("dataLogDir", &dir);
         }
         let not_in_flags = FLAG_DEFAULTS.into_iter().filter(|(key, _)| !flags.contains(&format!("-Dzookeeper.{key}=")));
@@ -249,4 +251,13 @@ impl fmt::Display for ZooCfgBuilder {
         }
         Ok(())
     }
+}
+
+/// Returns whether `dataLogDir` defaults to the configured `data_dir`.
+///
+/// Bitnami's users mount only one volume, so logs in `/datalog` would be lost with the container. But the official
+/// image writes its logs there for any `data_dir`, and ignoring them would lose all writes since the last snapshot.
+pub(super) fn uses_bitnami_log_dir(disk: &dyn Disk, data_dir: &str) -> bool {
+    Path::new(data_dir).starts_with(BITNAMI_VOLUME)
+        && log_files(disk, Path::new("/datalog/version-2")).is_ok_and(|logs| logs.is_empty())
 }

@@ -58,6 +58,22 @@ fn logs_stay_on_bitnamis_volume_if_the_data_directory_is_named() {
 }
 
 #[test]
+fn sibling_of_bitnamis_volume_keeps_the_default_log_directory() {
+    let mut settings = ZooCfgBuilder::default();
+    settings.set("dataDir", Some("/bitnami/zookeeper-snapshots"));
+    settings.finish(&mut EnvVariables::new([]), "").unwrap();
+    assert!(settings.to_string().contains("dataLogDir=/datalog\n"), "{settings}");
+}
+
+#[test]
+fn existing_logs_in_datalog_take_priority_over_bitnamis_volume() {
+    let disk = menagerie_core::storage::MemDisk::new();
+    assert!(settings::uses_bitnami_log_dir(&disk, "/bitnami/zookeeper/data"));
+    disk.insert_file(Path::new("/datalog/version-2/log.1"), b"");
+    assert!(!settings::uses_bitnami_log_dir(&disk, "/bitnami/zookeeper/data"));
+}
+
+#[test]
 fn both_forms_of_the_server_list_give_the_same_ensemble() {
     let official = fresh("ZOO_MY_ID=2|ZOO_SERVERS=server.1=a:1:2;2181 server.2=b:1:2;2181\nserver.3=[::1]:1:2;2181");
     assert!(official.is_distributed());
