@@ -114,7 +114,11 @@ pub fn run() -> ExitCode {
     let audit = config.as_ref().ok().map(|config| &config.audit).filter(|audit| audit.enabled);
     if let Err(error) = logging::set_up(log_format, default_filter, audit) {
         error!("audit log unavailable; exiting: {error}");
-        return EXIT_CONFIGURATION.into();
+        return match error {
+            // The cause may be temporary, such as a full disk, so let systemd restart the server.
+            logging::AuditFileError::Create { .. } => EXIT_UNEXPECTED.into(),
+            logging::AuditFileError::Occupied(_) => EXIT_CONFIGURATION.into(),
+        };
     }
     let kerberos_setup = match (&command, &config) {
         (CliCommand::Cli(options), _) => options.kerberos_environment().ensure_set(),

@@ -577,3 +577,26 @@ fn with_only_a_secure_port(
          ssl.trustStore.location={trusted}\nssl.clientAuth={auth}"
     ))
 }
+
+/// Regression test: these failures exited with 2, after which the systemd unit does not restart the server.
+#[test]
+fn possibly_transient_startup_failures_exit_with_code_1() {
+    let home = tempfile::tempdir().unwrap();
+    let (plain, secure) = (port::free().unwrap(), port::free().unwrap());
+    // A DNS label has at most 63 bytes, so the lookup fails without a query.
+    let host = format!("{}.invalid", "a".repeat(64));
+    for (settings, code, expected) in [
+        (format!("clientPortAddress={host}"), 1, "a name that resolves"),
+        (format!("admin.serverAddress={host}"), 1, "a name that resolves"),
+        (format!("secureClientPort={secure}\nssl.clientAuth=none\nssl.keyStore.location=late.pem"), 1, "cannot read"),
+        ("audit.enable=true\naudit.file=zoo.cfg/audit.log".to_owned(), 1, "audit log unavailable"),
+        // A restart does not fix these.
+        ("audit.enable=true\naudit.file=zoo.cfg".to_owned(), 2, "audit log unavailable"),
+        ("tickTime=fast".to_owned(), 2, "is not allowed"),
+    ] {
+        let config = format!("dataDir={}\nclientPort={plain}\n{settings}\n", home.path().display());
+        fs::write(home.path().join("zoo.cfg"), config).unwrap();
+        let output = menagerie().current_dir(home.path()).args(["server", "zoo.cfg"]).output().unwrap();
+        assert!(output.status.code() == Some(code) && stderr(&output).contains(expected), "{settings}: {output:?}");
+    }
+}

@@ -177,6 +177,9 @@ fn hint(error: &storage::Error) -> &'static str {
 impl ServerError {
     /// Returns the process exit code, matching ZooKeeper: 2 for configuration errors (including TLS and Kerberos keys),
     /// 3 for data directory and disk errors, 14 if the quorum or election port cannot be bound, and 1 otherwise.
+    ///
+    /// As an exception, an unresolved listen address or an unreadable TLS file gives 1. Both may be temporary at boot,
+    /// and the systemd unit does not restart the server after code 2.
     pub fn exit_code(&self) -> u8 {
         match self {
             ServerError::Config(ConfigError::DataDir { .. })
@@ -187,6 +190,12 @@ impl ServerError {
             | ServerError::NoDatabase { .. }
             | ServerError::DiskFailed
             | ServerError::NotSaved => 3,
+            ServerError::Config(ConfigError::UnresolvedHost { .. })
+            | ServerError::Tls { error: TlsError::Read { .. }, .. }
+            | ServerError::Bind { .. }
+            | ServerError::BindAdmin { .. }
+            | ServerError::Thread(_)
+            | ServerError::Random(_) => 1,
             ServerError::Config(_)
             | ServerError::IgnoredReconfig { .. }
             | ServerError::OutdatedMembership { .. }
@@ -194,10 +203,6 @@ impl ServerError {
             | ServerError::Tls { .. }
             | ServerError::Kerberos(_) => 2,
             ServerError::BindQuorum { .. } => 14,
-            ServerError::Bind { .. }
-            | ServerError::BindAdmin { .. }
-            | ServerError::Thread(_)
-            | ServerError::Random(_) => 1,
         }
     }
 }

@@ -217,6 +217,18 @@ pub enum ConfigError {
         /// A description of the accepted values.
         allowed: String,
     },
+    /// A listen address does not resolve. This may be temporary, for example if DNS is not available yet.
+    #[error(
+        "{origin}: cannot resolve {host} in {key}: expected an address of this machine, or a name that resolves to one"
+    )]
+    UnresolvedHost {
+        /// The name of the configuration file.
+        origin: String,
+        /// The key that names the host.
+        key: String,
+        /// The host name.
+        host: String,
+    },
     /// Individually valid values conflict with each other, or a required value is missing.
     #[error("{origin}: {message}")]
     Contradiction {

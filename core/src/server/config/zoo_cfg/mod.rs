@@ -40,7 +40,7 @@ impl ServerConfig {
     /// Blocks to read files and resolve `clientPortAddress`.
     ///
     /// # Errors
-    /// See [`ConfigError`]. Each message is meant for the operator, and the process exits with code 2.
+    /// See [`ConfigError`]. Each message is meant for the operator.
     pub fn from_args(args: &[String]) -> Result<Self, ConfigError> {
         Self::from_args_and_flags(args, "")
     }

@@ -3,7 +3,6 @@
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, ToSocketAddrs};
 
 use super::ServerConfigDraft;
-use super::values::InvalidConfigValue;
 use crate::server::config::{ConfigError, ConfigWarning, ServerConfig, bind};
 use crate::wire::HostPort;
 use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig};
@@ -172,8 +171,11 @@ impl ServerConfigDraft {
     pub(super) fn resolve(&self, key: &str, host: &str, port: u16) -> Result<SocketAddr, ConfigError> {
         let bare = host.strip_prefix('[').and_then(|host| host.strip_suffix(']')).unwrap_or(host);
         let mut addresses = bind::ipv4_first((bare, port).to_socket_addrs().into_iter().flatten());
-        let unresolved = || InvalidConfigValue::new("an address of this machine, or a name that resolves to one");
-        addresses.next().ok_or_else(|| unresolved().at(&self.file, key, host))
+        addresses.next().ok_or_else(|| ConfigError::UnresolvedHost {
+            origin: self.file.clone(),
+            key: key.to_owned(),
+            host: host.to_owned(),
+        })
     }
 
     pub(super) fn contradiction(&self, message: impl Into<String>) -> ConfigError {
