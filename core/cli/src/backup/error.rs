@@ -33,10 +33,10 @@ pub(super) enum BackupCommandError {
     #[error("{0}. Nothing was changed")]
     WrongServers(String),
     #[error(
-        "the restore is incomplete: {0}. Members with different data refuse to follow each other, and the old data is \
-         kept. Fix the cause and run this command again"
+        "the restore is incomplete:\n{0}\nMembers with different data refuse to follow each other, and the old data \
+         is kept. Fix the cause and run this command again"
     )]
-    PartlyRestored(Box<BackupCommandError>),
+    PartlyRestored(String),
     #[error("the backup was restored, but {0} is not serving yet. Check its log")]
     NotServing(String),
     #[error("{}: {source}", path.display())]

@@ -140,16 +140,16 @@ impl OnlineRestoreOptions {
     /// Commits the staged backup on every server. Each server halts until its HTTP connection is closed and then
     /// restarts, so the connections stay open until the last commit has been attempted.
     async fn commit(&self, zxid: Zxid) -> Result<(), BackupCommandError> {
-        let (step, mut halted, mut failure) = (format!("commit&zxid={}", zxid.0), Vec::new(), None);
+        let (step, mut halted, mut failures) = (format!("commit&zxid={}", zxid.0), Vec::new(), Vec::new());
         // Continue after a failure: the restore cannot be undone, and the other members may still form a quorum.
         for url in &self.server {
             match self.send(url, &step, Bytes::new(), STEP_TIMEOUT).await {
                 Ok((_, connection)) => halted.push(connection),
-                Err(error) => failure = failure.or(Some(error)),
+                Err(error) => failures.push(error.to_string()),
             }
         }
         drop(halted);
-        failure.map_or(Ok(()), |error| Err(BackupCommandError::PartlyRestored(Box::new(error))))
+        if failures.is_empty() { Ok(()) } else { Err(BackupCommandError::PartlyRestored(failures.join("\n"))) }
     }
 
     /// Asks the servers to delete the staged backup. A copy that remains is harmless, and the next restore replaces it.
@@ -271,6 +271,7 @@ fn check_hosts(statuses: &[RestoreStatusResponse], configs: &[EnsembleConfig]) -
 #[cfg(test)]
 mod tests {
     #![allow(clippy::unwrap_used, reason = "tests")]
+    use clap::{Args, FromArgMatches};
     use serde_json::json;
 
     use super::*;
@@ -327,5 +328,16 @@ mod tests {
             assert_eq!(check_members(&statuses, false, false).is_ok(), is_accepted, "{hosts:?} {leader:?}");
             assert_eq!(check_members(&statuses, false, true), Ok(()));
         }
+    }
+
+    /// Regression test: the error named only the first member that failed, so the others seemed to be restored.
+    #[tokio::test]
+    async fn incomplete_restore_names_every_failed_member() {
+        let urls = "http://127.0.0.1:1,http://127.0.0.1:2";
+        let command = OnlineRestoreOptions::augment_args(clap::Command::new("restore"));
+        let matches = command.get_matches_from(["restore", "--server", urls]);
+        let options = OnlineRestoreOptions::from_arg_matches(&matches).unwrap();
+        let error = options.commit(Zxid::ZERO).await.unwrap_err().to_string();
+        assert!(urls.split(',').all(|url| error.contains(url)), "{error}");
     }
 }
