@@ -3,7 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
-use menagerie_core::security::tls::TlsError;
+use menagerie_core::security::tls::{TlsError, TlsHandshakeFailureReason};
 use menagerie_core::server::config::ConfigError;
 use menagerie_core::storage::{self, BackupError};
 
@@ -19,7 +19,7 @@ pub(super) enum BackupCommandError {
     Tls(#[from] TlsError),
     #[error(transparent)]
     SwitchUser(#[from] SwitchUserError),
-    #[error("no answer from {url}: {source}. Is that the server's HTTP port (admin.serverAddress, admin.serverPort)?")]
+    #[error("no answer from {url}: {}", describe_connection_error(source))]
     Unreachable { url: String, source: io::Error },
     #[error(
         "{url} responded with {status}: {reason}{}",
@@ -83,5 +83,50 @@ impl BackupCommandError {
             BackupCommandError::Usage(_) | BackupCommandError::Config(_) | BackupCommandError::Tls(_) => 2,
             _ => 1,
         }
+    }
+}
+
+/// Describes why a request got no response, and which settings to check.
+fn describe_connection_error(error: &io::Error) -> String {
+    // With TLS 1.3, a client certificate is rejected after the client's handshake ends, so hyper wraps that error.
+    let mut next: Option<&(dyn std::error::Error + 'static)> = Some(error);
+    let mut cause = error;
+    while let Some(current) = next {
+        cause = current.downcast_ref::<io::Error>().unwrap_or(cause);
+        next = current.source();
+    }
+    match TlsHandshakeFailureReason::from_io_error(cause) {
+        None => format!("{error}. Is that the server's HTTP port (admin.serverAddress, admin.serverPort)?"),
+        // The usual advice for these two names the settings of the client and quorum ports.
+        Some(TlsHandshakeFailureReason::NotTls | TlsHandshakeFailureReason::Closed) => {
+            "the TLS handshake failed. Does that port accept HTTPS (admin.forceHttps, admin.portUnification)?"
+                .to_owned()
+        }
+        Some(_) => TlsHandshakeFailureReason::describe(cause),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Wraps an I/O error as `hyper::Error` does.
+    #[derive(Debug, thiserror::Error)]
+    #[error("connection error")]
+    struct WrappedIoError(#[source] io::Error);
+
+    /// Regression test: a certificate error came with the hint that the port might be wrong.
+    #[test]
+    fn tls_failure_is_not_reported_as_a_wrong_port() {
+        let message = |source| BackupCommandError::Unreachable { url: "zk1".to_owned(), source }.to_string();
+        for (source, expected) in [
+            (io::Error::other(TlsHandshakeFailureReason::UnknownIssuer), "trustStore"),
+            (io::Error::other(TlsHandshakeFailureReason::NotTls), "admin.forceHttps"),
+            (io::Error::other(WrappedIoError(io::Error::other(TlsHandshakeFailureReason::Refused))), "keyStore"),
+        ] {
+            let text = message(source);
+            assert!(text.contains(expected) && !text.contains("HTTP port"), "{text}");
+        }
+        assert!(message(io::ErrorKind::ConnectionRefused.into()).contains("HTTP port"));
     }
 }
