@@ -1,14 +1,19 @@
 //! Tests for many acquisitions that are cancelled at once, as happens with short timeouts and a slow service. The
-//! number of listings needed to clean up their znodes must not grow with the number of acquisitions.
+//! number of listings needed to clean up their znodes must not grow with the number of acquisitions. Calls that are
+//! cancelled during an outage must not accumulate in memory.
 
 use std::pin::Pin;
 use std::task::{Context, Waker};
+use std::time::Duration;
 
 use crate::support::{FaultProxy, TestResult, TestService, eventually, wait_for_requests};
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
+use menagerie_recipes::lock::ExclusiveLock;
 use menagerie_recipes::semaphore::SemaphoreLimit;
-use menagerie_recipes::{Error, Lock, RwLock, Semaphore};
+use menagerie_recipes::{DoubleBarrier, Error, Group, Lock, Queue, RwLock, Semaphore, TwoPhaseCommit};
+use tokio::runtime::Handle;
+use tokio::time::timeout;
 
 const ACQUISITIONS: usize = 100;
 
@@ -93,4 +98,31 @@ async fn lost_replies_cost_one_listing_per_directory() -> TestResult {
     assert!((1..=3).contains(&listings), "{listings} listings for three directories");
     assert!(fixture.client.state().is_connected());
     Ok(())
+}
+
+/// Lets `call` time out repeatedly, each time with a new path, on a client that has no server. Fails if background
+/// tasks accumulate.
+async fn check_timeouts_leave_no_tasks<F: IntoFuture>(name: &str, call: impl Fn(&Client, String) -> F) -> TestResult {
+    const CALLS: usize = 30;
+    let client = Client::builder().hosts("127.0.0.1:1").dedicated_thread(false).connect_lazily()?;
+    let metrics = Handle::current().metrics();
+    let limit = metrics.num_alive_tasks() + CALLS / 2;
+    for number in 0..CALLS {
+        let pending = Box::pin(call(&client, format!("/{number}")).into_future());
+        assert!(timeout(Duration::from_millis(2), pending).await.is_err(), "{name} did not wait");
+    }
+    let description = format!("the background tasks of {name} end");
+    eventually(&description, async || Ok(metrics.num_alive_tasks()), |tasks| *tasks < limit).await?;
+    Ok(())
+}
+
+/// Regression test: each cancelled call left a cleanup task for a znode whose create was never sent.
+#[tokio::test]
+async fn calls_cancelled_during_an_outage_leave_no_cleanups() -> TestResult {
+    check_timeouts_leave_no_tasks("put", |client, path| Queue::<u32>::at(path).on(client).put(&1)).await?;
+    check_timeouts_leave_no_tasks("acquire", |client, path| ExclusiveLock::at(path).on(client).acquire()).await?;
+    check_timeouts_leave_no_tasks("join", |client, path| Group::join(path, "a").on(client)).await?;
+    check_timeouts_leave_no_tasks("enter", |client, path| DoubleBarrier::enter(path, 2).on(client)).await?;
+    check_timeouts_leave_no_tasks("begin", |client, path| TwoPhaseCommit::at(path).on(client).coordinate(["a"]).begin())
+        .await
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use menagerie_core::client::{Call, Client, Error};
+use menagerie_core::client::{Call, Client, Error, SessionState};
 use menagerie_core::wire::ErrorCode;
 use tokio::time::Instant;
 
@@ -92,6 +92,19 @@ pub(crate) async fn await_or_retry<T>(mut in_flight: Call<T>, mut resend: impl F
             answered => return answered,
         }
         in_flight = resend();
+    }
+}
+
+/// Waits until the client is connected to a server that accepts writes, or its session has ended. Sends no request if
+/// it is already connected to such a server.
+///
+/// Call this before arming the cleanup for a new znode. A cleanup cannot finish during an outage, so callers that time
+/// out and retry would otherwise leave one behind for each attempt.
+pub(crate) async fn until_writable(client: &Client) {
+    if client.state() != SessionState::Connected {
+        // A read-only server refuses a sync. Watching the state instead would wake the callers in an order that
+        // simulations cannot reproduce. The cause of an error also fails the caller's next request.
+        let _synced = Box::pin(until_answered(|| client.sync("/"))).await;
     }
 }
 

@@ -13,7 +13,7 @@ use super::abandoned::{DoubleBarrierEntryDropGuard, delete_abandoned};
 use super::state::{DoubleBarrierSnapshot, created_before, ready_path, stats_created_before};
 use crate::common::error::{Error, GuardLossReason};
 use crate::common::random;
-use crate::common::retry::{await_or_retry, until_answered};
+use crate::common::retry::{await_or_retry, until_answered, until_writable};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
@@ -155,10 +155,11 @@ impl DoubleBarrierBuilder {
         }
         let client = ambient::resolve(self.client, &self.path).await?;
         let DoubleBarrierBuilder { path: directory, size, parents, .. } = self;
-        delete_abandoned(&client, &directory).await?;
         let name = random::guid().to_string();
         let member_path = path::join(&directory, &name);
         check_opening_size(&client, &directory, &member_path, size)?;
+        until_writable(&client).await;
+        delete_abandoned(&client, &directory).await?;
         // `ready` is persistent, so the last member to leave must delete it too.
         let target = ZnodeCleanupTarget::WithLastSibling { path: member_path.clone(), sibling: ready_path(&directory) };
         let cleanup = ZnodeCleanupGuard::arm_for(&client, CreateMode::Persistent, target);

@@ -16,7 +16,7 @@ use tracing::debug;
 use super::spec::{NodeConflictPolicy, NodeKeeperConfig, PersistentNodeStatus, TOUCH};
 use crate::common::error::{Error, is_session_over};
 use crate::common::request_size;
-use crate::common::retry::{ResettingBackoff, until_answered};
+use crate::common::retry::{ResettingBackoff, until_answered, until_writable};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupOutcome, ZnodeCleanupTarget, ZnodeIncarnation};
 use crate::reliable_write::parents;
 use crate::session::outage::ShutdownOutageTimeout;
@@ -103,6 +103,7 @@ impl NodeReconciler {
     ) -> Result<(), Error> {
         self.spec.data = desired_data();
         if self.cleanup.is_none() && self.established.is_none() {
+            until_writable(&self.spec.client).await;
             // The path is usually free, so try the create before reading.
             self.create().await?;
         }

@@ -8,7 +8,7 @@ use tracing::debug;
 use super::config::QueueConfig;
 use crate::common::error::Error;
 use crate::common::request_size;
-use crate::common::retry::{Backoff, until_answered};
+use crate::common::retry::{Backoff, until_answered, until_writable};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
@@ -64,6 +64,7 @@ impl QueueItemClaimer<'_> {
         let (lock, item) = (path::join(&self.config.locks(), self.name), path::join(&self.config.items(), self.name));
         let mark = mark::new();
         let owner = mark::append(self.config.consumer.as_bytes(), &mark);
+        until_writable(self.client).await;
         let mut cleanup = ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Marked { path: lock.clone(), mark });
         let Some(czxid) = self.try_until_known(&lock, &item, &owner).await? else {
             cleanup.disarm();

@@ -111,6 +111,7 @@ pub(crate) type BackgroundDeleteResult = Result<ZnodeCleanupOutcome, client::Err
 
 impl ZnodeCleanupGuard {
     /// Arms a cleanup for `target`. Call this before sending the create, so that cancellation cannot leak the znode.
+    /// Await [`until_writable`](crate::common::retry::until_writable) first if callers can retry during an outage.
     pub(crate) fn arm(client: &Client, target: ZnodeCleanupTarget) -> Self {
         let worker = client.extension(|| CleanupWorkerHandle::start(client));
         let (done, outcome) = watch::channel(None);

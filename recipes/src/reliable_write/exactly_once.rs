@@ -13,7 +13,7 @@ use crate::common::error::Error;
 use crate::common::paths::RECEIPT_PREFIX;
 use crate::common::random;
 use crate::common::request_size;
-use crate::common::retry::{Backoff, until_answered};
+use crate::common::retry::{Backoff, until_answered, until_writable};
 
 /// The index of the caller's first operation in the multi, as reported by [`client::Error::multi_failure`].
 pub(crate) const FIRST_OP_INDEX: usize = 1;
@@ -49,7 +49,7 @@ impl<'a> ExactlyOnceWrite<'a> {
         description: &str,
         write: impl Fn(MultiBuilder) -> MultiBuilder,
     ) -> Result<ExactlyOnceWriteResults, Error> {
-        self.arm_cleanup();
+        self.arm_cleanup().await;
         let mut backoff = Backoff::new();
         let mut may_have_applied = false;
         loop {
@@ -89,7 +89,7 @@ impl<'a> ExactlyOnceWrite<'a> {
     /// # Errors
     /// Same as [`ExactlyOnceWrite::commit`].
     pub(crate) async fn create_directory(&mut self, data: &Bytes) -> Result<(), Error> {
-        self.arm_cleanup();
+        self.arm_cleanup().await;
         let directory = path::parent(&self.receipt);
         let mut backoff = Backoff::new();
         loop {
@@ -115,10 +115,11 @@ impl<'a> ExactlyOnceWrite<'a> {
         Ok(until_answered(|| self.client.exists(&self.receipt)).await?.is_some())
     }
 
-    fn arm_cleanup(&mut self) {
-        self.cleanup.get_or_insert_with(|| {
-            ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Unique(self.receipt.clone()))
-        });
+    async fn arm_cleanup(&mut self) {
+        if self.cleanup.is_none() {
+            until_writable(self.client).await;
+            self.cleanup = Some(ZnodeCleanupGuard::arm(self.client, ZnodeCleanupTarget::Unique(self.receipt.clone())));
+        }
     }
 }
 

@@ -15,6 +15,7 @@ use crate::common::error::Error;
 use crate::common::paths::check_name;
 use crate::common::pipeline::pipelined;
 use crate::common::random;
+use crate::common::retry::until_writable;
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::exactly_once::ExactlyOnceWrite;
 use crate::reliable_write::parents::{self, MissingParentPolicy};
@@ -128,6 +129,7 @@ impl TwoPhaseCoordinatorBuilder {
         let node = TwoPhaseTxnZnode { client: handle.clone(), path: path.clone() };
         let children: Vec<String> = record.participants.iter().map(|name| node.participant_path(name)).collect();
         let target = ZnodeCleanupTarget::UnmodifiedTree { path: path.clone(), children: children.clone() };
+        until_writable(&client).await;
         let cleanup = ZnodeCleanupGuard::arm_for(&client, CreateMode::Persistent, target);
         let data = record.encode();
         let create = |multi: MultiBuilder| {

@@ -11,7 +11,7 @@ use menagerie_core::wire::{CreateMode, path};
 
 use crate::common::error::Error;
 use crate::common::random;
-use crate::common::retry::until_answered;
+use crate::common::retry::{until_answered, until_writable};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget};
 use crate::reliable_write::parents::{self, MissingParentPolicy};
 
@@ -95,6 +95,7 @@ impl CommitWitness {
 
 async fn create(client: &Client, directory: &str) -> Result<CommitWitnessNode, Error> {
     let path = path::join(directory, &random::guid().to_string());
+    until_writable(client).await;
     let cleanup = ZnodeCleanupGuard::arm(client, ZnodeCleanupTarget::Unique(path.clone()));
     loop {
         match client.create(&path, "", CreateMode::Ephemeral).await {

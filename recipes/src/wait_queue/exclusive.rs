@@ -10,7 +10,7 @@ use tracing::debug;
 use crate::common::error::Error;
 use crate::common::metrics;
 use crate::common::request_size;
-use crate::common::retry::until_answered;
+use crate::common::retry::{until_answered, until_writable};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, watch_node};
 use crate::reliable_write::cleanup::{ZnodeCleanupGuard, ZnodeCleanupTarget, ZnodeIncarnation};
@@ -53,6 +53,7 @@ impl EphemeralNodeClaimParams {
     /// Waits until this client can create the znode. Dropping the future at any point leaves no znode or watch behind.
     pub(crate) async fn acquire(&self, hold_options: GuardLifetimeOptions) -> Result<AcquiredEphemeralNode, Error> {
         let since = Instant::now();
+        until_writable(&self.client).await;
         // All contenders use the same path, so the GUID that identifies this claim goes in the data.
         let mark = mark::new();
         let data = mark::append(&self.payload, &mark);

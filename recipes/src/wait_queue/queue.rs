@@ -3,7 +3,7 @@
 //! A contender creates its znode, finds the nearest predecessor that blocks it, and watches only that one.
 
 use bytes::Bytes;
-use menagerie_core::client::{AwaitedResourceLabelGuard, Client};
+use menagerie_core::client::{AwaitedResourceLabelGuard, Client, SessionState};
 use menagerie_core::wire::{CreateMode, Zxid, path};
 use tokio::time::Instant;
 use tracing::{Instrument, Span, debug, debug_span};
@@ -12,7 +12,7 @@ use crate::common::error::{Error, GuardLossReason};
 use crate::common::number::{SequenceNumber, is_overflowed, synthetic_number};
 use crate::common::paths::check_name;
 use crate::common::request_size;
-use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered};
+use crate::common::retry::{self, await_or_retry, children_or_empty, until_answered, until_writable};
 use crate::common::{metrics, random};
 use crate::guard::held::{GuardLifetimeOptions, HeldResource};
 use crate::guard::monitor::{CreatedZnodeId, NodeLossFuture, watch_node_lazily};
@@ -76,6 +76,10 @@ impl<N: ContenderNamingScheme + Clone> WaitQueue<N> {
     pub(crate) async fn enqueue_as(&self, mode: CreateMode) -> Result<WaitQueueEntry, Error> {
         let since = Instant::now();
         let _wait_label = wait_label(&self.client, self.recipe, &self.directory);
+        // A disconnected client needs no wait: the cleanup withdraws the unsent create, and ends without a server.
+        if self.client.state() == SessionState::ConnectedReadOnly {
+            until_writable(&self.client).await;
+        }
         // Use a new GUID per attempt, so that a leftover from an earlier attempt is never mistaken for this one's
         // znode.
         let guid = random::guid();
