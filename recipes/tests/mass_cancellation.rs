@@ -10,6 +10,7 @@ use crate::support::{FaultProxy, TestResult, TestService, eventually, wait_for_r
 use menagerie_core::client::Client;
 use menagerie_core::wire::OpCode;
 use menagerie_recipes::lock::ExclusiveLock;
+use menagerie_recipes::master_worker::TaskClient;
 use menagerie_recipes::semaphore::SemaphoreLimit;
 use menagerie_recipes::{DoubleBarrier, Error, Group, Lock, Queue, RwLock, Semaphore, TwoPhaseCommit};
 use tokio::runtime::Handle;
@@ -125,4 +126,10 @@ async fn calls_cancelled_during_an_outage_leave_no_cleanups() -> TestResult {
     check_timeouts_leave_no_tasks("enter", |client, path| DoubleBarrier::enter(path, 2).on(client)).await?;
     check_timeouts_leave_no_tasks("begin", |client, path| TwoPhaseCommit::at(path).on(client).coordinate(["a"]).begin())
         .await
+}
+
+/// Regression test: the background task of each dropped `TaskClient` kept its cancelled submit until the outage ended.
+#[tokio::test]
+async fn task_clients_dropped_during_an_outage_are_freed() -> TestResult {
+    check_timeouts_leave_no_tasks("submit", |client, path| TaskClient::new().on(client).submit_raw("echo", path)).await
 }

@@ -6,7 +6,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use bytes::Bytes;
-use menagerie_core::client::{self, Client};
+use menagerie_core::client::{self, Client, SessionState};
 use menagerie_core::wire::{CreateMode, Stat, Zxid, path};
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::{Instant, timeout};
@@ -124,10 +124,16 @@ impl<'a> TaskZnodeCreator<'a> {
                 continue;
             }
             let created = {
+                let client = self.client;
                 let mut batch = pin!(self.create_batch());
                 loop {
                     if let Ok(created) = timeout(PRUNE_INTERVAL, batch.as_mut()).await {
                         break created;
+                    }
+                    // Each caller keeps the channel open, so the whole batch was cancelled. A retry starts another
+                    // creator, so this one must not wait for the end of the outage. The master deletes its receipts.
+                    if requests.is_closed() && client.state() != SessionState::Connected {
+                        return;
                     }
                     backlog.extend(std::iter::from_fn(|| requests.try_recv().ok()));
                     backlog.retain(|request| !request.reply.is_closed());
