@@ -18,15 +18,16 @@ async fn main() -> Result<(), Error> {
     let work = async |lead: ElectionWinnerContext| {
         println!("{} is the leader", lead.id());
         match job(&lead).await {
-            Ok(()) => ControlFlow::Break(()),
             // Another process may be the leader by now, so rejoin the election.
-            Err(error) => {
+            Err(error) if is_transient(&error) => {
                 println!("{} stops: {error}", lead.id());
                 ControlFlow::Continue(())
             }
+            // Any other error would recur in the next term, which can start immediately.
+            outcome => ControlFlow::Break(outcome),
         }
     };
-    Election::run("/job/leader", &name, work).await?;
+    Election::run("/job/leader", &name, work).await??;
     println!("{name}: all {STEPS} steps are done");
     Ok(())
 }
@@ -41,4 +42,12 @@ async fn job(lead: &ElectionWinnerContext) -> Result<(), Error> {
         println!("step {step}");
     }
     Ok(())
+}
+
+fn is_transient(error: &Error) -> bool {
+    match error {
+        Error::Lost { .. } | Error::SessionExpired | Error::Indeterminate { .. } | Error::Timeout { .. } => true,
+        Error::Client(error) => error.is_retryable(),
+        _ => false,
+    }
 }

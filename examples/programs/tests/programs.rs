@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use menagerie_core::client::Client;
 use menagerie_core::embedded::Server;
+use menagerie_recipes::SharedValue;
 use menagerie_recipes::queue::{Queue, QueueLayout};
 use tokio::runtime::Runtime;
 
@@ -183,6 +184,18 @@ async fn worker_continues_after_losing_a_delivery() {
     };
     tokio::time::timeout(TEST_TIMEOUT, revoke).await.unwrap();
     worker.wait_for_line("done: last");
+}
+
+/// Regression test: `singleton_job` rejoined the election in a busy loop after an error that a retry cannot fix.
+#[tokio::test(flavor = "multi_thread")]
+async fn singleton_job_exits_after_a_permanent_error() {
+    let server = Server::start().await.unwrap();
+    let client = Client::connect(server.connect_string()).await.unwrap();
+    SharedValue::open("/job/progress", "not a number".to_owned()).on(&client).await.unwrap();
+    let mut job = ChildProcess::start(env!("CARGO_BIN_EXE_singleton_job"), &server.connect_string(), &["first"]);
+    job.wait_for_line("first is the leader");
+    assert_eq!(job.lines.recv_timeout(TEST_TIMEOUT), Err(mpsc::RecvTimeoutError::Disconnected));
+    assert!(!job.child.wait().unwrap().success());
 }
 
 /// Regression test: without a server, the programs printed nothing for 15 s.
