@@ -11,7 +11,7 @@ use menagerie_recipes::{Error, Lock, SharedValue};
 
 fn main() -> Result<(), Error> {
     let hosts = std::env::var("MENAGERIE_CONNECT").unwrap_or_else(|_| "127.0.0.1:2181".to_owned());
-    let night = std::env::args().nth(1).unwrap_or_else(|| "tonight".to_owned());
+    let night = std::env::args().nth(1).ok_or_else(|| Error::Invalid("usage: nightly_job DATE".to_owned()))?;
     let runtime = BlockingRuntime::connect(hosts)?;
     let guard = runtime.wait(Lock::acquire("/nightly/lock"))?;
     let last = runtime.wait(SharedValue::open_as(TextCodec, "/nightly/last", String::new()))?;

@@ -198,6 +198,15 @@ async fn singleton_job_exits_after_a_permanent_error() {
     assert!(!job.child.wait().unwrap().success());
 }
 
+/// Regression test: without a date, `nightly_job` ran once, and reported every later night as already done.
+#[test]
+fn nightly_job_requires_a_date() {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_nightly_job"));
+    let output = command.env("MENAGERIE_CONNECT", "127.0.0.1:1").output().unwrap();
+    let printed = String::from_utf8(output.stderr).unwrap();
+    assert!(!output.status.success() && printed.contains("usage: nightly_job DATE"), "{printed}");
+}
+
 /// Regression test: without a server, the programs printed nothing for 15 s.
 #[test]
 fn program_fails_immediately_without_a_server() {
