@@ -58,7 +58,10 @@ async fn serve(hosts: String, name: &str) -> ExampleResult {
     let _registration = ServiceRegistry::<()>::at("/services").on(&client).register(here).await?;
     loop {
         let (mut caller, _) = listener.accept().await?;
-        caller.write_all(name.as_bytes()).await?;
+        // A caller that resets its connection must not stop the instance.
+        if let Err(error) = caller.write_all(name.as_bytes()).await {
+            println!("  {name} could not answer a call: {error}");
+        }
     }
 }
 
