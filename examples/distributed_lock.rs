@@ -29,7 +29,8 @@ async fn main() -> Result<(), Box<dyn Error>> {
     let lock = Lock::acquire("/lock").payload(format!("process {pid}")).loss_policy(GuardLossPolicy::Expired);
     let guard = lock.timeout(time.saturating_add(Duration::from_mins(1))).await?;
     println!("process {pid} holds /lock, with fencing token {}", guard.token());
-    match guard.run(work(time)).await {
+    let outcome = guard.run(work(time)).await;
+    match &outcome {
         Ok(()) => println!("process {pid} finished its work"),
         Err(GuardedWorkError::Lost { loss, .. }) => println!("process {pid} lost the lock and stopped: {loss}"),
         Err(GuardedWorkError::Failed(error)) => println!("process {pid} failed: {error}"),
@@ -44,7 +45,7 @@ async fn main() -> Result<(), Box<dyn Error>> {
     if let Some(server) = server {
         server.stop().await;
     }
-    Ok(())
+    Ok(outcome?)
 }
 
 /// Simulates the critical section.
