@@ -6,7 +6,7 @@ use std::process::{Child, Command, Stdio};
 use std::sync::mpsc::{self, Receiver};
 use std::time::{Duration, Instant};
 
-use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputDestination};
+use menagerie::shell::{PasswordLoginOptions, Shell, ShellOptions, ShellOutputMode};
 use menagerie_core::embedded::Server;
 
 #[test]
@@ -239,7 +239,7 @@ async fn run_shell_command(hosts: &str, command: &str) -> Option<String> {
         jaas: None,
         command: Vec::new(),
     };
-    let mut shell = Shell::open(options, std::sync::Arc::new(|_event| {}), ShellOutputDestination::Raw).unwrap();
+    let mut shell = Shell::open(options, std::sync::Arc::new(|_event| {}), ShellOutputMode::Raw).unwrap();
     let mut out = Vec::new();
     let outcome = shell.run_line(command, &mut out).await;
     shell.close().await;

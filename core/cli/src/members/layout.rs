@@ -12,34 +12,34 @@ const MIN_TEXT_WIDTH: usize = 21;
 
 /// A column of a [`TextTable`].
 #[derive(Debug, Clone, Copy)]
-pub(crate) struct Column {
+pub(crate) struct TextTableColumn {
     pub(crate) title: &'static str,
     is_number: bool,
     /// If the table is too wide, columns are hidden from the highest rank down. Rank 0 is never hidden.
     pub(crate) rank: u8,
 }
 
-impl Column {
+impl TextTableColumn {
     pub(crate) const fn text(title: &'static str, rank: u8) -> Self {
-        Column { title, is_number: false, rank }
+        TextTableColumn { title, is_number: false, rank }
     }
 
     pub(crate) const fn number(title: &'static str, rank: u8) -> Self {
-        Column { title, is_number: true, rank }
+        TextTableColumn { title, is_number: true, rank }
     }
 }
 
 /// A table whose cells are safe to print.
 #[derive(Debug)]
 pub(crate) struct TextTable {
-    columns: Vec<Column>,
+    columns: Vec<TextTableColumn>,
     /// The titles, followed by the rows.
     rows: Vec<Vec<String>>,
 }
 
 impl TextTable {
     /// Creates a table. Cells are escaped, and a missing value is shown as `-`.
-    pub(crate) fn new(columns: Vec<Column>, rows: impl Iterator<Item = Vec<Option<String>>>) -> Self {
+    pub(crate) fn new(columns: Vec<TextTableColumn>, rows: impl Iterator<Item = Vec<Option<String>>>) -> Self {
         let titles: Vec<String> = columns.iter().map(|column| column.title.to_owned()).collect();
         let rows = rows.map(|row| row.iter().map(|cell| escape(cell.as_deref().unwrap_or("-"))).collect());
         TextTable { columns, rows: std::iter::once(titles).chain(rows).collect() }
@@ -134,7 +134,12 @@ mod tests {
 
     #[test]
     fn narrow_table_hides_columns_by_rank_and_cuts_long_text() {
-        let columns = vec![Column::number("N", 0), Column::text("A", 1), Column::text("B", 2), Column::text("PATH", 0)];
+        let columns = vec![
+            TextTableColumn::number("N", 0),
+            TextTableColumn::text("A", 1),
+            TextTableColumn::text("B", 2),
+            TextTableColumn::text("PATH", 0),
+        ];
         let row = vec![Some("10".to_owned()), None, Some("b".to_owned()), Some(format!("/{}", "锁".repeat(12)))];
         let table = TextTable::new(columns, [row].into_iter());
         assert_eq!(table.text(), format!(" N  A  B  PATH\n10  -  b  /{}\n", "锁".repeat(12)));

@@ -11,7 +11,7 @@ use serde::Serialize;
 
 use crate::text::hex;
 
-pub(crate) use layout::{Column, TextTable, bytes, number};
+pub(crate) use layout::{TextTable, TextTableColumn, bytes, number};
 pub(crate) use options::{EnsembleConnectOptions, ServersToQueryOptions};
 pub(crate) use poller::EnsemblePoller;
 pub(crate) use split::conflicts;
@@ -106,19 +106,19 @@ fn serialize_load<S: serde::Serializer>(report: &Option<MemberReport>, serialize
 /// Returns a table with one row per member.
 pub(crate) fn table(members: &[MemberStatus]) -> TextTable {
     let columns = vec![
-        Column::number("ID", 0),
-        Column::text("ADDRESS", 0),
-        Column::text("ROLE", 0),
-        Column::text("VERSION", 5),
-        Column::text("ZXID", 4),
-        Column::number("LAG", 1),
-        Column::number("ZNODES", 6),
-        Column::number("CONNS", 2),
-        Column::number("READS/S", 0),
-        Column::number("WRITES/S", 0),
-        Column::number("WRITE P99", 3),
-        Column::number("FSYNC", 0),
-        Column::number("DISK FREE", 3),
+        TextTableColumn::number("ID", 0),
+        TextTableColumn::text("ADDRESS", 0),
+        TextTableColumn::text("ROLE", 0),
+        TextTableColumn::text("VERSION", 5),
+        TextTableColumn::text("ZXID", 4),
+        TextTableColumn::number("LAG", 1),
+        TextTableColumn::number("ZNODES", 6),
+        TextTableColumn::number("CONNS", 2),
+        TextTableColumn::number("READS/S", 0),
+        TextTableColumn::number("WRITES/S", 0),
+        TextTableColumn::number("WRITE P99", 3),
+        TextTableColumn::number("FSYNC", 0),
+        TextTableColumn::number("DISK FREE", 3),
     ];
     let row = |member: &MemberStatus| {
         let load = member.report.as_ref().map(|report| report.load);

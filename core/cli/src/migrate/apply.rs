@@ -238,7 +238,7 @@ impl MemberMigrationRunner<'_> {
     /// error message, `since` names the event with which the wait began.
     async fn wait_until_healthy(&self, since: &str) -> Result<ReplacedMemberStatus, String> {
         let started = Instant::now();
-        let mut catch_up = RestartedMemberProgress::default();
+        let mut catch_up = RestartHealthCheckState::default();
         loop {
             let survey = collect_survey(self.targets).await;
             match self.check_health(&survey, &mut catch_up) {
@@ -255,7 +255,7 @@ impl MemberMigrationRunner<'_> {
     fn check_health(
         &self,
         survey: &EnsembleSurvey,
-        catch_up: &mut RestartedMemberProgress,
+        catch_up: &mut RestartHealthCheckState,
     ) -> Result<ReplacedMemberStatus, String> {
         let (leader, _) = survey.leader().ok_or("no member is the leader")?;
         let target = *catch_up.target.get_or_insert_with(|| survey.last_transaction());
@@ -309,7 +309,7 @@ impl MemberMigrationRunner<'_> {
 
 /// State carried between successive health checks of a restarted member.
 #[derive(Default)]
-struct RestartedMemberProgress {
+struct RestartHealthCheckState {
     /// The zxid that the member must reach: the highest one on any member when a leader was first seen after the
     /// restart.
     target: Option<Zxid>,

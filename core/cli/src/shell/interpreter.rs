@@ -26,9 +26,9 @@ pub enum ShellControlFlow {
     Quit,
 }
 
-/// The destination of the shell's output, which determines how it is formatted.
+/// How the shell formats its output, which depends on the destination.
 #[derive(Debug, Clone, Copy, PartialEq, Eq)]
-pub enum ShellOutputDestination {
+pub enum ShellOutputMode {
     /// An interactive prompt. Output is formatted for a terminal, and connection state changes are printed too.
     Interactive,
     /// A terminal without a prompt, as for a one-shot command. Output is formatted for a terminal.
@@ -48,7 +48,7 @@ pub struct Shell {
     history_start: usize,
     /// The current znode, at which relative paths start. Empty after a `cd` has failed in a script.
     directory: String,
-    mode: ShellOutputDestination,
+    mode: ShellOutputMode,
 }
 
 impl Shell {
@@ -58,11 +58,7 @@ impl Shell {
     /// # Errors
     /// Fails if the connect string or `--login` is invalid, if the password cannot be read, or if a JAAS or properties
     /// file is unreadable or invalid.
-    pub fn open(
-        options: ShellOptions,
-        print_event: EventPrinter,
-        mode: ShellOutputDestination,
-    ) -> Result<Self, ShellError> {
+    pub fn open(options: ShellOptions, print_event: EventPrinter, mode: ShellOutputMode) -> Result<Self, ShellError> {
         let client = options.connect_lazily()?;
         let watches = new_watches(&client, &print_event, mode, options.json, true);
         Ok(Self {
@@ -163,7 +159,7 @@ impl Shell {
     /// Forgets the current znode after a failed `cd` in a script, and closes the session after a failed `connect`. The
     /// script continues, and a command such as `deleteall .` must not apply to the previous znode or ensemble.
     async fn on_failed_command(&mut self, name: &str) {
-        if self.mode == ShellOutputDestination::Interactive {
+        if self.mode == ShellOutputMode::Interactive {
             return;
         }
         if name.eq_ignore_ascii_case("cd") {
@@ -186,7 +182,7 @@ impl Shell {
         // as in `deleteall /jobs/$ID`, or in `cd /jobs/$ID` before `deleteall .`.
         if let Some(path) = &parsed.trimmed_path
             && (parsed.command.may_write() || matches!(parsed.command, ShellCommand::Cd { .. }))
-            && self.mode != ShellOutputDestination::Interactive
+            && self.mode != ShellOutputMode::Interactive
         {
             return Err(ShellError::usage(format_args!(
                 "{path}/ ends with a slash, so a name may be missing; remove the slash if you mean {path}"
@@ -211,7 +207,7 @@ impl Shell {
     }
 
     fn output_format(&self, json: bool) -> ShellOutputSettings {
-        let for_terminal = self.mode != ShellOutputDestination::Raw;
+        let for_terminal = self.mode != ShellOutputMode::Raw;
         let style = if for_terminal { TerminalStyle::for_stdout() } else { TerminalStyle::plain() };
         ShellOutputSettings { json: json || self.options.json, for_terminal, style }
     }
@@ -219,7 +215,7 @@ impl Shell {
     fn redo(&self, number: usize, out: ShellOutputWriter<'_>) -> Result<ParsedCommand, ShellError> {
         let missing = || ShellError::usage(format_args!("redo: there is no command {number}; `history` lists them"));
         let line = self.history_line(number).ok_or_else(missing)?;
-        if self.mode == ShellOutputDestination::Interactive {
+        if self.mode == ShellOutputMode::Interactive {
             writeln!(out, "{}", redact(line))?;
         }
         match parse_command(&words::split(line).map_err(ShellError::usage)?, &self.directory)? {
@@ -270,7 +266,7 @@ impl Shell {
             ShellCommand::Connect { hosts } => self.reconnect(hosts.as_deref()).await,
             _ => {
                 let (client, watches, options) = (&self.client, &self.watches, &self.options);
-                let is_interactive = self.mode == ShellOutputDestination::Interactive;
+                let is_interactive = self.mode == ShellOutputMode::Interactive;
                 ShellCommandRunner { client, watches, options, format, is_interactive }.run(command, out).await?;
                 if let ShellCommand::Move { from, to } = command {
                     self.follow_move(from, to);
@@ -337,13 +333,13 @@ fn redact(line: &str) -> &str {
 fn new_watches(
     client: &Client,
     print_event: &EventPrinter,
-    mode: ShellOutputDestination,
+    mode: ShellOutputMode,
     json: bool,
     is_printing: bool,
 ) -> ShellWatches {
     let mut watches = ShellWatches::new(print_event.clone(), json);
     watches.set_printing(is_printing);
-    if mode == ShellOutputDestination::Interactive {
+    if mode == ShellOutputMode::Interactive {
         watches.add_states(client.states());
     }
     watches

@@ -8,7 +8,7 @@ use menagerie_core::inspect::activity::{LatencyBreakdown, TrafficRates};
 use menagerie_core::inspect::text::duration;
 
 use super::snapshot::EnsembleOverview;
-use crate::members::{self, Column, TextTable, bytes, number};
+use crate::members::{self, TextTable, TextTableColumn, bytes, number};
 use crate::text::escape;
 
 /// The line that takes the place of the findings if there are none.
@@ -18,11 +18,11 @@ pub(super) const NO_FINDINGS: &str = "No problems found.";
 const PLAIN_ROWS: usize = 10;
 
 /// The columns of [`TrafficRates`], in the order of [`rate_values`].
-pub(super) const RATE_COLUMNS: [Column; 4] = [
-    Column::number("REQ/S", 0),
-    Column::number("EVENTS/S", 2),
-    Column::number("WRITES/S", 4),
-    Column::number("BYTES/S", 5),
+pub(super) const RATE_COLUMNS: [TextTableColumn; 4] = [
+    TextTableColumn::number("REQ/S", 0),
+    TextTableColumn::number("EVENTS/S", 2),
+    TextTableColumn::number("WRITES/S", 4),
+    TextTableColumn::number("BYTES/S", 5),
 ];
 
 /// A tab of `menagerie top`, which selects the table shown below the member table.
@@ -55,10 +55,10 @@ impl TopViewTab {
         match self {
             TopViewTab::Clients => {
                 let columns = [
-                    Column::text("SESSION", 0),
-                    Column::text("ADDRESS", 1),
-                    Column::text("IDENTITY", 3),
-                    Column::number("MEMBER", 4),
+                    TextTableColumn::text("SESSION", 0),
+                    TextTableColumn::text("ADDRESS", 1),
+                    TextTableColumn::text("IDENTITY", 3),
+                    TextTableColumn::number("MEMBER", 4),
                 ];
                 let rows = snapshot.clients.iter().map(|it| {
                     let (client, member) = (it.entry.client.clone(), it.member.map(|id| id.to_string()));
@@ -77,7 +77,7 @@ impl TopViewTab {
                         it.path.clone(),
                     )
                 });
-                ranking(&[Column::text("IDENTITY", 0)], "PATH", rows.collect(), sort)
+                ranking(&[TextTableColumn::text("IDENTITY", 0)], "PATH", rows.collect(), sort)
             }
             TopViewTab::Paths => {
                 let rows = snapshot.paths.iter().map(|it| {
@@ -86,7 +86,7 @@ impl TopViewTab {
                     let writer = it.writer.clone().and_then(|writer| writer.session.or(writer.address));
                     (vec![Some(path)], it.rates, it.op.as_str(), writer)
                 });
-                ranking(&[Column::text("PATH", 0)], "WRITER", rows.collect(), sort)
+                ranking(&[TextTableColumn::text("PATH", 0)], "WRITER", rows.collect(), sort)
             }
             TopViewTab::SlowRequests => slow_requests(snapshot),
             TopViewTab::Locks => locks(snapshot),
@@ -121,7 +121,7 @@ pub(super) fn plain_text(snapshot: &EnsembleOverview<'_>) -> String {
 type TrafficRankingRow<'a> = (Vec<Option<String>>, TrafficRates, &'a str, Option<String>);
 
 fn ranking(
-    leading: &[Column],
+    leading: &[TextTableColumn],
     last: &'static str,
     mut rows: Vec<TrafficRankingRow<'_>>,
     sort: Option<usize>,
@@ -129,8 +129,8 @@ fn ranking(
     if let Some(sort) = sort {
         rows.sort_by(|a, b| rate_values(a.1)[sort].total_cmp(&rate_values(b.1)[sort]).reverse());
     }
-    let last = Column::text(last, if last == "PATH" { 0 } else { 5 });
-    let columns = leading.iter().copied().chain(RATE_COLUMNS).chain([Column::text("OP", 3), last]);
+    let last = TextTableColumn::text(last, if last == "PATH" { 0 } else { 5 });
+    let columns = leading.iter().copied().chain(RATE_COLUMNS).chain([TextTableColumn::text("OP", 3), last]);
     let rows = rows.into_iter().map(|(mut cells, rates, op, last)| {
         let [requests, events, writes, size] = rate_values(rates);
         cells.extend([number(requests), number(events), number(writes), bytes(size), op.to_owned()].map(Some));
@@ -146,17 +146,17 @@ fn rate_values(rates: TrafficRates) -> [f64; 4] {
 
 fn slow_requests(snapshot: &EnsembleOverview<'_>) -> TextTable {
     let columns = vec![
-        Column::text("TIME", 0),
-        Column::number("MEMBER", 1),
-        Column::number("MS", 0),
-        Column::number("QUEUE", 1),
-        Column::number("FSYNC", 1),
-        Column::number("QUORUM", 1),
-        Column::number("APPLY", 1),
-        Column::text("SESSION", 3),
-        Column::text("ADDRESS", 4),
-        Column::text("OP", 2),
-        Column::text("PATH", 0),
+        TextTableColumn::text("TIME", 0),
+        TextTableColumn::number("MEMBER", 1),
+        TextTableColumn::number("MS", 0),
+        TextTableColumn::number("QUEUE", 1),
+        TextTableColumn::number("FSYNC", 1),
+        TextTableColumn::number("QUORUM", 1),
+        TextTableColumn::number("APPLY", 1),
+        TextTableColumn::text("SESSION", 3),
+        TextTableColumn::text("ADDRESS", 4),
+        TextTableColumn::text("OP", 2),
+        TextTableColumn::text("PATH", 0),
     ];
     let zone = TimeZone::try_system().unwrap_or(TimeZone::UTC);
     let rows = snapshot.slow_requests.iter().map(|it| {
@@ -181,12 +181,12 @@ fn slow_requests(snapshot: &EnsembleOverview<'_>) -> TextTable {
 
 fn locks(snapshot: &EnsembleOverview<'_>) -> TextTable {
     let columns = vec![
-        Column::text("LOCK", 0),
-        Column::number("HELD", 0),
-        Column::number("WAITERS", 0),
-        Column::text("HOLDER", 0),
-        Column::text("ADDRESS", 1),
-        Column::text("IDENTITY", 2),
+        TextTableColumn::text("LOCK", 0),
+        TextTableColumn::number("HELD", 0),
+        TextTableColumn::number("WAITERS", 0),
+        TextTableColumn::text("HOLDER", 0),
+        TextTableColumn::text("ADDRESS", 1),
+        TextTableColumn::text("IDENTITY", 2),
     ];
     let rows = snapshot.locks.iter().cloned().map(|lock| {
         let (held, waiters, holder) = (duration(lock.held_ms as i64), lock.waiters.to_string(), lock.holder);

@@ -8,20 +8,20 @@ use crate::wire::ensemble::{ConfiguredMember, EnsembleConfig, MemberVotingRole, 
 use crate::zab::ServerId;
 
 /// The current member list, shared by all network tasks.
-pub(super) struct PeerAddresses {
+pub(super) struct SharedQuorumMemberList {
     own_id: ServerId,
     members: RwLock<EnsembleConfig>,
     /// The hosts of the servers that may join without being members.
     allowed_observers: BTreeMap<ServerId, String>,
 }
 
-impl PeerAddresses {
+impl SharedQuorumMemberList {
     pub(super) fn new(
         own_id: ServerId,
         ensemble: &EnsembleConfig,
         allowed_observers: BTreeMap<ServerId, String>,
     ) -> Self {
-        PeerAddresses { own_id, members: RwLock::new(ensemble.clone()), allowed_observers }
+        SharedQuorumMemberList { own_id, members: RwLock::new(ensemble.clone()), allowed_observers }
     }
 
     /// Replaces the member list. Returns false if nothing changed.

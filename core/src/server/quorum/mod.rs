@@ -51,7 +51,7 @@ mod tests;
 use std::sync::Arc;
 use std::time::Duration;
 
-use addresses::PeerAddresses;
+use addresses::SharedQuorumMemberList;
 use election_port::ElectionPortHandle;
 use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
@@ -82,7 +82,7 @@ const REMOVAL_DELAY: Duration = Duration::from_secs(1);
 /// State shared by all tasks of the transport.
 struct QuorumTransportState {
     settings: QuorumTransportSettings,
-    addresses: PeerAddresses,
+    addresses: SharedQuorumMemberList,
     resolved_hosts: Arc<dial::PeerDnsCache>,
     security: Arc<QuorumTlsMode>,
     failed_logins: FailedLogins,
@@ -144,7 +144,11 @@ impl QuorumTransport {
         let security = Arc::new(security.map_err(|error| ServerError::Thread(std::io::Error::other(error)))??);
         let shared = Arc::new(QuorumTransportState {
             security,
-            addresses: PeerAddresses::new(settings.server_id, &settings.ensemble, settings.allowed_observers.clone()),
+            addresses: SharedQuorumMemberList::new(
+                settings.server_id,
+                &settings.ensemble,
+                settings.allowed_observers.clone(),
+            ),
             resolved_hosts: Arc::default(),
             settings,
             inputs,
