@@ -16,6 +16,7 @@ use menagerie_core::wire::{Acl, CreateMode, ErrorCode, OpCode, Perms};
 use menagerie_recipes::discovery::{ServiceInstance, ServiceRegistry};
 use menagerie_recipes::election::{CandidateRole, ElectionWinnerContext};
 use menagerie_recipes::master_worker::{Master, TaskClient};
+use menagerie_recipes::persistent_node::{PersistentNode, PersistentNodeKind};
 use menagerie_recipes::queue::QueueLayout;
 use menagerie_recipes::topic::TopicStartPosition;
 use menagerie_recipes::{
@@ -353,8 +354,9 @@ async fn rejected_update_keeps_the_previous_instance_record() -> TestResult {
     Ok(())
 }
 
-/// Serves one session as a read-only server whose only znode is `/limit`, and counts its requests.
-async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestResult {
+/// Serves one session as a read-only server whose only znode is `/limit`, and counts its requests. Real servers
+/// refuse a sync, but `accepts_sync` lets a recipe reach its writes.
+async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize, accepts_sync: bool) -> TestResult {
     let (mut stream, _) = listener.accept().await?;
     stream.set_nodelay(true)?;
     loop {
@@ -369,7 +371,7 @@ async fn serve_read_only(listener: TcpListener, requests: &AtomicUsize) -> TestR
         } else {
             let is = |op: &OpCode| frame[4..8] == op.code().to_be_bytes();
             let is_read = [OpCode::Exists, OpCode::GetData, OpCode::GetChildren, OpCode::GetChildren2].iter().any(is);
-            let has_no_error = [OpCode::Sync, OpCode::AddWatch].iter().any(is);
+            let has_no_error = is(&OpCode::AddWatch) || (accepts_sync && is(&OpCode::Sync));
             let error = if is_read { ErrorCode::NoNode } else { ErrorCode::NotReadOnly };
             let code = if has_no_error { 0 } else { error.code() };
             // A reply: xid, zxid, error code, and an empty string as the body.
@@ -401,13 +403,30 @@ async fn recipes_back_off_on_a_read_only_server() -> TestResult {
             TestResult::Ok((recipe, requests.load(Ordering::Relaxed)))
         };
         tokio::select! {
-            ended = serve_read_only(listener, &requests) => Err(format!("the server stopped: {ended:?}").into()),
+            ended = serve_read_only(listener, &requests, true) => Err(format!("the server stopped: {ended:?}").into()),
             counted = work => counted,
         }
     };
     let recipes = ["topic", "counter", "master", "submit", "lock"];
     let counts = futures_util::future::try_join_all(recipes.map(count_requests)).await?;
     assert!(counts.iter().all(|(_, requests)| *requests <= 15), "{counts:?}");
+    Ok(())
+}
+
+/// Adopting a znode that already has the desired data needs no write, so it must not wait for a quorum.
+#[tokio::test]
+async fn existing_persistent_node_is_adopted_on_a_read_only_server() -> TestResult {
+    let (listener, requests) = (TcpListener::bind("127.0.0.1:0").await?, AtomicUsize::new(0));
+    let builder = Client::builder().hosts(listener.local_addr()?.to_string()).allow_read_only(true);
+    let client = builder.dedicated_thread(false).connect_lazily()?;
+    let start = PersistentNode::start("/limit", PersistentNodeKind::Persistent, "7").on(&client).into_future();
+    tokio::select! {
+        biased;
+        adopted = soon("the znode is adopted", start) => drop(adopted??),
+        ended = serve_read_only(listener, &requests, false) => {
+            return Err(format!("the server stopped: {ended:?}").into());
+        }
+    }
     Ok(())
 }
 
@@ -426,7 +445,7 @@ async fn existing_shared_value_opens_on_a_read_only_server() -> TestResult {
     tokio::select! {
         biased;
         outcome = work => outcome,
-        ended = serve_read_only(listener, &requests) => Err(format!("the server stopped: {ended:?}").into()),
+        ended = serve_read_only(listener, &requests, true) => Err(format!("the server stopped: {ended:?}").into()),
     }
 }
 

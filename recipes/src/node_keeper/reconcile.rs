@@ -103,7 +103,12 @@ impl NodeReconciler {
     ) -> Result<(), Error> {
         self.spec.data = desired_data();
         if self.cleanup.is_none() && self.established.is_none() {
-            until_writable(&self.spec.client).await;
+            if self.is_ephemeral() {
+                until_writable(&self.spec.client).await;
+            } else if !self.spec.client.state().is_connected() {
+                // Wait for any server, because a read-only one is enough to adopt an existing znode.
+                let _answered = until_answered(|| self.spec.client.exists(&self.spec.path)).await;
+            }
             // The path is usually free, so try the create before reading.
             self.create().await?;
         }
