@@ -210,6 +210,7 @@ impl<T: Send + Sync + 'static> Queue<T> {
     /// Adds an item to the queue.
     ///
     /// Await the returned builder, optionally after setting a priority, delay or ID.
+    /// The order of concurrent puts into an unbounded queue is unspecified, even through one client.
     ///
     /// # Errors
     /// Awaiting the builder can fail with:

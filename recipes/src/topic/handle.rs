@@ -141,7 +141,7 @@ impl<T: Send + Sync + 'static> Topic<T> {
     /// Publishes a message.
     ///
     /// Once this method returns, every subscriber will receive the message, unless the retention policy deletes it
-    /// first.
+    /// first. The order of concurrent publishes is unspecified, even through one client.
     ///
     /// # Errors
     /// - [`Error::Indeterminate`] if the session ended before the reply arrived.
