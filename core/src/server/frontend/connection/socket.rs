@@ -1,11 +1,11 @@
 //! Socket reads and writes of a client connection.
 
 use std::io::ErrorKind;
+use std::mem::MaybeUninit;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Buf;
-use tokio::io::Interest;
 use tokio::time::Instant;
 
 use super::{ClientConnection, ConnectionCloseInitiator, buffers};
@@ -137,8 +137,8 @@ impl ClientConnection {
         if !self.host.handle.is_idle() {
             if self.can_read_ahead() {
                 self.read_input(stream);
-            } else if !self.is_eof && stream.tcp().try_io(Interest::READABLE, || Ok(())).is_ok() {
-                // The input buffer is full, and the socket is readable, so it may hold pings. A dead client still
+            } else if !self.is_eof && has_unread_bytes(stream) {
+                // The input buffer is full, and the socket's unread bytes may include pings. A dead client still
                 // expires: either the events end and its input is read, or they fill the socket and the write blocks.
                 self.record_heartbeat();
             }
@@ -165,6 +165,11 @@ impl ClientConnection {
         in_flight.take(answered).for_each(|tag| tag.permit = WritePermit::default());
         has_unanswered
     }
+}
+
+/// Returns true if the kernel holds unread input for `stream`. Tokio's readiness flag can be set without any.
+fn has_unread_bytes(stream: &AcceptedClientSocket) -> bool {
+    socket2::SockRef::from(stream.tcp()).peek(&mut [MaybeUninit::uninit()]).is_ok_and(|bytes| bytes > 0)
 }
 
 /// Waits until the connection's session timeout has passed, counted from `since`. Never completes if it has none.
@@ -264,7 +269,7 @@ mod tests {
             let input_bytes = connection.host.input.len();
             if has_unread_input {
                 client.write_all(&read_request(2)).await.unwrap();
-                stream.readable().await.unwrap();
+                stream.tcp().peek(&mut [0]).await.unwrap();
             }
             // The output is small, because progress on a blocked socket would also count as a heartbeat.
             connection.pipeline.output().extend_from_slice(&[0; 100]);
