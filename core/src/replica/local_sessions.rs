@@ -82,6 +82,8 @@ impl Replica {
 
     /// Closes or upgrades a local session if `request` requires it. Returns whether the request has been handled
     /// completely, which is never the case for a global session.
+    ///
+    /// Also rejects an ephemeral create if upgrading is disabled, and drops requests that follow `closeSession`.
     pub(super) fn handle_local_session_request(&mut self, request: &ReplicaClientRequest) -> bool {
         let ReplicaClientRequest { conn, session, xid, op, .. } = *request;
         match self.clients.local.touch(session, self.now.monotonic_ms) {

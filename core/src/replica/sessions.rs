@@ -399,8 +399,8 @@ impl Replica {
         true
     }
 
-    /// Marks `session` as closing, and proposes the deletion of its ephemeral znodes at `paths` regardless of the
-    /// budget. A repeated marker has no effect.
+    /// Marks `session` as closing, and proposes the deletion of its ephemeral znodes at `paths`, even if that exceeds
+    /// this iteration's work budget. Marking a session twice is harmless.
     pub(super) fn delete_ahead_of_close(&mut self, session: i64, mut paths: Vec<String>) {
         self.propose_closing_marker(session);
         while !paths.is_empty() {

@@ -15,7 +15,8 @@ const MAX_BACKOFF_FACTOR: u64 = 16;
 const QUIET_REFUSALS: u32 = 2;
 
 impl ZabPeer {
-    /// Returns whether this member has refused a leader for an unrelated or older history since it last served clients.
+    /// Returns whether this member's last refusal since it served clients was for a leader's unrelated or older
+    /// history. The first two refusals of a leader that may only be lagging do not count.
     pub fn has_refused_leader(&self) -> bool {
         self.refusals.is_reported
     }

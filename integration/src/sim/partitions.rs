@@ -193,7 +193,10 @@ impl SimWorld<ConsensusSimState> {
     }
 }
 
-/// The command-line entry point of the partition simulation. Each seed runs one graph with each kind of onset.
+/// The command-line entry point of the partition simulation.
+///
+/// Each seed selects the links that keep working, and runs that partition three times. It starts with dropped packets,
+/// with connection resets, or with a restart of all members.
 #[derive(Debug)]
 pub struct NetworkPartitionSimulation;
 

@@ -404,7 +404,8 @@ async fn run_cleanup(
     request.done.send_replace(Some(outcome));
 }
 
-/// Retries a delete that was refused with `NOAUTH`, until it has another result or the session ends.
+/// Retries a delete that was refused with `NOAUTH`, until it succeeds, fails permanently for another reason, or the
+/// session ends.
 async fn retry_denied(mut request: ZnodeCleanupRequest, listings: &SharedChildListings) {
     // The ACL may never be repaired, so the retries must not keep the client open.
     (request.session, request.close_delay) = (None, None);

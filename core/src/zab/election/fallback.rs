@@ -239,7 +239,7 @@ impl FailedElectionTracker {
         let failed_round = self.failed_round.clamp(0, TOP_RANK - 1);
         let steps = match (self.priority, self.ongoing_stall(now_ms)) {
             (FallbackElectionPriority::Resuming, _) => TOP_RANK + 1,
-            // If all members yield, the round goes to the member whose turn is next anyway.
+            // Rank below every ordinary vote. If all members yield, the one whose claim failed longest ago wins.
             (FallbackElectionPriority::Yielding, _) => -1 - failed_round,
             (FallbackElectionPriority::Normal, Some(stall)) if now_ms >= stall.claims_from_ms => {
                 TOP_RANK - failed_round

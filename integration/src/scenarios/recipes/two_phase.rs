@@ -200,8 +200,8 @@ async fn act_as_participants(actor: &RecipeScenarioActor, transaction: &Unfinish
     futures_util::future::join_all(participants).await.into_iter().try_for_each(|outcome| tolerate(outcome).map(drop))
 }
 
-/// Opens a participant's handle, and checks that it finds its earlier vote unless it has begun to acknowledge the
-/// decision.
+/// Opens a participant's handle. If its earlier vote was counted, checks that the handle finds that vote, unless the
+/// participant has begun to acknowledge the decision.
 async fn open_participant(actor: &RecipeScenarioActor, id: &str, name: &str) -> ScenarioResult<TwoPhaseParticipant> {
     let was_counted = has_reached(actor, "counted", id, name);
     let participant = tolerate_no_node(transactions(actor).participant(id, name).await)?;
